@@ -24,10 +24,10 @@ import numpy as np
 
 from splitbrain.checkers.compose import checked, result_of
 from splitbrain.checkers.protocol import LEFT, Budget, Checker
+from splitbrain.harness.base.workers import workers
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import Verdict, worst
-from splitbrain.harness.workers import workers
 
 PARTS: Final = 16
 """The maximum number of parts into which a history is divided."""

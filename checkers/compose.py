@@ -16,8 +16,8 @@ from collections.abc import Sequence
 from concurrent.futures import Future
 
 from splitbrain.checkers.protocol import CHECKERS_END, Budget, Checker
-from splitbrain.harness.deadline import TimeIsUp, call_within
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.base.deadline import TimeIsUp, call_within
+from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Verdict
 

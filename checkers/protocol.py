@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
-from splitbrain.harness import deadline
+from splitbrain.harness.base import deadline
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Verdict
 

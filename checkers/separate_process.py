@@ -29,9 +29,9 @@ import msgspec
 
 from splitbrain.checkers.compose import failed
 from splitbrain.checkers.protocol import SEARCH_ENDS, Budget, Checker
+from splitbrain.harness.base.workers import begin
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Verdict
-from splitbrain.harness.workers import begin
 
 POLL_S: Final = 0.1
 _STATUS: Final = Path("/proc/self/status")

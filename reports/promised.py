@@ -12,14 +12,14 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from splitbrain.harness.matrix.cells import Narrowed
-from splitbrain.harness.matrix.promise import Configuration, Faults, Promise, Promises
+from splitbrain.harness.interfaces.matrix.cells import Narrowed
+from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, Promise, Promises
 from splitbrain.reports.levels import OBJECTS, implied_levels
 
 
 @dataclass(frozen=True)
 class RunPromises(Narrowed):
-    """Implements `harness.matrix.Promises`.
+    """Implements `harness.interfaces.matrix.Promises`.
 
     Attributes:
         judged: The guarantees by which the run's workload is judged. Others do not count against a stronger one: a

@@ -1,7 +1,7 @@
 """Formats values, times and names the same way for all reports.
 
 The system under test controls these values. So all text from this module is *inert*: control characters, terminal
-escapes and direction marks are escaped as in JSON (`harness.output`). Long text is truncated, with its full length
+escapes and direction marks are escaped as in JSON (`harness.base.output`). Long text is truncated, with its full length
 noted.
 
 >>> duration_text(5_200_000)
@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.output import one_line
+from splitbrain.harness.base.output import one_line
 
 _ASCII: Final = str.maketrans(
     {"→": "->", "—": "-", "–": "-", "−": "-", "…": "~", "←": "<-", "µ": "u", "·": "-", "×": "x", "⋯": "~"}

@@ -1,6 +1,6 @@
 """Tests whether a replicated system keeps its consistency promises when things break.
 
-The five folders of the project are packages of this one: `harness/plan.py` is `splitbrain.harness.plan`. What tests and
+The five folders of the project are packages of this one: `harness/plan` is `splitbrain.harness.plan`. What tests and
 plug-ins need most can be imported from here:
 
     from splitbrain import simulate

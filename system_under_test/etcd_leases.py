@@ -12,8 +12,8 @@ from itertools import cycle
 from threading import Thread
 from typing import Any
 
-from splitbrain.harness import clock
 from splitbrain.harness import products as sb
+from splitbrain.harness.base import clock
 from splitbrain.system_under_test.etcd import Etcd, Store, ask
 
 TTL_S = 4

@@ -15,8 +15,8 @@ from typing import Any
 
 from splitbrain.harness import products as sb
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.products.key_value import KeyValueClient
-from splitbrain.harness.protocols import Cluster
 from splitbrain.system_under_test.etcd import Etcd, ask, encode
 
 RESPONSES_MAX = 200

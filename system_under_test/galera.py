@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.errors import SetupError
+from splitbrain.harness.base.errors import SetupError
+from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.products.sql import SqlStore
-from splitbrain.harness.protocols import Cluster
 from splitbrain.system_under_test import mysql_family as family
 
 SCRIPT = Path(__file__).with_suffix(".sh")

@@ -11,9 +11,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.errors import PlanError
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Cluster
 from splitbrain.system_under_test.kafka_client import KafkaClient, create_topics
 from splitbrain.system_under_test.kafka_metadata import PORTS, TOPIC, ask_metadata, broker_id
 

@@ -13,8 +13,8 @@ from contextlib import suppress
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes
 from splitbrain.harness.faults.links import links_of
 from splitbrain.harness.faults.process import prove_state
-from splitbrain.harness.product_protocol import members_at
-from splitbrain.harness.protocols import CutsPorts, Processes
+from splitbrain.harness.interfaces.product_protocol import members_at
+from splitbrain.harness.interfaces.protocols import CutsPorts, Processes
 from splitbrain.system_under_test.kafka_metadata import PORTS, Partition, ask_metadata, broker_id
 
 ALONE_S = 3.0

@@ -19,7 +19,7 @@ from typing import Any
 import pymysql
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.errors import SetupError
+from splitbrain.harness.base.errors import SetupError
 from splitbrain.harness.products.sql import READ_OPTION
 from splitbrain.system_under_test import mysql_family as family
 from splitbrain.system_under_test.mysql_family import OPERATOR_S, POLL_S, Connection, StatementError, ask

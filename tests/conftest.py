@@ -35,7 +35,7 @@ import hypothesis
 import pytest
 import torture
 
-from splitbrain.harness import clock, deadline
+from splitbrain.harness.base import clock, deadline
 
 ROOT = Path(__file__).resolve().parents[1]
 PACKAGES = ("harness", "system_under_test", "checkers", "workloads", "reports")

@@ -26,7 +26,8 @@ from itertools import cycle
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness import cli, registry
+from splitbrain.harness import cli
+from splitbrain.harness.base import registry
 
 SHARED = Path(__file__).resolve().parents[2] / "shared"
 SETTINGS = ("", "--replication async --target leader", "--election paxos", "--read follower --fsync interval")

@@ -7,7 +7,7 @@ elements are missing, repeated, reordered or were never appended.
 from __future__ import annotations
 
 from splitbrain.checkers.datatypes import AppendOnly
-from splitbrain.harness.protocols import Option
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.workloads.objects import ObjectWorkload, object_options
 
 WORKLOAD = ObjectWorkload(

@@ -14,8 +14,8 @@ from splitbrain.checkers.protocol import Checker
 from splitbrain.harness.generator import Generator, repeat
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Option
 
 
 @dataclass(frozen=True)

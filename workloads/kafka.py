@@ -15,10 +15,10 @@ from splitbrain.checkers.protocol import Checker
 from splitbrain.harness import generator as gen
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history import Header
+from splitbrain.harness.history.infer_model import KAFKA_KEYS
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.vocabulary import KAFKA_KEYS
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Option
 from splitbrain.harness.randomness.streams import Random
 
 STEPS_MAX: Final = 4

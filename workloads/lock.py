@@ -17,8 +17,8 @@ from splitbrain.checkers.protocol import Checker
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending, each_thread
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Option
 from splitbrain.workloads.keys import keys_of
 
 

@@ -9,8 +9,8 @@ from splitbrain.checkers.protocol import Checker
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending, each_thread
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Option
 from splitbrain.workloads.keys import RotatingKeys, final_reads
 
 

@@ -10,8 +10,8 @@ from splitbrain.checkers.streaming import StreamingChecker
 from splitbrain.harness.generator import Generator
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Option
 
 
 @runtime_checkable

@@ -16,8 +16,8 @@ from splitbrain.checkers.datatypes import TotalQueue
 from splitbrain.checkers.datatypes.checker import linearizable_queue
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Option
 from splitbrain.workloads.keys import keys_of
 from splitbrain.workloads.objects import ObjectWorkload, object_options
 

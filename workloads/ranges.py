@@ -14,8 +14,8 @@ from typing import Any
 
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Option
 from splitbrain.harness.randomness.streams import Random
 from splitbrain.workloads.txn import TxnWorkload
 

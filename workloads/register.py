@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending, each_thread
 from splitbrain.harness.history import Header
-from splitbrain.harness.history.definition import is_pair
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.history.validate import is_pair
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Option
 from splitbrain.workloads.keys import RotatingKeys, final_reads
 
 if TYPE_CHECKING:  # `splitbrain run --help` loads this workload, and should not wait for NumPy and the checkers

@@ -12,8 +12,8 @@ from typing import Final
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending, delay, repeat, until_ok
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Option
 from splitbrain.workloads.keys import FINAL_RETRY_S, FINAL_TRIES, RotatingKeys
 from splitbrain.workloads.objects import ObjectWorkload, object_options
 

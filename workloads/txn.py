@@ -22,8 +22,8 @@ from splitbrain.harness.generator import BUSY, Context, Generator, Pending, each
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.scans import WRITES
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Option
 from splitbrain.workloads.keys import RotatingKeys
 
 

@@ -19,8 +19,8 @@ from splitbrain.checkers.protocol import Checker
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending, stagger, time_limit
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Option
 from splitbrain.harness.randomness.streams import Random
 
 KEYS: Final = tuple(f"k{number}" for number in range(10))

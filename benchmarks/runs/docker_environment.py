@@ -17,10 +17,10 @@ import sys
 import time
 from collections.abc import Awaitable, Callable
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
-from splitbrain.harness.errors import InfrastructureError
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
 OPTIONS = {option.name: option.default for option in SYSTEM.options}

@@ -7,12 +7,12 @@ The rates by wall time are only meaningful on an idle machine.
 
 import time
 
-from splitbrain.harness.search.candidates import Candidates
-from splitbrain.harness.search.executors import executor
-from splitbrain.harness.search.exploring import Task
-from splitbrain.harness.search.shrinking import shrink
-from splitbrain.harness.search.simulated import run_judged
-from splitbrain.harness.search.templates import feasible
+from splitbrain.harness.campaigns.executors import executor
+from splitbrain.harness.campaigns.explore.templates import feasible
+from splitbrain.harness.campaigns.explore.trial import Task
+from splitbrain.harness.runs.simulated import run_judged
+from splitbrain.harness.shrink.candidates import Candidates
+from splitbrain.harness.shrink.shrinker import shrink
 from splitbrain.harness.testing import plan_from
 
 KINDS = ("partition", "kill", "pause", "power")

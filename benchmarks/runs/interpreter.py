@@ -15,13 +15,13 @@ import tempfile
 import time
 from pathlib import Path
 
-from splitbrain.harness import clock
+from splitbrain.harness.base import clock
 from splitbrain.harness.generator import clients, limit, repeat
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.interpreter import Interpreter
 from splitbrain.harness.randomness.streams import Streams
+from splitbrain.harness.runs.interpreter import Interpreter
 
 
 class NoOpClient:

@@ -15,7 +15,7 @@ from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.randomness.streams import Streams
-from splitbrain.harness.search.simulated import run_judged
+from splitbrain.harness.runs.simulated import run_judged
 from splitbrain.harness.testing import plan_from
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 

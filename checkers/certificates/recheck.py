@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from splitbrain.checkers.certificates import Checks, GaveUpError
-from splitbrain.harness.deadline import TimeIsUp, call_within
+from splitbrain.harness.base.deadline import TimeIsUp, call_within
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Verdict
 

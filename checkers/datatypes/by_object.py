@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from splitbrain.checkers.datatypes.calls import Call, by_key, first_anomalies
 from splitbrain.checkers.datatypes.decision import Decision, Violation
 from splitbrain.checkers.protocol import SEARCH_ENDS, Budget
-from splitbrain.harness.deadline import TimeIsUp, call_within
+from splitbrain.harness.base.deadline import TimeIsUp, call_within
 from splitbrain.harness.history import History
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.verdict import Anomaly, Verdict

@@ -17,9 +17,9 @@ from splitbrain.checkers.datatypes.decision import Violation
 from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.wording import format_name
+from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
-from splitbrain.harness.memory import gc_paused
 
 
 @dataclass(frozen=True)

@@ -36,10 +36,10 @@ from splitbrain.checkers.datatypes.ranks import Placed, inversions, order
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.wording import APPLIED_TWICE, format_name, format_value
+from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER
 from splitbrain.harness.history.verdict import Anomaly, Verdict
-from splitbrain.harness.memory import gc_paused
 
 FS: Final = frozenset({"increment", "add", "read"})
 ADDS_SHOWN: Final = 4

@@ -38,9 +38,9 @@ from splitbrain.checkers.datatypes.ranks import Placed, inversions, order
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.wording import format_name
+from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
-from splitbrain.harness.memory import gc_paused
 
 EXCLUSION: Final = "mutual-exclusion"
 FENCING: Final = "fencing"

@@ -42,10 +42,10 @@ from splitbrain.checkers.datatypes.ranks import Placed, inversions, order
 from splitbrain.checkers.json_values import changed, thawed, token_of
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.wording import APPLIED_TWICE, format_name, format_times, format_value
+from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import NEVER
 from splitbrain.harness.history.verdict import Anomaly, Verdict
-from splitbrain.harness.memory import gc_paused
 
 GUARANTEE: Final = "linearizability"
 

@@ -14,7 +14,7 @@ from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.datatypes.model import IMPOSSIBLE, UNKNOWN, Model, observation
 from splitbrain.checkers.json_values import frozen
 from splitbrain.checkers.wording import format_value
-from splitbrain.harness.errors import PlanError, nearest
+from splitbrain.harness.base.errors import PlanError, nearest
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint

@@ -29,11 +29,11 @@ from splitbrain.checkers.datatypes.calls import Call, by_key, first_anomalies, f
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.wording import APPLIED_TWICE, format_count, format_name, format_times, format_value
+from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
+from splitbrain.harness.history.infer_model import DRAIN
 from splitbrain.harness.history.operations import FAIL, NEVER, OK
 from splitbrain.harness.history.verdict import Anomaly, Verdict
-from splitbrain.harness.history.vocabulary import DRAIN
-from splitbrain.harness.memory import gc_paused
 
 GUARANTEE: Final = "total-queue"
 

@@ -16,9 +16,9 @@ from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.wording import format_times, format_value
+from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Verdict
-from splitbrain.harness.memory import gc_paused
 
 
 @dataclass(frozen=True)

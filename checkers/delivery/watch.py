@@ -27,12 +27,12 @@ from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.wording import format_count, format_plain, format_value
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.base.errors import HistoryError
+from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import FINAL_READS, process_name
 from splitbrain.harness.history.operations import FAIL, NEVER
 from splitbrain.harness.history.verdict import Anomaly, Verdict
-from splitbrain.harness.memory import gc_paused
 
 _revision: Final = attrgetter("revision")
 

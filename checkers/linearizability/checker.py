@@ -30,11 +30,11 @@ from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.wording import describe_anomaly, describe_key
 from splitbrain.checkers.linearizability.zones import decide
 from splitbrain.checkers.protocol import SEARCH_ENDS, Budget, left_over
-from splitbrain.harness.deadline import TimeIsUp, call_within
+from splitbrain.harness.base.deadline import TimeIsUp, call_within
+from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.operations import OK
 from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict
-from splitbrain.harness.memory import gc_paused
 
 if TYPE_CHECKING:
     from splitbrain.checkers.certificates import Checks

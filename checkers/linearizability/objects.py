@@ -17,7 +17,7 @@ from splitbrain.checkers.json_values import frozen, thawed
 from splitbrain.checkers.linearizability.lines import Lines
 from splitbrain.checkers.linearizability.steps import ALTERED, NOWHERE, Rows, Steps, TooManyStatesError
 from splitbrain.checkers.wording import format_value
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.operations import NEVER
 

@@ -23,7 +23,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.linearizability.steps import Rows, Steps
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import Op

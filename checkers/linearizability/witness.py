@@ -26,7 +26,7 @@ from typing import Final
 from splitbrain.checkers.linearizability.depth_first import Dead
 from splitbrain.checkers.linearizability.frontier import Window, frontier, states_reached
 from splitbrain.checkers.linearizability.steps import Steps
-from splitbrain.harness import clock
+from splitbrain.harness.base import clock
 from splitbrain.harness.history.operations import NEVER
 
 EFFORT: Final = 10

@@ -38,8 +38,9 @@ from splitbrain.checkers.transactions.weak import Weak
 from splitbrain.checkers.transactions.witness import Shrinking
 from splitbrain.checkers.transactions.witness_wording import WitnessWords
 from splitbrain.checkers.transactions.wording import PHANTOM, Words
-from splitbrain.harness.deadline import TimeIsUp, call_within
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.base.deadline import TimeIsUp, call_within
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.levels import (
     CAUSAL,
@@ -57,7 +58,6 @@ from splitbrain.harness.history.levels import (
 )
 from splitbrain.harness.history.operations import OK
 from splitbrain.harness.history.verdict import Anomaly, Verdict
-from splitbrain.harness.memory import gc_paused
 
 ANOMALIES_MAX: Final = 100
 TIME_IS_UP: Final = "the time ran out before an order was found or ruled out"

@@ -36,16 +36,16 @@ from splitbrain.checkers.transactions.table import (
     Table,
     build_table,
 )
+from splitbrain.harness.base.memory import gc_paused, keep_pages
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.arranging import in_order
 from splitbrain.harness.history.columnar import completions
-from splitbrain.harness.history.definition import MODELS, MalformedError
 from splitbrain.harness.history.events import Events
 from splitbrain.harness.history.files import open_for_jumps, open_history
+from splitbrain.harness.history.normalize import in_order
 from splitbrain.harness.history.op import NEMESIS, Op, Version
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK, Operations
 from splitbrain.harness.history.reader import changed, cut_off, top_of, without_cut_line
-from splitbrain.harness.memory import gc_paused, keep_pages
+from splitbrain.harness.history.validate import MODELS, MalformedError
 
 BLOCK_BYTES: Final = 1 << 22
 INVOKE, SKIPPED = 3, 4

@@ -12,7 +12,7 @@ import resp_server
 from resp_client import RespClient
 
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.protocols import LinkShape
+from splitbrain.harness.interfaces.protocols import LinkShape
 
 
 class Resp:

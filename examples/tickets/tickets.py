@@ -20,8 +20,8 @@ from splitbrain.harness.generator.protocol import PENDING, Pending
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Option
 
 COUNTER = "tickets"
 

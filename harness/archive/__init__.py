@@ -2,6 +2,7 @@
 
 | file | holds |
 |---|---|
+| `store.py` | one directory per run, each file written atomically |
 | `record.py` | `Record`: one run in a few hundred bytes |
 | `index.py` | `store/index.jsonl`, a line per run, and how it is made again from the run directories |
 | `triage.py` | which findings are new, open, flaky, known, resolved or untested |

@@ -26,8 +26,8 @@ from typing import IO, Final
 import msgspec
 
 from splitbrain.harness.archive.record import Record
-from splitbrain.harness.errors import StoreError
-from splitbrain.harness.store import Run
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base.errors import StoreError
 
 INDEX: Final = "index.jsonl"
 RECORD: Final = "record.jsonl"

@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.harness.errors import StoreError, UsageError
+from splitbrain.harness.base.errors import StoreError, UsageError
 
 KNOWN: Final = "known.toml"
 

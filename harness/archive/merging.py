@@ -11,7 +11,7 @@ import msgspec
 
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.record import Record, name_night
-from splitbrain.harness.errors import StoreError, UsageError
+from splitbrain.harness.base.errors import StoreError, UsageError
 
 
 def merge_night(store: Path, sources: Sequence[Path]) -> list[Record]:

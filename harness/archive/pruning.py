@@ -26,11 +26,11 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Final, Literal
 
-from splitbrain.harness import clock
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.marks import Mark
 from splitbrain.harness.archive.record import Record
-from splitbrain.harness.errors import StoreError
+from splitbrain.harness.base import clock
+from splitbrain.harness.base.errors import StoreError
 
 _UNITS: Final = {
     "": ("runs", 1),

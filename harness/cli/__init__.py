@@ -79,22 +79,22 @@ def main(argv: Sequence[str] | None = None) -> int:
             return 0
         except (AttributeError, OSError):  # standard output is closed or full, which is handled below
             pass
-    from splitbrain.harness import ending, output
-    from splitbrain.harness.errors import SplitbrainError
+    from splitbrain.harness.base import output, shutdown
+    from splitbrain.harness.base.errors import SplitbrainError
 
     debug = "--debug" in arguments
     arguments = [argument for argument in arguments if argument != "--debug"]
-    ending.exit_code = 130
+    shutdown.exit_code = 130
     try:
         if argv is None:
             _prepare_process(arguments)
-        with output.guarded(), ending.sigterm_as_ctrl_c():
+        with output.guarded(), shutdown.sigterm_as_ctrl_c():
             return _dispatch(arguments)
     except SystemExit as shown:  # argparse exits after --help
         return int(shown.code or 0)
     except KeyboardInterrupt:
         _print_error("Interrupted.")
-        return ending.exit_code
+        return shutdown.exit_code
     except Exception as error:
         if debug:
             import traceback
@@ -114,7 +114,7 @@ def _usage() -> str:
 
 def _prepare_process(arguments: list[str]) -> None:
     """Set up streams and signals. Errors must be caught: an uncaught one exits with 1, which means a violation."""
-    from splitbrain.harness import ending, output
+    from splitbrain.harness.base import output, shutdown
     from splitbrain.harness.randomness import set_order
 
     output.reopen()
@@ -124,11 +124,11 @@ def _prepare_process(arguments: list[str]) -> None:
         atexit.register(gc.freeze)
     elif arguments[:1] and arguments[0] in SIMULATING:
         set_order.fix()
-    ending.watch()
+    shutdown.watch()
 
 
 def _dispatch(arguments: list[str]) -> int:
-    from splitbrain.harness.errors import UsageError, nearest
+    from splitbrain.harness.base.errors import UsageError, nearest
 
     if not arguments or arguments[0] in HELP:
         sys.stdout.write(_usage())
@@ -154,7 +154,7 @@ def _dispatch(arguments: list[str]) -> int:
 
 
 def _print_error(sentence: str) -> None:
-    from splitbrain.harness import output
+    from splitbrain.harness.base import output
 
     line = output.one_line(sentence)
     with output.guarded():

@@ -8,10 +8,10 @@ import webbrowser
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.archive.store import default_store, open_run
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.runs import judging
-from splitbrain.harness.store import default_store, open_run
 
 
 def build_parser() -> Parser:

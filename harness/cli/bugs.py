@@ -10,13 +10,12 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.harness import arguments
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.archive.store import create_folder, default_store
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.campaigns import batch_records, planted_bugs
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import batch_records
-from splitbrain.harness.search import planted_bugs
-from splitbrain.harness.store import create_folder, default_store
 
 
 def build_parser() -> Parser:

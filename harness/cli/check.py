@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness import arguments
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.errors import BudgetError
+from splitbrain.harness.base.errors import BudgetError
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.runs import checking, judging, suites
 from splitbrain.harness.runs.progress import progress
 

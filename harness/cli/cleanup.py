@@ -14,10 +14,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pkgutil import resolve_name
 
-from splitbrain.harness import arguments
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.environment_kind import CleanupRequest, all_environments, find_environment
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.interfaces.environment_kind import CleanupRequest, all_environments, find_environment
 
 
 def build_parser() -> Parser:

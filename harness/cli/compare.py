@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.archive.store import open_run
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.runs import judging, pages, records
-from splitbrain.harness.store import open_run
 
 if TYPE_CHECKING:
     from splitbrain.reports.comparison import Side

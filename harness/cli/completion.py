@@ -17,9 +17,9 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, Final
 
-from splitbrain.harness import registry
-from splitbrain.harness.arguments import Parser
+from splitbrain.harness.base import registry
 from splitbrain.harness.cli import COMMANDS, MODULES
+from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import planning
 

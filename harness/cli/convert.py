@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.errors import HistoryError, StoreError, UsageError
+from splitbrain.harness.base.errors import HistoryError, StoreError, UsageError
+from splitbrain.harness.interfaces.arguments import Parser
 
 FORMATS: Final = ("jsonl", "edn")
 

@@ -10,19 +10,19 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness import arguments
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.environment_kind import find_environment
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.output import Table
+from splitbrain.harness.archive.store import create_folder, create_run, default_store
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.output import Table
+from splitbrain.harness.campaigns import batch_records, planted_bugs
+from splitbrain.harness.campaigns.executors import executor
+from splitbrain.harness.campaigns.explore.campaign import Exploration
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.interfaces.environment_kind import find_environment
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import batch_records, planning
+from splitbrain.harness.runs import planning
 from splitbrain.harness.runs.preflight import preflight
-from splitbrain.harness.search import planted_bugs
-from splitbrain.harness.search.executors import executor
-from splitbrain.harness.search.exploration import Exploration
-from splitbrain.harness.search.keeping import keep_run
-from splitbrain.harness.store import create_folder, create_run, default_store
+from splitbrain.harness.shrink.keeping import keep_run
 
 DEFAULT_KINDS: Final = ("partition", "kill", "pause")
 
@@ -126,7 +126,7 @@ def _explore_bugs(given: Any, rest: Sequence[str]) -> int:
     if given.json:
         arguments.print_json(rows)
     else:
-        from splitbrain.harness.search.statistics import upper_bound
+        from splitbrain.harness.campaigns.statistics import upper_bound
         from splitbrain.reports.intervals import share_below
 
         correct = [row for row in rows if not row.bug]

@@ -14,9 +14,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness import registry
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.interfaces.arguments import Parser
 
 METADATA: Final = """[build-system]
 requires = ["setuptools>=77"]

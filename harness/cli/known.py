@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from splitbrain.harness.archive.marks import KNOWN
-from splitbrain.harness.arguments import Parser
+from splitbrain.harness.archive.store import default_store
+from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.runs import overview
-from splitbrain.harness.store import default_store
 
 
 def build_parser() -> Parser:

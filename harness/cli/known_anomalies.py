@@ -7,13 +7,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness import arguments
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.errors import InfrastructureError
-from splitbrain.harness.output import one_line
-from splitbrain.harness.search.known_anomalies.document import render_document
-from splitbrain.harness.search.known_anomalies.entries import select_entries
-from splitbrain.harness.search.known_anomalies.results import (
+from splitbrain.harness.archive.store import default_store
+from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.base.output import one_line
+from splitbrain.harness.campaigns.known_anomalies.document import render_document
+from splitbrain.harness.campaigns.known_anomalies.entries import select_entries
+from splitbrain.harness.campaigns.known_anomalies.results import (
     CONTROLS,
     Results,
     locked,
@@ -21,7 +20,8 @@ from splitbrain.harness.search.known_anomalies.results import (
     summarize,
     write_trials,
 )
-from splitbrain.harness.store import default_store
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.interfaces.arguments import Parser
 
 EPILOG: Final = """examples:
   splitbrain known-anomalies --list
@@ -77,7 +77,7 @@ def main(argv: Sequence[str]) -> int:
 
 def _complete(results: Results, store: Path) -> None:
     """Make the missing runs of one anomaly, and store each at once."""
-    from splitbrain.harness.search.known_anomalies.running import run_trial
+    from splitbrain.harness.campaigns.known_anomalies.running import run_trial
 
     with locked(store, results.entry):
         results.trials = read_trials(store, results.entry)  # another process may have added some

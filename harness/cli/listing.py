@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness import registry
-from splitbrain.harness.arguments import Parser, add_store
-from splitbrain.harness.errors import PlanError, UsageError
-from splitbrain.harness.output import one_line
-from splitbrain.harness.store import Run, default_store
+from splitbrain.harness.archive.store import Run, default_store
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import PlanError, UsageError
+from splitbrain.harness.base.output import one_line
+from splitbrain.harness.interfaces.arguments import Parser, add_store
 
 THINGS: Final = ("systems", "workloads", "faults", "checkers", "models", "environments", "runs")
 

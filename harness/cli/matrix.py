@@ -9,12 +9,12 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness import arguments
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.environment_kind import all_environments
-from splitbrain.harness.runs import batch_records
-from splitbrain.harness.search.table import ROWS, MatrixRunner, TableOptions
-from splitbrain.harness.store import create_folder, default_store
+from splitbrain.harness.archive.store import create_folder, default_store
+from splitbrain.harness.campaigns import batch_records
+from splitbrain.harness.campaigns.matrix import ROWS, MatrixRunner, TableOptions
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.interfaces.environment_kind import all_environments
 
 
 def build_parser() -> Parser:

@@ -6,15 +6,16 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from splitbrain.harness import arguments, clock
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.marks import KNOWN, find_marks, read_marks
 from splitbrain.harness.archive.record import Record, name_faults, name_night
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.environment_kind import environment_traits
-from splitbrain.harness.runs import night_summary, records
+from splitbrain.harness.base import clock
+from splitbrain.harness.campaigns import night_summary, nightly
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.runs import records
 from splitbrain.harness.runs.progress import progress
-from splitbrain.harness.search import nights
 
 
 def build_parser() -> Parser:
@@ -38,14 +39,14 @@ def main(argv: Sequence[str]) -> int:
     given.known = given.known or find_marks(given.file)
     read_marks(given.known)  # refuse a broken file now, not after hours of runs
     began = clock.utc_now()
-    plans = nights.plans_of(nights.read_night(given.file), rest, nights.first_seed(began.date()))
+    plans = nightly.plans_of(nightly.read_night(given.file), rest, nightly.first_seed(began.date()))
     combinations = {(records.configuration_of(plan).key, name_faults(plan.nemesis)) for plan in plans}
     night = name_night(began, combinations, index.read(given.store))
     all_simulated = all(environment_traits(plan.on).is_simulated for plan in plans)
     jobs = given.jobs or (os.cpu_count() or 1 if all_simulated else 1)
     made: list[Record] = []
     with progress(f"{len(plans)} runs") as show:
-        for number, record in enumerate(nights.run_night(plans, given.store, night, jobs), 1):
+        for number, record in enumerate(nightly.run_night(plans, given.store, night, jobs), 1):
             made += [record] if record else []
             show(f"{number} of {len(plans)} runs are done")
     code = night_summary.finish_night(night, made, given)

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness import arguments
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.search.replaying import render_trace, replay
-from splitbrain.harness.store import open_run
+from splitbrain.harness.archive.store import open_run
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.shrink.replay import render_trace, replay
 
 
 def build_parser() -> Parser:

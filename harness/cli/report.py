@@ -6,11 +6,11 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.archive.store import open_run
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.runs import checking, judging
 from splitbrain.harness.runs.progress import progress
-from splitbrain.harness.store import open_run
 
 
 def build_parser() -> Parser:

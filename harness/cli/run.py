@@ -15,9 +15,9 @@ def main(argv: Sequence[str]) -> int:
         sys.stdout.write(parts.plan.to_json().decode() + "\n")
         return 0
     from splitbrain.harness.archive.marks import find_marks
+    from splitbrain.harness.archive.store import default_store
     from splitbrain.harness.runs import judging, overview
     from splitbrain.harness.runs.run import run_plan
-    from splitbrain.harness.store import default_store
 
     store = given.store or default_store()
     run, result, story = run_plan(parts, store, base_image=given.base_image, quiet=given.json, twice=given.twice)

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness import arguments
-from splitbrain.harness.arguments import Parser
+from splitbrain.harness.archive.store import default_store
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.scenario.language import read_scenario
 from splitbrain.harness.runs.scenarios import play_scenario
-from splitbrain.harness.scenario.language import read_scenario
-from splitbrain.harness.store import default_store
 
 
 def build_parser() -> Parser:

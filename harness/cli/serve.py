@@ -13,10 +13,10 @@ from urllib.parse import parse_qs, unquote, urlsplit
 import msgspec
 
 from splitbrain.harness.archive.marks import KNOWN
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.errors import InfrastructureError, SplitbrainError, UsageError
+from splitbrain.harness.archive.store import Run, default_store, open_run
+from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError, UsageError
+from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.runs import overview
-from splitbrain.harness.store import Run, default_store, open_run
 
 HOST: Final = "127.0.0.1"
 BODY_MAX: Final = 10_000

@@ -10,19 +10,19 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness import arguments
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.archive.store import default_store
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.output import Table
+from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.history.verdict import Anomaly
-from splitbrain.harness.output import Table
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import judging
-from splitbrain.harness.search import planted_bugs
-from splitbrain.harness.search.keeping import exact_plan_of, keep_shrunk
-from splitbrain.harness.search.shrink_run import choose_anomalies, run_repeatedly, shrink_run
-from splitbrain.harness.search.shrinking import Shrunk
-from splitbrain.harness.search.simulated import run_judged
-from splitbrain.harness.store import default_store
+from splitbrain.harness.runs.simulated import run_judged
+from splitbrain.harness.shrink.keeping import exact_plan_of, keep_shrunk
+from splitbrain.harness.shrink.shrink_run import choose_anomalies, run_repeatedly, shrink_run
+from splitbrain.harness.shrink.shrinker import Shrunk
 
 SEARCH_LIMIT: Final = 60
 STORY_LINES_MAX: Final = 60

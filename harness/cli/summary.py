@@ -8,8 +8,8 @@ from pathlib import Path
 
 from splitbrain.harness.archive.marks import KNOWN
 from splitbrain.harness.archive.merging import merge_night, read_source
-from splitbrain.harness.arguments import Parser
-from splitbrain.harness.runs import night_summary
+from splitbrain.harness.campaigns import night_summary
+from splitbrain.harness.interfaces.arguments import Parser
 
 
 def build_parser() -> Parser:

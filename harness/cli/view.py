@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from splitbrain.harness.arguments import Parser
+from splitbrain.harness.archive.store import default_store, open_run
+from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli.browse import open_page
 from splitbrain.harness.cli.compare import read_side
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.runs import judging, overview
-from splitbrain.harness.store import default_store, open_run
 
 if TYPE_CHECKING:
     from splitbrain.reports.viewer.app import Viewer

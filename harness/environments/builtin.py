@@ -1,12 +1,12 @@
 """The built-in environments, as the entry points in pyproject.toml name them."""
 
-from splitbrain.harness.environment_kind import EnvironmentKind
+from splitbrain.harness.interfaces.environment_kind import EnvironmentKind
 
 simulated = EnvironmentKind(
     "The real server code in one process, on simulated network, disks and clocks, decided by the seed.",
     f"{__package__}.simulation.environment:SimEnvironment",
     takes=("seed",),
-    system_type="splitbrain.harness.protocols:Simulated",
+    system_type="splitbrain.harness.interfaces.protocols:Simulated",
     unsuitable="cannot run in the simulation",
     examine=f"{__package__}.doctor:examine_simulation",
     is_simulated=True,
@@ -23,7 +23,7 @@ docker = EnvironmentKind(
 local = EnvironmentKind(
     "Plain processes of this machine, with network namespaces where the kernel allows.",
     f"{__package__}.local.environment:LocalEnvironment",
-    system_type="splitbrain.harness.protocols:Launchable",
+    system_type="splitbrain.harness.interfaces.protocols:Launchable",
     unsuitable="does not run as a plain process",
     examine=f"{__package__}.doctor:examine_local",
     clean=f"{__package__}.cleaning:clean_local",
@@ -31,7 +31,7 @@ local = EnvironmentKind(
 ssh = EnvironmentKind(
     "Your own machines, reached with your SSH keys.",
     f"{__package__}.ssh.environment:SshEnvironment",
-    system_type="splitbrain.harness.protocols:Installable",
+    system_type="splitbrain.harness.interfaces.protocols:Installable",
     unsuitable="cannot be installed over SSH",
     examine=f"{__package__}.doctor:examine_machines",
     clean=f"{__package__}.cleaning:clean_remote",

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from splitbrain.harness.environment_kind import CleanupRequest
+from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.environments import ledger
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.interfaces.environment_kind import CleanupRequest
 
 
 def clean_local(request: CleanupRequest) -> Iterable[str]:

@@ -26,7 +26,7 @@ def checked_path(path: str) -> str:
 
 
 class RealDisk:
-    """Implements `harness.protocols.Disk`."""
+    """Implements `harness.interfaces.protocols.Disk`."""
 
     def __init__(self, root: Path) -> None:
         self._root = root

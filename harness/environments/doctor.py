@@ -22,9 +22,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from splitbrain.harness.environment_kind import all_environments, find_environment
-from splitbrain.harness.errors import InfrastructureError
-from splitbrain.harness.protocols import Environment, Tunable
+from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.interfaces.environment_kind import all_environments, find_environment
+from splitbrain.harness.interfaces.protocols import Environment, Tunable
 
 if TYPE_CHECKING:
     from docker import DockerClient

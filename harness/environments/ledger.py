@@ -32,9 +32,9 @@ from typing import IO, Final, Literal
 
 import msgspec
 
-from splitbrain.harness import commands
-from splitbrain.harness.clock import sleep_s
-from splitbrain.harness.errors import InfrastructureError
+from splitbrain.harness.base import commands
+from splitbrain.harness.base.clock import sleep_s
+from splitbrain.harness.base.errors import InfrastructureError
 
 Kind = Literal["link", "namespace", "folder"]
 NO_RUN: Final = "work"

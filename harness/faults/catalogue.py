@@ -13,13 +13,13 @@ from contextlib import suppress
 from types import MappingProxyType
 from typing import Final
 
-from splitbrain.harness import registry
-from splitbrain.harness.errors import MissingDriverError, PlanError, nearest
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import MissingDriverError, PlanError, nearest
 from splitbrain.harness.faults.fault import INTERFACES, FaultKind
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import validate
+from splitbrain.harness.interfaces.protocols import ChangesMembers
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import ChangesMembers
 
 NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 

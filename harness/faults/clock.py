@@ -15,9 +15,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from splitbrain.harness.errors import InfrastructureError
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, each, repeat_until_lifted
-from splitbrain.harness.protocols import Clocks, DriftsClocks
+from splitbrain.harness.interfaces.protocols import Clocks, DriftsClocks
 
 MILLISECOND_NS: Final = 1_000_000
 JUMP_MS: Final = (20, 5_000)

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, describe_nodes, each
-from splitbrain.harness.protocols import BreaksDisks, Processes
+from splitbrain.harness.interfaces.protocols import BreaksDisks, Processes
 from splitbrain.harness.randomness.streams import Streams
 
 DAMAGES: Final = {"truncate": 4096, "bitflip": 8}

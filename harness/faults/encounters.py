@@ -15,8 +15,8 @@ import asyncio
 from collections.abc import Mapping, Sequence, Set
 from typing import Any, Final, Protocol, runtime_checkable
 
-from splitbrain.harness.errors import InfrastructureError
-from splitbrain.harness.protocols import Cluster
+from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.interfaces.protocols import Cluster
 
 GRACE_S: Final = 1.0
 

@@ -17,9 +17,9 @@ from dataclasses import dataclass, field
 from typing import Any, Final, Protocol, TypeVar, runtime_checkable
 
 from splitbrain.harness.faults.targets import Scene
+from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.planned import PlannedFault
-from splitbrain.harness.protocols import Cluster
+from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.randomness.streams import Random
 
 Answer = TypeVar("Answer")
@@ -114,7 +114,7 @@ class FaultKind:
 
     Attributes:
         summary: What it does, in a few words.
-        needs: Fault interfaces and their capabilities (`harness.protocols.CAPABILITIES`); "membership" if the system
+        needs: Fault interfaces and their capabilities (`interfaces.protocols.CAPABILITIES`); "membership" if the system
             must be able to change its members; "system NAME" if the fault belongs to one system.
         make: Creates the fault.
         holds: Whether it controls a node's process. A second such fault on the same node could not be proven.

@@ -17,7 +17,7 @@ from typing import Final, Protocol, runtime_checkable
 from msgspec.structs import asdict
 
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
-from splitbrain.harness.protocols import ClogsLinks, Cut, LinkShape, Net, ShapesLinks
+from splitbrain.harness.interfaces.protocols import ClogsLinks, Cut, LinkShape, Net, ShapesLinks
 
 RoundTrips = Sequence[float | None]
 """Milliseconds; None for a probe that never came back."""

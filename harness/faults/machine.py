@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, describe_nodes, each
-from splitbrain.harness.protocols import FreezesMachines, LimitsProcesses, Processes, TellsLimits
+from splitbrain.harness.interfaces.protocols import FreezesMachines, LimitsProcesses, Processes, TellsLimits
 
 CPU_SHARES: Final = (0.02, 0.3)
 """Range of the CPU limit, as a fraction of one core. Drawn log-uniformly."""

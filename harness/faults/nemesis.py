@@ -20,10 +20,10 @@ from splitbrain.harness.history.circumstances import OLD_LEADER, Situation
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.interfaces.product_protocol import GoesOffline
+from splitbrain.harness.interfaces.protocols import Cluster, System, TellsSituation
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.planned import THERE, PlannedFault
-from splitbrain.harness.product_protocol import GoesOffline
-from splitbrain.harness.protocols import Cluster, System, TellsSituation
+from splitbrain.harness.plan.script import THERE, PlannedFault
 from splitbrain.harness.randomness.streams import Streams
 
 Look = Callable[[], Awaitable[Situation]]

@@ -14,8 +14,8 @@ from typing import Final
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
 from splitbrain.harness.faults.shapes import Shape, draw, exactly
 from splitbrain.harness.faults.targets import Scene, resolve, resolve_cuts
-from splitbrain.harness.product_protocol import NamesPorts
-from splitbrain.harness.protocols import Cut, CutsPorts, Net, ProbesPorts
+from splitbrain.harness.interfaces.product_protocol import NamesPorts
+from splitbrain.harness.interfaces.protocols import Cut, CutsPorts, Net, ProbesPorts
 
 HEAL_RETRIES: Final = 5
 """How often to probe a link again that stays silent after healing."""

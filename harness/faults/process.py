@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any, Final
 
-from splitbrain.harness.errors import InfrastructureError
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import (
     Evidence,
     FaultContext,
@@ -19,7 +19,7 @@ from splitbrain.harness.faults.fault import (
     each,
     repeat_until_lifted,
 )
-from splitbrain.harness.protocols import Disks, Processes, ProcessState, StopsProcesses
+from splitbrain.harness.interfaces.protocols import Disks, Processes, ProcessState, StopsProcesses
 
 UPTIME_S: Final = (0.2, 1.5)
 """Range of the time between two restarts of a crash loop or a rolling restart."""

@@ -9,7 +9,7 @@ import contextlib
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.errors import InfrastructureError
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import (
     ChoosesTargets,
     Evidence,

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from itertools import combinations
 from typing import Final
 
-from splitbrain.harness.protocols import Cut
+from splitbrain.harness.interfaces.protocols import Cut
 from splitbrain.harness.randomness.streams import Random
 
 SHAPES: Final = ("auto", "halves", "random-halves", "isolate", "blocks", "majorities-ring", "bridge", "one-way")

@@ -13,10 +13,10 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Final
 
-from splitbrain.harness.errors import PlanError, nearest
+from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.history.circumstances import OLD_LEADER
 from splitbrain.harness.history.holders import LOCK_HOLDER
-from splitbrain.harness.protocols import Cut
+from splitbrain.harness.interfaces.protocols import Cut
 from splitbrain.harness.randomness.streams import Random
 
 

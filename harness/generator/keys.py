@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.errors import SplitbrainError
+from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.generator.choice import Offers
 from splitbrain.harness.generator.lift import Next, ask, tell
 from splitbrain.harness.generator.protocol import BUSY, Context, Generator

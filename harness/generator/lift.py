@@ -11,7 +11,7 @@ from typing import Any, TypeAlias, cast
 
 import msgspec
 
-from splitbrain.harness.errors import SplitbrainError
+from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.generator.protocol import BUSY, Context, Generator, Pending, Step
 from splitbrain.harness.history.op import Op
 

@@ -16,7 +16,7 @@ from typing import Final
 
 import msgspec
 
-from splitbrain.harness.errors import SplitbrainError
+from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.generator.context import ThreadContext
 from splitbrain.harness.generator.lift import ask, at, tell
 from splitbrain.harness.generator.protocol import BUSY, Generator, Pending

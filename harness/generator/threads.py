@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import msgspec
 
-from splitbrain.harness.errors import SplitbrainError
+from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.generator.choice import Offers
 from splitbrain.harness.generator.lift import Next, ask, tell
 from splitbrain.harness.generator.protocol import BUSY, Allowed, Context, Generator

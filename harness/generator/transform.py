@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 
 import msgspec
 
-from splitbrain.harness.errors import SplitbrainError
+from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.generator.lift import Next, Wrapper, ask, tell
 from splitbrain.harness.generator.protocol import Context, Generator, Pending
 from splitbrain.harness.history.op import Op

@@ -13,9 +13,9 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.history.definition import EventCheck
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.validate import EventCheck
 
 MALFORMED: Final = "malformed-answer: "
 

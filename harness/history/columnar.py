@@ -13,7 +13,7 @@ number goes to which column. All numbers of a block are then parsed in one call.
 Four checks guard the shortcut: digits occur only in numbers or at the end of a word, the block has as many numbers as
 its shapes have slots, those numbers have as many digits as were deleted, and `index` counts the lines.
 
-Only histories that are certainly well-formed (`harness.history.definition`) are returned. All others, including
+Only histories that are certainly well-formed (`harness.history.validate`) are returned. All others, including
 truncated files, are left to the plain reader, which can explain what is wrong.
 """
 
@@ -32,17 +32,17 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.harness.history.arranging import in_order
-from splitbrain.harness.history.definition import Event, EventCheck, MalformedError, check_header
+from splitbrain.harness.base.memory import gc_paused, keep_pages
 from splitbrain.harness.history.events import Events
 from splitbrain.harness.history.files import open_for_jumps
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.history import History
+from splitbrain.harness.history.infer_model import model_of
+from splitbrain.harness.history.normalize import in_order
 from splitbrain.harness.history.op import NEMESIS, Op, OpType
 from splitbrain.harness.history.operations import INFO, NEVER, Interner, Operations
+from splitbrain.harness.history.validate import Event, EventCheck, MalformedError, check_header
 from splitbrain.harness.history.values import ABSENT, NUMBER, OTHER, PAIR, SILENT, Values, ranks
-from splitbrain.harness.history.vocabulary import model_of
-from splitbrain.harness.memory import gc_paused, keep_pages
 
 Numbers = NDArray[np.int64]
 
@@ -477,7 +477,7 @@ def _read(path: Path, start: int, header: Header) -> History | None:
 
 
 def _is_certain(columns: _Block, faults: NDArray[np.bool_], reader: _Reader, header: Header) -> bool:
-    """Whether the events are in order and well-formed, so that `harness.history.arranging` has nothing to do."""
+    """Whether the events are in order and well-formed, so that `harness.history.normalize` has nothing to do."""
     if "index" in columns.columns:
         index = columns.columns.pop("index")
         index = np.where(index == _ROW, np.arange(len(index)), index)

@@ -24,9 +24,9 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.base.errors import HistoryError
+from splitbrain.harness.history.infer_model import DRAIN
 from splitbrain.harness.history.op import Op, canonical
-from splitbrain.harness.history.vocabulary import DRAIN
 
 
 def drained(events: Sequence[Op]) -> list[Op]:

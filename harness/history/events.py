@@ -11,9 +11,9 @@ from weakref import finalize
 
 import msgspec
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.base.errors import HistoryError
+from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.memory import gc_paused
 
 _OPS: Final = msgspec.json.Decoder(Op)
 

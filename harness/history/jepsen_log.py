@@ -21,9 +21,9 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.history.definition import Event
 from splitbrain.harness.history.edn import EdnError, read_edn
 from splitbrain.harness.history.op import NEMESIS
+from splitbrain.harness.history.validate import Event
 
 _EVENT: Final = re.compile(
     r"^.*?\bjepsen\.util\b[\s:-]+(?P<process>\d+|:nemesis)\s+"

@@ -6,8 +6,8 @@
     read_history(Path("history.edn"))                       Jepsen's
     read_history(Path("etcd_002.log"))                      the log of Jepsen's util, as Porcupine keeps its registers
 
-The format is detected from the content, and any of them may be compressed with gzip. `harness.history.arranging`
-normalizes the events and `harness.history.definition` validates them. One malformed line rejects the whole file,
+The format is detected from the content, and any of them may be compressed with gzip. `harness.history.normalize`
+normalizes the events and `harness.history.validate` validates them. One malformed line rejects the whole file,
 because skipping events could cause false violations. The exception is a truncated last line, which is how a killed run
 ends: it is dropped, and `History.truncated` says so.
 
@@ -27,9 +27,14 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history import arranging
-from splitbrain.harness.history.definition import (
+from splitbrain.harness.base.errors import HistoryError
+from splitbrain.harness.history import normalize
+from splitbrain.harness.history.files import NAMES, open_history, read_content, size_of
+from splitbrain.harness.history.header import Header
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.infer_model import model_of
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.validate import (
     UNREADABLE,
     Broken,
     Event,
@@ -47,11 +52,6 @@ from splitbrain.harness.history.definition import (
     op_of,
     shown,
 )
-from splitbrain.harness.history.files import NAMES, open_history, read_content, size_of
-from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.vocabulary import model_of
 
 _STRING_KEYS: Final = re.compile(rb'[\[(]?\s*\{\s*"(?:[^"\\]|\\.)*"(?:\s*:(?!true|false|null)[a-zA-Z]|\s+[^\s:])')
 """Tells an EDN map with string keys from JSON: its first key is followed by a keyword, or by no colon at all."""
@@ -336,9 +336,9 @@ def _build_history(file: _File, header: Header) -> History:
         _LineError: The history is malformed.
     """
     try:
-        events = arranging.with_keys(arranging.with_names(arranging.order(file.events)))
-        events, unordered = arranging.with_invocations(events)
-    except arranging.ArrangementError as error:
+        events = normalize.with_keys(normalize.with_names(normalize.order(file.events)))
+        events, unordered = normalize.with_invocations(events)
+    except normalize.ArrangementError as error:
         raise _LineError(*file.broken or (file.line(error.index), error)) from error
     if file.broken and any(event.index != position for position, event in enumerate(events)):
         raise _LineError(*file.broken)  # the events were reordered, so other errors may be due to the unread rest
@@ -363,7 +363,7 @@ def _validate(file: _File, events: list[Event], header: Header) -> tuple[list[Op
         try:
             valid = check.take(event)
         except MalformedError as error:
-            separated = arranging.apart(events) if isinstance(error, OverlapError) else None
+            separated = normalize.apart(events) if isinstance(error, OverlapError) else None
             if separated is None:
                 raise _LineError(file.line(event.index), error) from error
             return _validate(file, separated, header)

@@ -21,7 +21,7 @@ from typing import BinaryIO, Final
 
 import msgspec
 
-from splitbrain.harness.errors import StoreError
+from splitbrain.harness.base.errors import StoreError
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 

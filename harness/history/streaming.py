@@ -5,7 +5,7 @@
         ...
     stream.truncated               # known at the end
 
-Events are validated by `harness.history.definition`, as in every reader. Anything that needs the whole file, such as an
+Events are validated by `harness.history.validate`, as in every reader. Anything that needs the whole file, such as an
 `index` that contradicts the order of the lines, ends the stream with a `StreamError`.
 
 Limits: one block of BLOCK_BYTES, its events, and one entry per process are in memory.
@@ -20,8 +20,12 @@ from typing import Any, BinaryIO, Final
 
 import msgspec
 
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history.definition import (
+from splitbrain.harness.base.errors import HistoryError
+from splitbrain.harness.history.files import open_history
+from splitbrain.harness.history.header import Header
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.reader import changed, cut_off, file_of, line_of, top_of, without_cut_line
+from splitbrain.harness.history.validate import (
     Event,
     EventCheck,
     MalformedError,
@@ -31,10 +35,6 @@ from splitbrain.harness.history.definition import (
     op_of,
     shows_keys,
 )
-from splitbrain.harness.history.files import open_history
-from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.reader import changed, cut_off, file_of, line_of, top_of, without_cut_line
 
 BLOCK_BYTES: Final = 4 << 20
 
@@ -144,7 +144,7 @@ class EventStream:
         return msgspec.structs.replace(event, index=self.count)
 
     def _needs_whole_file(self, event: Event, error: MalformedError) -> bool:
-        """Whether `harness.history.arranging` might resolve this error, given the whole file."""
+        """Whether `harness.history.normalize` might resolve this error, given the whole file."""
         alone = event.process == -1 and event.type != "invoke"
         return alone or isinstance(error, SequenceError) or (event.key is None and is_pair(event.value))
 

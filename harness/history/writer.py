@@ -17,9 +17,9 @@ from typing import Any, BinaryIO, Final
 
 import msgspec
 
-from splitbrain.harness.history.definition import shows_keys
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.history.validate import shows_keys
 
 _KEYWORD: Final = re.compile(r"[A-Za-z*+!_?<>=.&%$|-][\w*+!?<>=.&%$|/#-]*\Z", re.ASCII)
 TUPLE: Final = "jepsen.independent/tuple"

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.product_protocol import Members, Node, Patience, Start, Status
+from splitbrain.harness.interfaces.product_protocol import Members, Node, Patience, Start, Status
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.products.faults import fail_over_fault, product_fault
 from splitbrain.harness.products.http import Http
 from splitbrain.harness.products.key_value import KeyValue, Refused
@@ -11,7 +12,6 @@ from splitbrain.harness.products.product import Product
 from splitbrain.harness.products.promises import Break, PromiseTable, stale_reads
 from splitbrain.harness.products.recipes import Recipe, apt, go_module, maven, wheel
 from splitbrain.harness.products.sql import Sql
-from splitbrain.harness.protocols import Option
 
 __all__ = [
     "Break",

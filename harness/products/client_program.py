@@ -20,7 +20,7 @@ from typing import Any, Final, Literal, cast
 
 import msgspec
 
-from splitbrain.harness import commands
+from splitbrain.harness.base import commands
 from splitbrain.harness.history.op import Op, Version
 
 STDIN, STDOUT, STDERR = range(3)

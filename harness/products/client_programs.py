@@ -15,13 +15,13 @@ from collections import Counter
 from collections.abc import Coroutine, Mapping
 from typing import Any, Final, Protocol
 
-from splitbrain.harness.environment_kind import environment_traits
-from splitbrain.harness.errors import PlanError, SetupError
+from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.interfaces.protocols import Cluster, Option
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_program import LOG, ClientProgram, NoAnswerError, complete, lacks_result
 from splitbrain.harness.products.product import Product
-from splitbrain.harness.protocols import Cluster, Option
 
 CLIENT: Final = Option("client", "", 'the client, a program in any language: "python3 client.py"')
 OPEN_S: Final = 30.0
@@ -173,7 +173,7 @@ def format_address(host: str, port: int) -> str:
 
 
 class ProgramClient:
-    """Implements `Client` of `harness.protocols` on a program."""
+    """Implements `Client` of `harness.interfaces.protocols` on a program."""
 
     def __init__(self, programs: ClientPrograms, cluster: Cluster, home: str, options: Mapping[str, Any]) -> None:
         self._programs, self._cluster, self._home, self._options = programs, cluster, home, options

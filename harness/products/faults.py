@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from splitbrain.harness import registry
+from splitbrain.harness.base import registry
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, each
 from splitbrain.harness.faults.links import links_of
+from splitbrain.harness.interfaces.protocols import Net
 from splitbrain.harness.products.product import Product
 from splitbrain.harness.products.threads import call
-from splitbrain.harness.protocols import Net
 
 
 def product_fault(

@@ -11,11 +11,11 @@ from msgspec.structs import replace
 
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.scans import SCANS
-from splitbrain.harness.protocols import Client
+from splitbrain.harness.interfaces.protocols import Client
 
 
 class FreshKeys:
-    """Implements `Client` of `harness.protocols`."""
+    """Implements `Client` of `harness.interfaces.protocols`."""
 
     def __init__(self, client: Client, prefix: str) -> None:
         self._client, self._prefix = client, prefix

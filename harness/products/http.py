@@ -13,7 +13,7 @@ import json
 from http.client import HTTPConnection, HTTPException
 from typing import Any
 
-from splitbrain.harness.product_protocol import Node
+from splitbrain.harness.interfaces.product_protocol import Node
 
 
 class Http:

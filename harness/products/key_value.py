@@ -26,10 +26,10 @@ import msgspec
 
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.scans import SCANS, WRITES, select_rows
-from splitbrain.harness.product_protocol import Members
+from splitbrain.harness.interfaces.product_protocol import Members
+from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.products.product import Product
 from splitbrain.harness.products.threads import call
-from splitbrain.harness.protocols import Cluster
 
 MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that it can still tell `fail` from `info`."""
@@ -79,7 +79,7 @@ class KeyValue(Product):
 
 
 class KeyValueClient:
-    """Implements `harness.protocols.Client` on `Store`."""
+    """Implements `harness.interfaces.protocols.Client` on `Store`."""
 
     def __init__(self, product: KeyValue, members: Members, home: str, options: Mapping[str, Any]) -> None:
         self._product, self._members, self._home, self._options = product, members, home, options

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from splitbrain.harness.product_protocol import Node
+from splitbrain.harness.interfaces.product_protocol import Node
+from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.products.product import Product
 from splitbrain.harness.products.threads import call
-from splitbrain.harness.protocols import Cluster
 
 
 class Elastic(Product):
-    """Implements `ChangesMembers` of `harness.protocols`."""
+    """Implements `ChangesMembers` of `harness.interfaces.protocols`."""
 
     def list_members(self, leader: Node) -> Any:
         """Ask the leader for the members, and return each member's id by its host."""

@@ -17,15 +17,15 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Self
 
-from splitbrain.harness import commands
-from splitbrain.harness.environment_kind import environment_traits
-from splitbrain.harness.errors import PlanError, SetupError
+from splitbrain.harness.base import commands
+from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.interfaces.product_protocol import HasAliases, Members, Node, Patience, Start
+from splitbrain.harness.interfaces.protocols import Cluster, Option
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.product_protocol import HasAliases, Members, Node, Patience, Start
 from splitbrain.harness.products.client_programs import format_address
 from splitbrain.harness.products.product import Product
-from splitbrain.harness.protocols import Cluster, Option
 
 Addresses = Mapping[str, tuple[str, int]]
 SSH_FOLDER: Final = "/opt/splitbrain"
@@ -77,7 +77,7 @@ def find_named_node(output: str, names: Mapping[str, Sequence[str]]) -> str | No
 
 
 class OwnServer(Product):
-    """A product that shell commands describe. Also implements `Launchable` and `Installable` of `harness.protocols`.
+    """A product that shell commands describe. Also implements `Launchable` and `Installable` of `interfaces.protocols`.
 
     Attributes:
         settings: The options of the plan.

@@ -17,10 +17,9 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any, ClassVar, Final, Self
 
-from splitbrain.harness.errors import PlanError, SetupError
+from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.history.circumstances import Situation
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.product_protocol import (
+from splitbrain.harness.interfaces.product_protocol import (
     HasImage,
     HasMembers,
     Members,
@@ -30,9 +29,10 @@ from splitbrain.harness.product_protocol import (
     Status,
     members_at,
 )
+from splitbrain.harness.interfaces.protocols import Client, Cluster, Option
+from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.recipes import Recipe
 from splitbrain.harness.products.threads import call
-from splitbrain.harness.protocols import Client, Cluster, Option
 
 STATUS_S: Final = 1.0
 """How long a node may take to report its status."""
@@ -41,7 +41,7 @@ EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
 
 
 class Product:
-    """Implements `System`, `TellsSituation` and `Announcing` of `harness.protocols` for a product.
+    """Implements `System`, `TellsSituation` and `Announcing` of `harness.interfaces.protocols` for a product.
 
     Attributes:
         name: The name of its entry point.

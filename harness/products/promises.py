@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from splitbrain.harness.matrix.promise import Configuration, Faults, Promise, Scenario, Statement
+from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, Promise, Scenario, Statement
 from splitbrain.harness.plan import Setting
 
 GUARANTEES: Final = ("linearizability", "durability", "read-your-writes", "monotonic-reads", "transactions")
@@ -51,7 +51,7 @@ def stale_reads(**options: Collection[Setting]) -> Break:
 
 
 class PromiseTable:
-    """Implements `harness.matrix.Promises`.
+    """Implements `harness.interfaces.matrix.Promises`.
 
     Args:
         dimensions: The options that matter, each with its values, safest first.

@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness import commands
+from splitbrain.harness.base import commands
 
 FETCH_S: Final = 900
 INSTALL: Final = """ARG BASE

@@ -20,9 +20,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from splitbrain.harness.history.scans import COMPARISONS, SCANS, WRITES
-from splitbrain.harness.product_protocol import Members, Node
+from splitbrain.harness.interfaces.product_protocol import Members, Node
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.products.key_value import KeyValue, Refused
-from splitbrain.harness.protocols import Option
 
 TABLE: Final = "CREATE TABLE IF NOT EXISTS splitbrain (k varchar(100) PRIMARY KEY, v text NOT NULL, n bigint NOT NULL)"
 READ: Final = "SELECT v, n FROM splitbrain WHERE k = %s"

@@ -25,7 +25,7 @@ from collections.abc import Callable, Mapping, Sequence
 from random import Random  # noqa: TID251 - only as a base class; streams.py imports this module
 from typing import Any, Final
 
-from splitbrain.harness.errors import PlanError
+from splitbrain.harness.base.errors import PlanError
 
 MASK: Final = (1 << 64) - 1
 GOLDEN: Final = 0x9E3779B97F4A7C15

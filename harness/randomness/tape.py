@@ -27,7 +27,7 @@ from dataclasses import dataclass, replace
 from random import Random  # noqa: TID251 - only as a base class; streams.py imports this module
 from typing import Any, Final, NamedTuple
 
-from splitbrain.harness.errors import SplitbrainError, UsageError
+from splitbrain.harness.base.errors import SplitbrainError, UsageError
 
 CHOICES_MAX: Final = 20_000_000
 FLOAT_CHOICES: Final = 1 << 53

@@ -15,18 +15,18 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from splitbrain.harness import registry
-from splitbrain.harness.errors import HistoryError, UsageError
+from splitbrain.harness.archive.store import Run, open_run
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import HistoryError, UsageError
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.files import size_of
+from splitbrain.harness.history.infer_model import DRAIN
 from splitbrain.harness.history.result import Counts, Result
-from splitbrain.harness.history.vocabulary import DRAIN
 from splitbrain.harness.runs import judging, suites
-from splitbrain.harness.store import Run, open_run
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Budget
-    from splitbrain.harness.protocols import Progress
+    from splitbrain.harness.interfaces.protocols import Progress
     from splitbrain.reports.story import Story
 
 BUDGET_S: Final = 120.0
@@ -241,8 +241,8 @@ def _check_stream(options: CheckOptions, progress: Progress) -> Result | None:
 def _is_large_session_history(path: Path, model: str | None) -> bool:
     if not path.is_file() or size_of(path) < STREAM_BYTES:
         return False
-    from splitbrain.harness.history.definition import MalformedError
     from splitbrain.harness.history.reader import top_of
+    from splitbrain.harness.history.validate import MalformedError
 
     try:
         header, _ = top_of(path) or (None, 0)

@@ -6,11 +6,12 @@ import contextlib
 import shlex
 from typing import Any, Final
 
-from splitbrain.harness import arguments, registry
-from splitbrain.harness.environment_kind import environment_traits, find_environment
-from splitbrain.harness.errors import PlanError
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.interfaces.environment_kind import environment_traits, find_environment
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Option
 
 FLAGS: Final = {
     "on": "--on",
@@ -64,7 +65,10 @@ def repeat_command(plan: Plan) -> str:
         if (bound := getattr(plan.thresholds, name)) is not None:
             words += [flag, format_value(bound)]
     known = {option.name: option for option in _options_of(plan)}
-    for owner in (plan.system.partition("@")[0], plan.on):  # options that were renamed: see harness/options.py
+    for owner in (
+        plan.system.partition("@")[0],
+        plan.on,
+    ):  # options that were renamed: see harness/interfaces/options.py
         known |= {f"{owner}-{name}": option for name, option in known.items() if f"{owner}-{name}" in plan.options}
     for name, option in known.items():
         if (value := plan.options.get(name, option.default)) != option.default:

@@ -3,7 +3,7 @@
     provision → set up → main → heal → recover → quiet → final reads → collect logs → tear down
 
 Every phase has a deadline. Ctrl-C ends the main phase early: the controller heals the cluster and does the final reads,
-and the history is judged. A second Ctrl-C, or SIGTERM, skips to the exit (`harness/ending.py` limits how long that
+and the history is judged. A second Ctrl-C, or SIGTERM, skips to the exit (`base/shutdown.py` limits how long that
 takes). Every resource is a context manager, so all are released in reverse, however the run ends. If the system has not
 recovered in time after the last fault, the final reads happen all the same, and the history says so.
 
@@ -24,7 +24,8 @@ from typing import Any, Final, Protocol, runtime_checkable
 
 import msgspec
 
-from splitbrain.harness.errors import InfrastructureError, SetupError
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.faults.fault import end_repeated
 from splitbrain.harness.faults.nemesis import FaultNemesis, situation_of
 from splitbrain.harness.faults.schedule.drawing import draw_faults
@@ -40,15 +41,14 @@ from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.holders import Holders
 from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL, STOPPED, Op
 from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.interpreter import Interpreter
-from splitbrain.harness.options import own_options
+from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.interfaces.product_protocol import ClosesClients, HasOldData, Identified, Patience
+from splitbrain.harness.interfaces.protocols import Announcing, Client, Cluster, Environment, System, Taped, Traced
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.planned import PlannedFault
-from splitbrain.harness.product_protocol import ClosesClients, HasOldData, Identified, Patience
+from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.products.fresh_keys import FreshKeys
-from splitbrain.harness.protocols import Announcing, Client, Cluster, Environment, System, Taped, Traced
 from splitbrain.harness.randomness.streams import Streams
-from splitbrain.harness.store import Run
+from splitbrain.harness.runs.interpreter import Interpreter
 
 DEADLINES_S: Final = {
     "provision": 900.0,

@@ -9,21 +9,21 @@ from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar
 
 import msgspec
 
-from splitbrain.harness import registry
-from splitbrain.harness.arguments import print_json
-from splitbrain.harness.deadline import TimeIsUp, call_within
-from splitbrain.harness.errors import BudgetError, PlanError, StoreError, UsageError
+from splitbrain.harness.archive.store import MISSING_LOG, Run
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.deadline import TimeIsUp, call_within
+from splitbrain.harness.base.errors import BudgetError, PlanError, StoreError, UsageError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Outcome, flat
-from splitbrain.harness.matrix.promise import Promises, Promising
-from splitbrain.harness.matrix.unpromised import describe_unpromised
-from splitbrain.harness.options import own_options
+from splitbrain.harness.interfaces.arguments import print_json
+from splitbrain.harness.interfaces.matrix.promise import Promises, Promising
+from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
+from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.interfaces.product_protocol import LogsAlarms, LogsCrashes
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.product_protocol import LogsAlarms, LogsCrashes
 from splitbrain.harness.runs import suites
 from splitbrain.harness.runs.command import repeat_command
-from splitbrain.harness.store import MISSING_LOG, Run
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Budget

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from splitbrain.harness.product_protocol import TailsLogs
+from splitbrain.harness.interfaces.product_protocol import TailsLogs
 
 PAUSE_S: Final = 0.5
 

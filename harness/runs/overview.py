@@ -10,9 +10,9 @@ from typing import Final
 from splitbrain.harness.archive import index, pruning
 from splitbrain.harness.archive.marks import KNOWN, Mark, add_mark, read_marks
 from splitbrain.harness.archive.pruning import Limit
+from splitbrain.harness.archive.store import Run
 from splitbrain.harness.archive.triage import Triage, triage
-from splitbrain.harness.errors import SplitbrainError, UsageError, nearest
-from splitbrain.harness.store import Run
+from splitbrain.harness.base.errors import SplitbrainError, UsageError, nearest
 
 PAGE: Final = "index.html"
 NIGHTS: Final = "nights"

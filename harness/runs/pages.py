@@ -12,17 +12,17 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from splitbrain.harness import commands, registry
-from splitbrain.harness.environment_kind import environment_traits
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base import commands, registry
+from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError, StoreError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.recording import MESSAGES, Recording
-from splitbrain.harness.errors import InfrastructureError, SplitbrainError, StoreError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.runs import suites
-from splitbrain.harness.store import Run
 
 if TYPE_CHECKING:
     from splitbrain.reports.html.messages import Message

@@ -16,18 +16,19 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness import arguments, registry
 from splitbrain.harness.archive.pruning import parse_limit
-from splitbrain.harness.environment_kind import environment_traits
-from splitbrain.harness.errors import PlanError, UsageError, nearest
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import PlanError, UsageError, nearest
 from splitbrain.harness.faults import targets
 from splitbrain.harness.faults.shapes import SHAPES
-from splitbrain.harness.options import named_apart
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.interfaces.options import named_apart
+from splitbrain.harness.interfaces.protocols import Counted, Option, Simulated
 from splitbrain.harness.plan import Plan, Setting, read_plan
 from splitbrain.harness.products.client_programs import CLIENT, with_client_programs
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.products.product import Product
-from splitbrain.harness.protocols import Counted, Option, Simulated
 from splitbrain.harness.runs.command import FLAGS, THRESHOLDS, environment_options, format_value
 
 MOST: Final = {"nodes": 100, "concurrency": 1_000, "rate": 100_000, "time_limit_s": 7 * 86_400}

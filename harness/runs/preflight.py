@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import msgspec
 
-from splitbrain.harness.environment_kind import all_environments, find_environment
-from splitbrain.harness.errors import InfrastructureError, PlanError, SplitbrainError
+from splitbrain.harness.base.errors import InfrastructureError, PlanError, SplitbrainError
 from splitbrain.harness.faults.catalogue import system_faults, validate_faults, validate_names
 from splitbrain.harness.faults.schedule.checking import check_lists, check_targets
+from splitbrain.harness.interfaces.environment_kind import all_environments, find_environment
+from splitbrain.harness.interfaces.protocols import ConfiguresWorld, Environment, Preflighted, Tunable
 from splitbrain.harness.products.product import Product
-from splitbrain.harness.protocols import ConfiguresWorld, Environment, Preflighted, Tunable
 from splitbrain.harness.runs import suites
 from splitbrain.harness.runs.planning import Parts
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from splitbrain.harness import clock
+from splitbrain.harness.base import clock
 
 PLAIN_S: Final = 5.0
 """Seconds between two plain lines, and before the first."""

@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from splitbrain.harness import registry
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.record import DECIDED, Configuration, Found, Record
-from splitbrain.harness.errors import PlanError, StoreError, UsageError
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.matrix import Promising
-from splitbrain.harness.options import named_apart, own_options
+from splitbrain.harness.interfaces.matrix import Promising
+from splitbrain.harness.interfaces.options import named_apart, own_options
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.runs import judging
-from splitbrain.harness.store import Run
 
 if TYPE_CHECKING:
     from splitbrain.reports.story import Story

@@ -10,16 +10,17 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from splitbrain.harness import ending, registry
+from splitbrain.harness.archive.store import Run, create_run
+from splitbrain.harness.base import registry, shutdown
+from splitbrain.harness.base.errors import PlanError, SplitbrainError
 from splitbrain.harness.environments.ledger import temporary_folder
 from splitbrain.harness.environments.progress import ReportsProgress
 from splitbrain.harness.environments.simulation.compare import compare, same_bytes
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.errors import PlanError, SplitbrainError
 from splitbrain.harness.generator.steering import Steering
 from splitbrain.harness.history.result import Result
+from splitbrain.harness.interfaces.protocols import EntersNamespace, Environment, Traced
 from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
-from splitbrain.harness.protocols import EntersNamespace, Environment, Traced
 from splitbrain.harness.runs import judging, pages, records
 from splitbrain.harness.runs.client_logs import logged_to
 from splitbrain.harness.runs.command import repeat_command
@@ -27,11 +28,10 @@ from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.judging import Failure
 from splitbrain.harness.runs.keys import HELP, keys_pressed
 from splitbrain.harness.runs.log_tails import following_logs
+from splitbrain.harness.runs.open_operations import answering
 from splitbrain.harness.runs.planning import Parts
 from splitbrain.harness.runs.preflight import preflight
 from splitbrain.harness.runs.progress import PlainLines
-from splitbrain.harness.runs.waiting import answering
-from splitbrain.harness.store import Run, create_run
 
 if TYPE_CHECKING:
     from splitbrain.reports.story import Story
@@ -102,7 +102,7 @@ def run_plan(
             failure = _compare_with_second(run, parts, environment)
         result = _judge(run, parts, failure, panel, quiet=quiet, interrupted=interrupted)
         if result.outcome == "violation":
-            ending.exit_code = result.exit_code
+            shutdown.exit_code = result.exit_code
             if isinstance(environment, SimEnvironment) and not result.interrupted:
                 pages.store_messages(run, environment.recording())
         panel.phase("report")
@@ -141,7 +141,7 @@ def _judge(
     panel.phase("judge")
     show: Callable[[str], Any] = panel.progress if quiet or sys.stderr.isatty() else PlainLines()
     try:
-        budget = Budget(min(parts.plan.check_budget_s, ending.left_s() / 3), listener=show, on_checker=begin)
+        budget = Budget(min(parts.plan.check_budget_s, shutdown.left_s() / 3), listener=show, on_checker=begin)
         result = judging.judge_stored_run(run, parts.plan, parts.workload, failure, budget)
     except KeyboardInterrupt:
         interrupted = True

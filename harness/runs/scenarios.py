@@ -11,19 +11,19 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.errors import PlanError
+from splitbrain.harness.archive.store import Run, create_run
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.history.recorder import Recorder
 from splitbrain.harness.history.verdict import flat
+from splitbrain.harness.interfaces.protocols import Environment
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Environment
 from splitbrain.harness.runs import judging
 from splitbrain.harness.runs.command import environment_options
 from splitbrain.harness.runs.planning import Parts
 from splitbrain.harness.runs.preflight import preflight
-from splitbrain.harness.scenario.language import Scenario, Step, names, typed
-from splitbrain.harness.scenario.play import KINDS, Player
-from splitbrain.harness.store import Run, create_run
+from splitbrain.harness.runs.scenario.language import Scenario, Step, names, typed
+from splitbrain.harness.runs.scenario.play import KINDS, Player
 
 READY_S: Final = 60.0
 

@@ -16,14 +16,14 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from splitbrain.harness import registry
-from splitbrain.harness.errors import PlanError
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.history import Header
-from splitbrain.harness.history.definition import MODELS
+from splitbrain.harness.history.validate import MODELS
 from splitbrain.harness.plan import Plan
 
 if TYPE_CHECKING:
-    from splitbrain.harness.matrix import Promises
+    from splitbrain.harness.interfaces.matrix import Promises
 
 SESSION: Final = "session"
 TOTAL_QUEUE: Final = "total-queue"

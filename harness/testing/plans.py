@@ -7,11 +7,11 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness import registry
-from splitbrain.harness.errors import PlanError
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.planning import Parts
-from splitbrain.harness.search.simulated import Judged, run_judged
+from splitbrain.harness.runs.simulated import Judged, run_judged
 
 
 def plan_from(data: Mapping[str, Any], *, system: Any = None, workload: Any = None) -> Plan:

@@ -18,10 +18,10 @@ from typing import Any, Final
 
 import pytest
 
-from splitbrain.harness import output, registry
+from splitbrain.harness.base import output, registry
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness import set_order
-from splitbrain.harness.search.simulated import Judged, discard_quietly, run_judged
+from splitbrain.harness.runs.simulated import Judged, discard_quietly, run_judged
 from splitbrain.harness.testing.plans import plan_from
 from splitbrain.harness.testing.seeds import MARK, Simulation
 
@@ -135,9 +135,9 @@ def _replay_command(item: pytest.Item) -> str:
 
 def _shrink(simulation: Simulation, run: Judged, exact: Plan) -> list[str]:
     """The story of the smallest run that still fails, as lines of a report."""
-    from splitbrain.harness.search.candidates import Candidates
-    from splitbrain.harness.search.shrinking import shrink
-    from splitbrain.harness.search.story import tell
+    from splitbrain.harness.shrink.candidates import Candidates
+    from splitbrain.harness.shrink.shrinker import shrink
+    from splitbrain.harness.shrink.story import tell
 
     wanted, parts = run.broken(), {"system": simulation.system, "workload": simulation.workload}
     trials = Candidates(wanted, SLOWNESS, parts=parts)

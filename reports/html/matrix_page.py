@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
-from splitbrain.harness.matrix.table import STATE_WORDS, Observation, Row, State, Table
+from splitbrain.harness.interfaces.matrix.table import STATE_WORDS, Observation, Row, State, Table
 from splitbrain.reports.html.shell import hash_source, load_template, read_assets
 from splitbrain.reports.terminal.matrix import label, mark
 from splitbrain.reports.text import inert

@@ -28,7 +28,7 @@ from typing import Any, Final, NamedTuple
 from splitbrain.checkers.datatypes.models import is_model, model
 from splitbrain.checkers.linearizability.objects import ModelObject, objects
 from splitbrain.checkers.linearizability.steps import NOWHERE, TooManyStatesError
-from splitbrain.harness.errors import SplitbrainError
+from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import NEVER, Interner
 from splitbrain.reports.html.packing import Blobs

@@ -15,13 +15,13 @@ from typing import Any, Final
 import msgspec
 from markupsafe import Markup, escape
 
-from splitbrain.harness.environment_kind import environment_traits
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.levels import level_of
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.result import FaultProof, Result
 from splitbrain.harness.history.verdict import Outcome, Verdict
+from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.reports.html.clocks import clocks_of
 from splitbrain.reports.html.drawings import SIGNS, draw_cycle, draw_density, draw_levels
 from splitbrain.reports.html.messages import Message, pack_messages

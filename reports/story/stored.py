@@ -9,14 +9,14 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.environment_kind import environment_traits
-from splitbrain.harness.errors import SplitbrainError
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.matrix.promise import Promises
+from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.plan import Setting
-from splitbrain.harness.store import Run
 from splitbrain.reports.story.logs import Line, Origin, read_events, read_lines, read_origin
 from splitbrain.reports.story.tell import Known
 from splitbrain.reports.summary import findings

@@ -12,7 +12,7 @@ import msgspec
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Verdict
-from splitbrain.harness.matrix.promise import Promises
+from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.plan import Setting
 from splitbrain.reports.story.calls import Call, label
 from splitbrain.reports.story.examples import Example, choose, missed_writes

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from splitbrain.harness.matrix.promise import Promise, Promises
-from splitbrain.harness.matrix.unpromised import option_text, promising_option
+from splitbrain.harness.interfaces.matrix.promise import Promise, Promises
+from splitbrain.harness.interfaces.matrix.unpromised import option_text, promising_option
 from splitbrain.harness.plan import Setting
 from splitbrain.reports.story.structure import Why
 from splitbrain.reports.text import inert

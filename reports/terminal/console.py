@@ -4,7 +4,7 @@
     console = screen(stderr=True) standard error
 
 Rich emits its own escape sequences for styles, so its output cannot be escaped afterwards like all other output
-(`harness.output`). This console escapes the text before it is styled.
+(`harness.base.output`). This console escapes the text before it is styled.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Any, TextIO
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 
-from splitbrain.harness.output import Output, lines
+from splitbrain.harness.base.output import Output, lines
 
 
 class Screen(Console):

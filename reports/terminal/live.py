@@ -27,7 +27,7 @@ from rich.spinner import Spinner
 from rich.table import Table
 from rich.text import Text
 
-from splitbrain.harness import output
+from splitbrain.harness.base import output
 from splitbrain.harness.history.op import NEMESIS, Op, process_name
 from splitbrain.harness.plan import Plan
 from splitbrain.reports.terminal.console import screen

@@ -21,7 +21,7 @@ from rich.progress import Progress as Bar
 from rich.table import Table as Grid
 from rich.text import Text
 
-from splitbrain.harness.matrix.table import STATE_WORDS, Observation, Row, State, Table
+from splitbrain.harness.interfaces.matrix.table import STATE_WORDS, Observation, Row, State, Table
 from splitbrain.reports.terminal.console import screen
 from splitbrain.reports.terminal.report import shown_path
 from splitbrain.reports.text import counted, inert

@@ -22,10 +22,10 @@ from rich.cells import cell_len, set_cell_size
 from rich.console import Console
 from rich.text import Text
 
-from splitbrain.harness.environment_kind import environment_traits
+from splitbrain.harness.archive.store import Run, default_store
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import flat
-from splitbrain.harness.store import Run, default_store
+from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.reports.levels import weakest_broken
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.picture import ASCII, UNICODE, draw, draw_run

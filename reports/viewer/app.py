@@ -18,7 +18,7 @@ from textual.binding import BindingType
 
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.triage import URGENT, Triage
-from splitbrain.harness.errors import SplitbrainError
+from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.history.operations import OK
 from splitbrain.reports.comparison import Comparison
 from splitbrain.reports.html.page import FILTERS

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.history.op import process_name
 from splitbrain.reports.summary import fault_name
 from splitbrain.reports.text import name_text

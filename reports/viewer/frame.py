@@ -15,8 +15,8 @@ from textual.screen import ModalScreen, Screen
 from textual.widget import Widget
 from textual.widgets import Static
 
-from splitbrain.harness import output
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.base import output
+from splitbrain.harness.base.errors import UsageError
 from splitbrain.reports.text import count_text, inert
 from splitbrain.reports.viewer.tabs import Tab, format_details
 

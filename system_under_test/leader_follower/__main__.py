@@ -16,7 +16,7 @@ import os
 import sys
 from pathlib import Path
 
-from splitbrain.harness.clock import monotonic_ns, wall_ns
+from splitbrain.harness.base.clock import monotonic_ns, wall_ns
 from splitbrain.harness.environments.disk import RealDisk
 from splitbrain.harness.randomness.streams import Random, Streams
 

@@ -38,7 +38,7 @@ from typing import Any
 from msgspec import structs
 
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.protocols import Cluster
+from splitbrain.harness.interfaces.protocols import Cluster
 
 from .connection import Connection, Lost, Unreachable
 from .core.commands import ARGUMENTS
@@ -59,7 +59,7 @@ RETURNS_VALUE = ("read", "increment", "txn", "dequeue", "acquire", "open")
 
 
 class StoreClient:
-    """Implements `harness.protocols.Client`."""
+    """Implements `harness.interfaces.protocols.Client`."""
 
     def __init__(self, cluster: Cluster, home: str, options: Mapping[str, Any]) -> None:
         self._cluster = cluster

@@ -23,8 +23,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from splitbrain.harness.matrix.promise import Configuration as Switches
-from splitbrain.harness.matrix.promise import Faults, Promise, Scenario, Statement
+from splitbrain.harness.interfaces.matrix.promise import Configuration as Switches
+from splitbrain.harness.interfaces.matrix.promise import Faults, Promise, Scenario, Statement
 from splitbrain.harness.plan import Setting
 
 from .configuration import Configuration
@@ -136,7 +136,7 @@ RULES: Final = (
 
 
 class StorePromises:
-    """Implements `harness.matrix.Promises`."""
+    """Implements `harness.interfaces.matrix.Promises`."""
 
     dimensions = DIMENSIONS
     workloads = WORKLOADS

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from splitbrain.harness.matrix.figures import Figures
-from splitbrain.harness.matrix.promise import Scenario, Statement
+from splitbrain.harness.interfaces.matrix.figures import Figures
+from splitbrain.harness.interfaces.matrix.promise import Scenario, Statement
 from splitbrain.harness.plan import Setting
 
 SAFE: Final[dict[str, Setting]] = {

@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain import harness
-from splitbrain.harness.errors import SetupError
+from splitbrain.harness.base.errors import SetupError
 from splitbrain.harness.history.circumstances import CATCHING_UP_MS, Situation
+from splitbrain.harness.interfaces.protocols import Client, Cluster, Machine, Option
 from splitbrain.harness.products import Members, Node, Patience, Product, Recipe, Start, Status
-from splitbrain.harness.protocols import Client, Cluster, Machine, Option
 
 from .bugs import BUGS, SETTINGS
 from .client import StoreClient

@@ -1,4 +1,4 @@
-"""The contract of `harness.protocols.Disk`, on the real disk and on the simulated one."""
+"""The contract of `harness.interfaces.protocols.Disk`, on the real disk and on the simulated one."""
 
 import errno
 import os

@@ -17,7 +17,7 @@ from counting_system import CountingSystem
 from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
-from splitbrain.harness.protocols import Net, Processes
+from splitbrain.harness.interfaces.protocols import Net, Processes
 
 T = TypeVar("T")
 NODES = ("n1", "n2", "n3")

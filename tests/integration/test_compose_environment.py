@@ -23,7 +23,7 @@ from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.planned import PlannedFault
+from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.products.product import Product
 
 pytestmark = pytest.mark.docker

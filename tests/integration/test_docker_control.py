@@ -12,9 +12,9 @@ import pytest
 from conftest import Up, engine, made_by
 from counting_system import CountingSystem
 
+from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.ssh import connection as ssh
-from splitbrain.harness.errors import InfrastructureError, RemoteError
 
 pytestmark = pytest.mark.docker
 

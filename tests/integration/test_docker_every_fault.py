@@ -19,8 +19,8 @@ from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.faults.catalogue import general_faults
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import BreaksDisks, DriftsClocks, LimitsProcesses, LinkShape, ShapesLinks
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import BreaksDisks, DriftsClocks, LimitsProcesses, LinkShape, ShapesLinks
 
 pytestmark = [pytest.mark.docker, pytest.mark.loop]
 

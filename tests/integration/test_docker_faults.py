@@ -10,7 +10,7 @@ import pytest
 from conftest import NODES, OPTIONS, Up, engine, eventually
 from counting_system import read_greeting, wait_for_server
 
-from splitbrain.harness.errors import InfrastructureError
+from splitbrain.harness.base.errors import InfrastructureError
 
 pytestmark = pytest.mark.docker
 

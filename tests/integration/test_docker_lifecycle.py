@@ -16,9 +16,9 @@ from conftest import NODES, Up, engine, made_by, made_for
 from counting_system import CountingSystem, read_greeting
 
 from splitbrain.harness import cli
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.leftovers import remove_leftovers
-from splitbrain.harness.errors import InfrastructureError
 
 pytestmark = pytest.mark.docker
 
@@ -148,7 +148,7 @@ import asyncio, os, sys
 from counting_system import CountingSystem
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.availability import no_loop
-from splitbrain.harness.protocols import LinkShape
+from splitbrain.harness.interfaces.protocols import LinkShape
 
 async def scenario():
     loop = no_loop({"disk": "loop"}) is None

@@ -10,7 +10,7 @@ from counting_system import CountingSystem
 
 from splitbrain.harness.environments.docker import netem
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
-from splitbrain.harness.protocols import LinkShape
+from splitbrain.harness.interfaces.protocols import LinkShape
 
 pytestmark = [pytest.mark.docker, pytest.mark.loop]
 

@@ -13,7 +13,7 @@ from conftest import made_by
 from splitbrain.harness import cli
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.protocols import Cluster
+from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
 pytestmark = pytest.mark.docker

@@ -22,8 +22,8 @@ from splitbrain.harness.faults.catalogue import general_faults
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import Cluster
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
 pytestmark = [pytest.mark.docker, pytest.mark.loop]

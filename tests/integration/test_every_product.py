@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from splitbrain.harness import cli
-from splitbrain.harness.search.known_anomalies.entries import Entry, read_entries, select_entries
+from splitbrain.harness.campaigns.known_anomalies.entries import Entry, read_entries, select_entries
 
 ENTRIES = [entry for entry in read_entries() if entry.ci]
 OVERHEAD_S = 20

@@ -14,7 +14,7 @@ from somebodys_machines import somebodys_machines
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.ssh.environment import SshEnvironment
-from splitbrain.harness.protocols import Cluster, Environment, LinkShape, ShapesLinks
+from splitbrain.harness.interfaces.protocols import Cluster, Environment, LinkShape, ShapesLinks
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
 NODES = ("n1", "n2", "n3")

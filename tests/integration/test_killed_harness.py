@@ -20,9 +20,9 @@ import msgspec
 import pytest
 from conftest import made_by
 
+from splitbrain.harness.archive.store import Run
 from splitbrain.harness.environments.ledger import Entry
 from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.store import Run
 
 SPLITBRAIN = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())"]
 FAULTS = "kill,pause,partition"

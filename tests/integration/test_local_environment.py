@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 from counting_system import CountingSystem, read_greeting, wait_for_server
 
+from splitbrain.harness.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.environments import ledger, server
 from splitbrain.harness.environments.local.environment import LocalEnvironment
-from splitbrain.harness.errors import InfrastructureError, PlanError
 
 NODES = ("n1", "n2", "n3")
 SERVER = """

@@ -25,15 +25,15 @@ from conftest import NODES, Up, engine, eventually
 from oracle.single_faults import SingleFaults
 from somebodys_machines import somebodys_machines
 
+from splitbrain.harness.base.errors import SetupError
 from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.local.environment import LocalEnvironment
 from splitbrain.harness.environments.ssh.environment import SshEnvironment
-from splitbrain.harness.errors import SetupError
 from splitbrain.harness.faults.catalogue import general_faults
+from splitbrain.harness.interfaces.protocols import BreaksDisks, CutsPorts
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products import Members, Node, Product, Recipe, Start, Status
-from splitbrain.harness.protocols import BreaksDisks, CutsPorts
 
 DOCKER = pytest.param("docker", marks=[pytest.mark.docker, pytest.mark.loop])
 SSH = pytest.param("ssh", marks=pytest.mark.docker)

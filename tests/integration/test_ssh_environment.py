@@ -18,11 +18,11 @@ from conftest import engine
 from counting_system import SERVER, CountingSystem, read_greeting, wait_for_server
 from somebodys_machines import Machines, somebodys_machines
 
+from splitbrain.harness.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.cli import main
 from splitbrain.harness.environments.ssh.environment import SshEnvironment, access_of, machines_of
 from splitbrain.harness.environments.ssh.fleet import clean_machines
 from splitbrain.harness.environments.ssh.servers import ServerProcesses
-from splitbrain.harness.errors import InfrastructureError, PlanError
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
 pytestmark = pytest.mark.docker

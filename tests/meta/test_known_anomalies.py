@@ -8,12 +8,12 @@ import shlex
 import pytest
 from documents import ROOT
 
+from splitbrain.harness.campaigns.known_anomalies.document import render_document
+from splitbrain.harness.campaigns.known_anomalies.entries import Entry, read_entries
+from splitbrain.harness.campaigns.known_anomalies.results import Results
 from splitbrain.harness.faults.catalogue import validate_names
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import planning
-from splitbrain.harness.search.known_anomalies.document import render_document
-from splitbrain.harness.search.known_anomalies.entries import Entry, read_entries
-from splitbrain.harness.search.known_anomalies.results import Results
 
 ENTRIES = read_entries()
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from documents import ROOT, text
 
-from splitbrain.harness.store import Run
+from splitbrain.harness.archive.store import Run
 
 MAKEFILE = (ROOT / "Makefile").read_text(encoding="utf-8")
 TARGETS = set(re.findall(r"^([a-z]+):", MAKEFILE, re.MULTILINE))

@@ -31,17 +31,18 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
     "harness": (),
     "harness.cli": PACKAGES,
     "harness.testing": PACKAGES,
-    "harness.search": PACKAGES,
+    "harness.campaigns": PACKAGES,
+    "harness.shrink": PACKAGES,
     "harness.runs": PACKAGES,
     "system_under_test": ("harness",),
     "checkers": (
-        "harness.clock",
-        "harness.deadline",
-        "harness.errors",
+        "harness.base.clock",
+        "harness.base.deadline",
+        "harness.base.errors",
         "harness.history",
         "harness.plan",
-        "harness.memory",
-        "harness.workers",
+        "harness.base.memory",
+        "harness.base.workers",
     ),
     "workloads": ("harness", "checkers"),
     "reports": (
@@ -50,14 +51,14 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
         "checkers.datatypes.models",
         "checkers.protocol",
         "harness.archive",
-        "harness.clock",
-        "harness.environment_kind",
-        "harness.errors",
+        "harness.base.clock",
+        "harness.interfaces.environment_kind",
+        "harness.base.errors",
         "harness.history",
-        "harness.matrix",
-        "harness.output",
+        "harness.interfaces.matrix",
+        "harness.base.output",
         "harness.plan",
-        "harness.store",
+        "harness.archive.store",
         "harness.environments.doctor",  # this and the following for their types only
         "harness.environments.simulation.recording",
     ),
@@ -66,7 +67,8 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
 HARNESS_ORDER = (
     ("cli",),
     ("testing",),
-    ("search",),
+    ("campaigns",),
+    ("shrink",),
     ("runs",),
     ("environments",),
     ("products",),
@@ -82,13 +84,13 @@ VERIFIERS = ("checkers.certificates",)
 VERIFIERS_MAY_IMPORT = (*VERIFIERS, "checkers.datatypes.models")
 # The entry point imports almost nothing, so that `splitbrain --help` answers at once; a subcommand loads the
 # harness' own light modules, and everything else inside the function that needs it.
-TOP_LAYERS = ("harness.cli", "harness.testing", "harness.search", "harness.runs")
+TOP_LAYERS = ("harness.cli", "harness.testing", "harness.campaigns", "harness.shrink", "harness.runs")
 COMMAND_AT_LOAD = (
     "harness.cli",
-    "harness.clock",
-    "harness.ending",
-    "harness.errors",
-    "harness.output",
+    "harness.base.clock",
+    "harness.base.shutdown",
+    "harness.base.errors",
+    "harness.base.output",
     "harness.randomness.set_order",
 )
 SUBCOMMAND_AT_LOAD = ("harness", "msgspec")
@@ -368,8 +370,8 @@ BROKEN = {
     "checkers on the interpreter": (
         import_problems,
         "checkers/x.py",
-        "from splitbrain.harness.interpreter import run",
-        "checkers may import harness.clock",
+        "from splitbrain.harness.faults import run",
+        "checkers may import harness.base.clock",
     ),
     "checkers on all of harness": (import_problems, "checkers/x.py", "import harness", "imports harness;"),
     "a verifier on what it re-checks": (
@@ -400,7 +402,7 @@ BROKEN = {
     "up the list": (
         import_problems,
         "harness/generator/x.py",
-        "from splitbrain.harness.interpreter import run",
+        "from splitbrain.harness.faults import run",
         "down the list",
     ),
     "undeclared package": (import_problems, "harness/history/op.py", "import yaml", "imports yaml; neither"),
@@ -447,7 +449,7 @@ ALLOWED = {
         "checkers/certificates/x.py",
         "from splitbrain.checkers.datatypes.models import Model",
     ),
-    "a name from a module": (import_problems, "checkers/x.py", "from splitbrain.harness import history, errors"),
+    "a name from a module": (import_problems, "checkers/x.py", "from splitbrain.harness import history, plan"),
     "the command, lazily": (import_problems, "harness/cli/run.py", "def run():\n    import reports.html, rich"),
     "a subcommand on the harness": (
         import_problems,

@@ -14,8 +14,8 @@ from torture import some_and_many
 
 from splitbrain.checkers import by_key
 from splitbrain.checkers.transactions import reading
+from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.cli import check as command
-from splitbrain.harness.errors import SplitbrainError
 from splitbrain.harness.history import History, columnar, reader
 from splitbrain.harness.history.operations import OK
 from splitbrain.harness.history.result import Result

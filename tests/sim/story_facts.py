@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.archive.store import Run
 from splitbrain.harness.history.files import read_content
-from splitbrain.harness.store import Run
 
 NOTHING = "nothing"
 READS = ("read", "r")

@@ -7,12 +7,12 @@ import sys
 import msgspec
 import pytest
 
+from splitbrain.harness.campaigns.explore import branches
+from splitbrain.harness.campaigns.explore.trial import Task, explore_whole
 from splitbrain.harness.cli import main
-from splitbrain.harness.search import branches
-from splitbrain.harness.search import simulated as judged
-from splitbrain.harness.search.exploring import Task, explore_whole
-from splitbrain.harness.search.keeping import keep_run
-from splitbrain.harness.search.simulated import run_judged
+from splitbrain.harness.runs import simulated as judged
+from splitbrain.harness.runs.simulated import run_judged
+from splitbrain.harness.shrink.keeping import keep_run
 from splitbrain.harness.testing import plan_from
 
 PLAN = plan_from(

@@ -9,9 +9,9 @@ import msgspec
 import pytest
 from torture import many
 
+from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.cli import main
-from splitbrain.harness.search import planted_bugs
-from splitbrain.harness.search.simulated import run_judged
+from splitbrain.harness.runs.simulated import run_judged
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
 
 PLANTED = planted_bugs.load()

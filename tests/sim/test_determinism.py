@@ -12,13 +12,13 @@ import msgspec
 import pytest
 from torture import many
 
+from splitbrain.harness.campaigns.executors import executor
+from splitbrain.harness.campaigns.explore.templates import feasible
+from splitbrain.harness.campaigns.explore.trial import Task
 from splitbrain.harness.cli import main
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.history.files import read_content
 from splitbrain.harness.randomness.tape import Tape
-from splitbrain.harness.search.executors import executor
-from splitbrain.harness.search.exploring import Task
-from splitbrain.harness.search.templates import feasible
 from splitbrain.harness.testing import plan_from
 
 PROGRAM = Path(gossip.__file__)

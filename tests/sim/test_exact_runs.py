@@ -3,13 +3,13 @@
 import msgspec
 import pytest
 
+from splitbrain.harness.campaigns import planted_bugs
+from splitbrain.harness.campaigns.explore.boundaries import evenly, golden, of_faults, single_faults
+from splitbrain.harness.campaigns.explore.trial import find_boundaries
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.planned import PlannedFault, Trigger
+from splitbrain.harness.plan.script import PlannedFault, Trigger
 from splitbrain.harness.randomness.moments import format_memory
-from splitbrain.harness.search import planted_bugs
-from splitbrain.harness.search.boundaries import evenly, golden, of_faults, single_faults
-from splitbrain.harness.search.exploring import find_boundaries
-from splitbrain.harness.search.simulated import run_judged
+from splitbrain.harness.runs.simulated import run_judged
 
 SHORT = ("cuts and kills", "power cuts", "locks", "sessions", "leases, clocks")
 

@@ -10,14 +10,14 @@ from contextlib import ExitStack
 import msgspec
 import pytest
 
+from splitbrain.harness.archive.store import open_run
+from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.campaigns.dask_worker import Child
+from splitbrain.harness.campaigns.explore.boundaries import describe, of_faults, single_faults
+from splitbrain.harness.campaigns.explore.trial import Finding, Task, explore_whole, find_boundaries
 from splitbrain.harness.cli import main
-from splitbrain.harness.errors import InfrastructureError
-from splitbrain.harness.search import steps
-from splitbrain.harness.search.boundaries import describe, of_faults, single_faults
-from splitbrain.harness.search.dask_worker import Child
-from splitbrain.harness.search.exploring import Finding, Task, explore_whole, find_boundaries
-from splitbrain.harness.search.simulated import run_judged
-from splitbrain.harness.store import open_run
+from splitbrain.harness.runs.simulated import run_judged
+from splitbrain.harness.shrink import edits
 from splitbrain.harness.testing import plan_from
 
 SHORT = "--nodes 3 --time-limit 0.8 --quiet-period 0.4 -c 3 --rate 80 --heartbeat-ms 20 --election-timeout-ms 100"
@@ -116,7 +116,7 @@ def test_a_bug_that_no_crash_at_a_disk_shows_is_found_by_one_at_a_message():
 
 
 def test_findings_are_serialized_and_a_worker_process_is_reused():
-    plan = steps.with_faults(plan_from({"nodes": 3, "time_limit_s": 0.1, "quiet_s": 0.1}), ())
+    plan = edits.with_faults(plan_from({"nodes": 3, "time_limit_s": 0.1, "quiet_s": 0.1}), ())
     here, child = explore_whole(Task(plan))[0], Child()
     for _ in range(2):
         (finding,) = msgspec.msgpack.decode(child.ask(msgspec.msgpack.encode([Task(plan)])), type=list[Finding])

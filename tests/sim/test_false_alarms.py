@@ -3,8 +3,8 @@
 import pytest
 from torture import some_and_many
 
-from splitbrain.harness.search.exploring import Task, explore_some, explore_whole
-from splitbrain.harness.search.templates import TEMPLATES, feasible
+from splitbrain.harness.campaigns.explore.templates import TEMPLATES, feasible
+from splitbrain.harness.campaigns.explore.trial import Task, explore_some, explore_whole
 from splitbrain.harness.testing import plan_from
 
 KINDS = ("partition", "kill", "pause", "power")

@@ -12,7 +12,7 @@ import pytest
 
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.protocols import LinkShape
+from splitbrain.harness.interfaces.protocols import LinkShape
 
 FOLDER = Path(__file__).parents[2] / "examples" / "foreign"
 

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from splitbrain.harness.cli import main
-from splitbrain.harness.matrix import Promise
+from splitbrain.harness.interfaces.matrix import Promise
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.system_under_test.leader_follower.promises import StorePromises
 

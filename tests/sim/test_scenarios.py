@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.cli import main
-from splitbrain.harness.store import open_run
 
 SCENARIOS = sorted((Path(__file__).resolve().parents[2] / "examples" / "scenarios").glob("*.txt"))
 

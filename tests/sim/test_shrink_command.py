@@ -6,11 +6,11 @@ import signal
 
 import pytest
 
+from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.cli import main
-from splitbrain.harness.search import steps
-from splitbrain.harness.search.candidates import candidates
-from splitbrain.harness.search.simulated import run_judged
-from splitbrain.harness.store import open_run
+from splitbrain.harness.runs.simulated import run_judged
+from splitbrain.harness.shrink import edits
+from splitbrain.harness.shrink.candidates import candidates
 from splitbrain.harness.testing import plan_from
 
 BUGGY = {
@@ -27,7 +27,7 @@ def shrunk(request, tmp_path_factory):
     assert main([*words, "--store", str(store), "--json"]) == 1
     failing = (store / "latest").resolve()
     with pytest.MonkeyPatch.context() as patch:  # no candidate is ended because the machine is slow
-        patch.setattr("splitbrain.harness.search.shrink_run.SLOWNESS_MIN", 10.0)
+        patch.setattr("splitbrain.harness.shrink.shrink_run.SLOWNESS_MIN", 10.0)
         assert main(["shrink", str(failing), "--budget", "300", "--store", str(store), "--json"]) == 1
     return open_run(store / "latest")
 
@@ -38,8 +38,8 @@ def test_the_shrunk_run_is_small_and_every_element_is_needed(shrunk):
     assert report["after"]["faults"] == min(1, report["before"]["faults"])
     plan, wanted = shrunk.plan(), (report["guarantee"], report["anomaly"])
     assert wanted in run_judged(plan).broken()
-    for element in (*steps.faults(plan), *steps.operations(plan)):
-        assert wanted not in run_judged(steps.without(plan, element)).broken()
+    for element in (*edits.faults(plan), *edits.operations(plan)):
+        assert wanted not in run_judged(edits.without(plan, element)).broken()
 
 
 def test_the_story_lists_every_operation_and_a_conclusion(shrunk):
@@ -63,7 +63,7 @@ def test_the_test_that_it_writes_fails_until_the_bug_is_gone(shrunk):
 def test_candidates_fail_alike_with_one_job_and_with_two(shrunk):
     """`tests/unit/exploration` shows that equal results lead to the same search steps."""
     plan = shrunk.plan()
-    plans = [plan, *(steps.without(plan, operation) for operation in steps.operations(plan)[:3]), plan]
+    plans = [plan, *(edits.without(plan, operation) for operation in edits.operations(plan)[:3]), plan]
     answers = []
     for jobs in (1, 2):
         with candidates(run_judged(plan).broken(), jobs, slowness=1000.0) as trials:

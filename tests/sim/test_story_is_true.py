@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 from story_facts import problems
 
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.campaigns.planted_bugs import PlantedBugs
 from splitbrain.harness.cli import main
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import judging
-from splitbrain.harness.search.planted_bugs import PlantedBugs
-from splitbrain.harness.search.simulated import run_judged
-from splitbrain.harness.store import Run
+from splitbrain.harness.runs.simulated import run_judged
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS, Setting
 
 WEAK = {

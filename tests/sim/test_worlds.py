@@ -6,16 +6,16 @@ import msgspec
 import pytest
 from torture import many
 
-from splitbrain.harness import registry
+from splitbrain.harness.archive.store import create_run
+from splitbrain.harness.base import registry
+from splitbrain.harness.campaigns.explore.trial import Task, explore_whole
 from splitbrain.harness.cli import main
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.world import read_world
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.controller import Controller
-from splitbrain.harness.search.exploring import Task, explore_whole
-from splitbrain.harness.search.simulated import run_judged
-from splitbrain.harness.store import create_run
+from splitbrain.harness.runs.simulated import run_judged
 from splitbrain.harness.testing import plan_from
 from splitbrain.system_under_test.leader_follower.server import server
 

@@ -10,12 +10,12 @@ import pytest
 
 from splitbrain.checkers.judge import judge_run
 from splitbrain.checkers.protocol import Budget
-from splitbrain.harness.errors import InfrastructureError, SetupError
+from splitbrain.harness.archive.store import create_run
+from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.history.op import FINAL_READS, NOT_WELL
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.controller import Controller
-from splitbrain.harness.store import create_run
 from splitbrain.workloads.register import WORKLOAD
 
 SETTINGS = {option.name: option.default for option in WORKLOAD.options}

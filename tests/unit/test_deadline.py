@@ -8,8 +8,8 @@ import time
 
 import pytest
 
-from splitbrain.harness.deadline import TimeIsUp, call_within
-from splitbrain.harness.memory import gc_paused
+from splitbrain.harness.base.deadline import TimeIsUp, call_within
+from splitbrain.harness.base.memory import gc_paused
 
 
 def forever():

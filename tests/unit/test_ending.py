@@ -10,7 +10,8 @@ import pytest
 
 PROGRAM = """
 import hashlib, os, sys, time
-from splitbrain.harness import cli, ending
+from splitbrain.harness import cli
+from splitbrain.harness.base import shutdown
 
 def sleep():
     while True:  # a signal that comes just before a sleep does not end it
@@ -35,8 +36,8 @@ def calculating():  # in a library, which looks at no signal
     deaf(lambda: hashlib.pbkdf2_hmac("sha256", b"", b"", 2**31 - 1))
 
 def dispatch(arguments):
-    ending.ENDS_S = 300 if arguments[0] == "polite" else 0.5
-    ending.exit_code = int(arguments[1])
+    shutdown.ENDS_S = 300 if arguments[0] == "polite" else 0.5
+    shutdown.exit_code = int(arguments[1])
     globals()[arguments[0]]()
 
 cli._dispatch = dispatch
@@ -82,7 +83,7 @@ def test_the_program_exits_in_time_after_a_signal(
 
 PREEMPTED = """
 import signal, time
-from splitbrain.harness import ending
+from splitbrain.harness.base import shutdown
 
 def set_timer_and_stall(*arguments, set_timer=signal.setitimer):
     signal.setitimer = set_timer
@@ -93,7 +94,7 @@ class InterruptedFinalizer:
     def __del__(self):
         raise KeyboardInterrupt
 
-ending.watch()
+shutdown.watch()
 signal.setitimer = set_timer_and_stall
 try:
     InterruptedFinalizer()

@@ -14,10 +14,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.cli import main
 from splitbrain.harness.environments import ledger
 from splitbrain.harness.environments.ledger import Entry, Ledger, remove_leftovers, temporary_folder
-from splitbrain.harness.errors import InfrastructureError
 
 
 @pytest.fixture(autouse=True)
@@ -135,7 +135,7 @@ def test_a_ledger_behind_a_link_or_of_another_user_is_not_trusted(
 def test_only_resources_with_our_prefix_are_removed(
     tmp_path: Path, ledgers: Path, monkeypatch: pytest.MonkeyPatch, kind: str, name: str
 ) -> None:
-    monkeypatch.setattr("splitbrain.harness.commands.run", lambda arguments: pytest.fail(f"ran {arguments}"))
+    monkeypatch.setattr("splitbrain.harness.base.commands.run", lambda arguments: pytest.fail(f"ran {arguments}"))
     monkeypatch.chdir(tmp_path)
     (tmp_path / "precious").mkdir()
     (tmp_path / "splitbrain-link").symlink_to(tmp_path / "precious")

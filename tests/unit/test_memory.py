@@ -7,11 +7,11 @@ import sys
 
 import pytest
 
-from splitbrain.harness.memory import gc_paused
+from splitbrain.harness.base.memory import gc_paused
 
 ROUNDS = """
 import resource
-from splitbrain.harness.memory import keep_pages
+from splitbrain.harness.base.memory import keep_pages
 {first}
 before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
 for _ in range(20):
@@ -48,7 +48,7 @@ def test_the_state_of_the_collector_is_restored(on):
 
 MANY_OBJECTS = """
 import gc
-from splitbrain.harness.memory import gc_paused
+from splitbrain.harness.base.memory import gc_paused
 older = []
 {first}
 with gc_paused():

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.errors import PlanError
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.randomness.moments import (
     InTurnRandom,
     MomentRandom,

@@ -14,8 +14,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from splitbrain.harness.base.output import Output, guarded, lines, one_line
 from splitbrain.harness.cli import main
-from splitbrain.harness.output import Output, guarded, lines, one_line
 
 ESCAPE = "\x1b[2J\x1b]0;owned\x07\x9b31m\x7f\r\b\u202e\u2066"
 SPLITBRAIN = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())"]

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from splitbrain.harness.errors import PlanError
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.plan import Plan, read_plan
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from splitbrain.harness import registry
-from splitbrain.harness.errors import PlanError
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import PlanError
 
 
 @pytest.mark.parametrize("group", registry.GROUPS)

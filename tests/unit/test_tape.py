@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from splitbrain.harness.errors import SplitbrainError, UsageError
+from splitbrain.harness.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.randomness.tape import Choice, Tape, decide, happens
 

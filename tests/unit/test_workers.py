@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.workers import end_with, workers
+from splitbrain.harness.base.workers import end_with, workers
 
 
 def exit_code_with_parent(parent: int) -> int:
@@ -37,7 +37,7 @@ ABANDONS_POOL = """
 import os, signal, sys, time
 from pathlib import Path
 from splitbrain.harness.environments.ledger import temporary_folder
-from splitbrain.harness.workers import workers
+from splitbrain.harness.base.workers import workers
 
 
 class Deaf:

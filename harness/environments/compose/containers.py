@@ -18,6 +18,8 @@ from typing import Any, Final
 import docker.errors
 from docker import DockerClient
 
+from splitbrain.harness.archive.store import MISSING_LOG
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.compose.guard import STOP_S
 from splitbrain.harness.environments.docker.containers import run_labels
 from splitbrain.harness.environments.docker.control import Control
@@ -28,10 +30,8 @@ from splitbrain.harness.environments.docker.node_image import CHAIN, HEARD_FOLDE
 from splitbrain.harness.environments.docker.paths import ThreadedRemote, enter, execute
 from splitbrain.harness.environments.docker.rules import Faults
 from splitbrain.harness.environments.docker.threads import Threads
-from splitbrain.harness.errors import InfrastructureError
-from splitbrain.harness.product_protocol import Members, members_at
-from splitbrain.harness.protocols import Clocks, Disks, Net, Processes, ProcessState
-from splitbrain.harness.store import MISSING_LOG
+from splitbrain.harness.interfaces.product_protocol import Members, members_at
+from splitbrain.harness.interfaces.protocols import Clocks, Disks, Net, Processes, ProcessState
 
 HELPER: Final = (Path(__file__).parent / "helper.sh").read_text(encoding="utf-8")
 READY: Final = f"until [ -e {HEARD_FOLDER}/../listening ]; do sleep 0.05; done"
@@ -170,7 +170,7 @@ class HelperNet(IptablesNet):
 
 
 class UserProcesses:
-    """Implements `Processes` and `StopsProcesses` of `harness.protocols` on whole containers.
+    """Implements `Processes` and `StopsProcesses` of `harness.interfaces.protocols` on whole containers.
 
     Attributes:
         stopped: The nodes that were killed or stopped, and not started again.

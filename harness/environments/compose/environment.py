@@ -21,7 +21,8 @@ from typing import Any, Final
 
 from docker import DockerClient
 
-from splitbrain.harness import clock
+from splitbrain.harness.base import clock
+from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.environments.compose.containers import (
     ComposeCluster,
     HelperNet,
@@ -33,9 +34,8 @@ from splitbrain.harness.environments.docker.containers import RUN_LABEL
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.environments.progress import Tell, say_nothing
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.interfaces.protocols import Cluster, Option, System, capabilities
 from splitbrain.harness.products.product import Product
-from splitbrain.harness.protocols import Cluster, Option, System, capabilities
 
 LABEL: Final = "com.docker.compose"
 OPTIONS: Final = (
@@ -45,7 +45,7 @@ OPTIONS: Final = (
 
 
 class ComposeEnvironment:
-    """Implements `Environment`, `Tunable` and `Counted` of `harness.protocols`."""
+    """Implements `Environment`, `Tunable` and `Counted` of `harness.interfaces.protocols`."""
 
     name = "compose"
     faults = frozenset({"net", "processes"}) | capabilities(HelperNet, UserProcesses)

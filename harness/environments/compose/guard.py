@@ -17,9 +17,9 @@ from typing import Final
 import docker.errors
 from docker import DockerClient
 
-from splitbrain.harness import clock
+from splitbrain.harness.base import clock
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.engine import FAILURES, connect, plain
-from splitbrain.harness.errors import InfrastructureError
 
 RESTORE_S: Final = 45.0
 STOP_S: Final = 5

@@ -23,7 +23,7 @@ from typing import Any, Final
 from splitbrain.harness.environments.docker import node_image
 from splitbrain.harness.environments.docker.host import IN_CONTAINER, why_not
 from splitbrain.harness.environments.docker.netem import no_netem
-from splitbrain.harness.protocols import Option
+from splitbrain.harness.interfaces.protocols import Option
 
 OPTIONS: Final = (
     Option("control", "ssh", "docker: how commands reach the nodes", ("ssh", "exec", "nsenter")),

@@ -11,7 +11,7 @@ from splitbrain.harness.environments.docker.node_image import CLOCKS
 
 
 class DockerClocks:
-    """Implements `Clocks` and `DriftsClocks` of `harness.protocols`."""
+    """Implements `Clocks` and `DriftsClocks` of `harness.interfaces.protocols`."""
 
     def __init__(self, control: Control) -> None:
         self._control = control

@@ -10,16 +10,16 @@ from typing import IO
 
 import docker.errors
 
+from splitbrain.harness.archive.store import MISSING_LOG
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.kept_log import LOG_BYTES_MAX
 from splitbrain.harness.environments.docker.node import DockerNode
-from splitbrain.harness.errors import InfrastructureError
-from splitbrain.harness.product_protocol import Image, Members
-from splitbrain.harness.protocols import Clocks, Disks, Net, Processes
-from splitbrain.harness.store import MISSING_LOG
+from splitbrain.harness.interfaces.product_protocol import Image, Members
+from splitbrain.harness.interfaces.protocols import Clocks, Disks, Net, Processes
 
 
 class DockerCluster:
-    """Implements `Cluster` of `harness.protocols`, and `HasMembers` and `ReportsExits` of `harness.product_protocol`.
+    """Implements the protocols `Cluster`, `HasMembers` and `ReportsExits`.
 
     Attributes:
         members: The nodes as the product sees them.
@@ -55,7 +55,7 @@ class DockerCluster:
         return await self._nodes[node].exited()
 
     def log_tail(self, node: str) -> str:
-        """See `harness.product_protocol.TailsLogs`."""
+        """See `harness.interfaces.product_protocol.TailsLogs`."""
         return self._nodes[node].log_tail()
 
     async def collect_logs(self, folder: Path) -> None:

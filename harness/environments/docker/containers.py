@@ -22,12 +22,12 @@ import docker.errors
 from docker import DockerClient
 from docker.types import LogConfig
 
-from splitbrain.harness.clock import monotonic_ns, sleep_s
+from splitbrain.harness.base.clock import monotonic_ns, sleep_s
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker import node_image
 from splitbrain.harness.environments.docker.engine import plain
 from splitbrain.harness.environments.docker.owner import this_process
-from splitbrain.harness.errors import InfrastructureError
 
 RUN_LABEL: Final = "splitbrain.run"
 OWNER_LABEL: Final = "splitbrain.owner"

@@ -10,9 +10,9 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Final, Protocol, TypeVar
 
-from splitbrain.harness.clock import monotonic_ns
+from splitbrain.harness.base.clock import monotonic_ns
+from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.ssh.connection import Completed
-from splitbrain.harness.errors import InfrastructureError, RemoteError
 
 T = TypeVar("T")
 ATTEMPTS: Final = 5

@@ -15,13 +15,13 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
+from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node import DockerNode
 from splitbrain.harness.environments.docker.node_image import DISK_TOOL, SYNC_FAULTS
 from splitbrain.harness.environments.docker.paths import enter
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import Volume
-from splitbrain.harness.errors import InfrastructureError, RemoteError
 
 LOOP_BREAKAGES: Final = ("full", "read-only", "slow", "hung")
 SYNC_BREAKAGES: Final = {"lying-fsync": "lying", "error": "error"}
@@ -38,7 +38,7 @@ KILLED: Final = -9
 
 
 class DockerDisks:
-    """Implements `Disks` and `BreaksDisks` of `harness.protocols`.
+    """Implements `Disks` and `BreaksDisks` of `harness.interfaces.protocols`.
 
     Args:
         control: Runs commands on the nodes.

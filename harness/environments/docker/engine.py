@@ -23,7 +23,7 @@ import docker.errors
 import paramiko
 import requests
 
-from splitbrain.harness.errors import InfrastructureError
+from splitbrain.harness.base.errors import InfrastructureError
 
 TIMEOUT_S: Final = 60
 """Deadline for one answer of the engine."""

@@ -15,7 +15,8 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequenc
 from contextlib import ExitStack, asynccontextmanager
 from typing import Any, Final
 
-from splitbrain.harness import clock
+from splitbrain.harness.base import clock
+from splitbrain.harness.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.environments.docker.availability import OPTIONS, lacking, refused
 from splitbrain.harness.environments.docker.clocks import DockerClocks
 from splitbrain.harness.environments.docker.disks import DockerDisks
@@ -27,16 +28,15 @@ from splitbrain.harness.environments.docker.product_images import Images
 from splitbrain.harness.environments.docker.provision import Provision, port_of
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.progress import Tell, say_nothing
-from splitbrain.harness.errors import InfrastructureError, PlanError
-from splitbrain.harness.options import own_options
+from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.interfaces.protocols import Cluster, System, capabilities
 from splitbrain.harness.products.product import Product
-from splitbrain.harness.protocols import Cluster, System, capabilities
 
 PREFLIGHT_S: Final = 10.0
 
 
 class DockerEnvironment:
-    """Implements `Environment` of `harness.protocols`.
+    """Implements `Environment` of `harness.interfaces.protocols`.
 
     Args:
         base_image: The base of all built images. Defaults to SPLITBRAIN_BASE_IMAGE, then to Debian.

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness import commands
+from splitbrain.harness.base import commands
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.owner import PROC
-from splitbrain.harness.errors import InfrastructureError
 
 TIMEOUT_S: Final = 20.0
 CGROUPS: Final = Path("/sys/fs/cgroup")

@@ -25,7 +25,7 @@ from functools import cache
 from typing import Final
 
 from splitbrain.harness.environments.docker.host import IN_CONTAINER
-from splitbrain.harness.protocols import LinkShape
+from splitbrain.harness.interfaces.protocols import LinkShape
 
 DEVICE: Final = "eth0"
 """The interface to the container's only network."""

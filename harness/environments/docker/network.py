@@ -24,12 +24,12 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.docker import netem
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node_image import CONNECT, HEARD_FOLDER, PROBE_PORT, TELL_LINKS
 from splitbrain.harness.environments.docker.rules import SAVE, CountsPackets, Faults, packets, rules, rules_ipv6
-from splitbrain.harness.errors import InfrastructureError, RemoteError
-from splitbrain.harness.protocols import Cut, LinkShape
+from splitbrain.harness.interfaces.protocols import Cut, LinkShape
 
 LISTEN_S: Final = (0.0, 0.03, 0.1, 0.4)
 """Pauses before each check for a probe. The first check usually finds it."""
@@ -45,7 +45,7 @@ UNSHAPED: Final = LinkShape()
 
 
 class IptablesNet(CountsPackets):
-    """Implements `Net`, `ShapesLinks`, `ClogsLinks`, `CutsPorts` and `ProbesPorts` of `harness.protocols`.
+    """Implements `Net`, `ShapesLinks`, `ClogsLinks`, `CutsPorts` and `ProbesPorts` of `harness.interfaces.protocols`.
 
     Args:
         control: Runs commands on the nodes.

@@ -17,6 +17,7 @@ from typing import Any, Final
 import docker.errors
 from docker import DockerClient
 
+from splitbrain.harness.base.errors import InfrastructureError, RemoteError, SetupError
 from splitbrain.harness.environments.docker.containers import NodeContainer, Server, make_server, read_file
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.engine import FAILURES, plain
@@ -25,11 +26,10 @@ from splitbrain.harness.environments.docker.kept_log import KeptLog
 from splitbrain.harness.environments.docker.node_image import DATA_FOLDER
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import DATA, Volume
-from splitbrain.harness.errors import InfrastructureError, RemoteError, SetupError
-from splitbrain.harness.product_protocol import Members, Start
+from splitbrain.harness.interfaces.product_protocol import Members, Start
+from splitbrain.harness.interfaces.protocols import ProcessState
 from splitbrain.harness.products.product import Product
 from splitbrain.harness.products.threads import call
-from splitbrain.harness.protocols import ProcessState
 
 FILES: Final = "/splitbrain"
 """Where a product's container has the files of `Start.files`."""

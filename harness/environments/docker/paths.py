@@ -22,10 +22,10 @@ from typing import Any, Final
 from docker import DockerClient
 from docker.utils.socket import frames_iter
 
+from splitbrain.harness.base.errors import RemoteError
 from splitbrain.harness.environments.docker.engine import FAILURES, plain
 from splitbrain.harness.environments.docker.host import IN_CONTAINER, Host
 from splitbrain.harness.environments.ssh.connection import OUTPUT_BYTES_MAX, Completed, shorten
-from splitbrain.harness.errors import RemoteError
 
 JOIN: Final = 'for group; do shift; [ "$group" = -- ] && break; echo $$ >"$group/cgroup.procs"; done; exec "$@"'
 """A shell script that joins the given control groups, then executes the command after --."""

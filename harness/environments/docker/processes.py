@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from splitbrain.harness.environments.docker.node import DockerNode
-from splitbrain.harness.protocols import ProcessState
+from splitbrain.harness.interfaces.protocols import ProcessState
 
 PERIOD_US: Final = 100_000
 MEBIBYTE: Final = 1 << 20
@@ -15,7 +15,7 @@ NO_LIMIT_BYTES: Final = 1 << 62
 
 
 class DockerProcesses:
-    """Implements `Processes`, `StopsProcesses`, `LimitsProcesses` and `TellsLimits` of `harness.protocols`."""
+    """Implements `Processes`, `StopsProcesses`, `LimitsProcesses` and `TellsLimits` of `interfaces.protocols`."""
 
     def __init__(self, nodes: Mapping[str, DockerNode]) -> None:
         self._nodes = nodes

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from docker import DockerClient
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker.images import (
     BuildProgress,
@@ -28,8 +29,7 @@ from splitbrain.harness.environments.docker.images import (
     tag_of,
 )
 from splitbrain.harness.environments.progress import Tell
-from splitbrain.harness.errors import InfrastructureError
-from splitbrain.harness.product_protocol import Image
+from splitbrain.harness.interfaces.product_protocol import Image
 from splitbrain.harness.products.product import Product
 from splitbrain.harness.products.recipes import Recipe
 

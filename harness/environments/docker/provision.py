@@ -12,6 +12,7 @@ from typing import IO, Any, Final
 
 from docker import DockerClient
 
+from splitbrain.harness.base.errors import InfrastructureError, PlanError, nearest
 from splitbrain.harness.environments.docker.clocks import DockerClocks
 from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.containers import (
@@ -36,8 +37,7 @@ from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import Volume, release
 from splitbrain.harness.environments.ledger import Ledger
 from splitbrain.harness.environments.ssh import connection as ssh
-from splitbrain.harness.errors import InfrastructureError, PlanError, nearest
-from splitbrain.harness.product_protocol import Image
+from splitbrain.harness.interfaces.product_protocol import Image
 from splitbrain.harness.products.product import Product
 
 SSH_PORT: Final = 22

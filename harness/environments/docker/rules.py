@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from splitbrain.harness.environments.docker.node_image import CHAIN, QUEUE
-from splitbrain.harness.protocols import Cut
+from splitbrain.harness.interfaces.protocols import Cut
 
 SAVE: Final = ("iptables-save", "--counters")
 """Prints what `packets` reads."""

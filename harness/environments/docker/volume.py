@@ -25,10 +25,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness.clock import sleep_s
+from splitbrain.harness.base.clock import sleep_s
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.host import CGROUPS, Host, command
 from splitbrain.harness.environments.ledger import mounted_below
-from splitbrain.harness.errors import InfrastructureError
 
 SIZE_BYTES: Final = 256 << 20
 DISK: Final = "disk"

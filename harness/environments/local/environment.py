@@ -18,15 +18,16 @@ from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanag
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness import clock, commands
+from splitbrain.harness.archive.store import MISSING_LOG
+from splitbrain.harness.base import clock, commands
+from splitbrain.harness.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.environments.docker.availability import ON_QUEUE, no_queue
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.ledger import Ledger
 from splitbrain.harness.environments.local.namespaces import Hosts, control_of, enter_user_namespace, missing
 from splitbrain.harness.environments.local.processes import LocalProcesses
-from splitbrain.harness.errors import InfrastructureError, PlanError
 from splitbrain.harness.faults.catalogue import general_faults
-from splitbrain.harness.protocols import (
+from splitbrain.harness.interfaces.protocols import (
     Clocks,
     Cluster,
     Disks,
@@ -37,7 +38,6 @@ from splitbrain.harness.protocols import (
     System,
     capabilities,
 )
-from splitbrain.harness.store import MISSING_LOG
 
 LOG = "server.log"
 TAIL_BYTES = 4096
@@ -46,7 +46,7 @@ LINES = 4
 
 
 class LocalEnvironment:
-    """Implements `Environment` and `Tunable` of `harness.protocols`."""
+    """Implements `Environment` and `Tunable` of `harness.interfaces.protocols`."""
 
     name = "local"
     options: tuple[Option, ...] = ()
@@ -121,7 +121,7 @@ class LocalEnvironment:
 
 
 class LocalCluster:
-    """Implements `harness.protocols.Cluster`, and `ReportsExits` of `harness.product_protocol`."""
+    """Implements `interfaces.protocols.Cluster`, and `ReportsExits` of `interfaces.product_protocol`."""
 
     def __init__(self, addresses: Mapping[str, tuple[str, int]], servers: LocalProcesses) -> None:
         self.nodes = tuple(addresses)
@@ -143,7 +143,7 @@ class LocalCluster:
         return f"{node}: the server exited: {' / '.join(line.strip() for line in lines) or 'its log is empty'}"
 
     def log_tail(self, node: str) -> str:
-        """See `harness.product_protocol.TailsLogs`."""
+        """See `harness.interfaces.product_protocol.TailsLogs`."""
         with self.servers.logs[node].open("rb") as log:
             log.seek(max(0, self.servers.logs[node].stat().st_size - TAIL_BYTES))
             return log.read(TAIL_BYTES).decode(errors="replace")

@@ -23,14 +23,14 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness import commands
+from splitbrain.harness.base import commands
+from splitbrain.harness.base.workers import end_with
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node_image import CHAIN, PROBE_PORT
 from splitbrain.harness.environments.docker.node_image import FOLDER as NODE_FOLDER
 from splitbrain.harness.environments.docker.paths import ThreadedRemote
 from splitbrain.harness.environments.ledger import Ledger
 from splitbrain.harness.environments.ssh.connection import Completed
-from splitbrain.harness.workers import end_with
 
 CHAINS: Final = {"filter": "INPUT", "raw": "PREROUTING"}
 """Tables of the packet filter that have our chain, and where it is called from."""

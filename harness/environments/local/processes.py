@@ -16,13 +16,13 @@ import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments import server
-from splitbrain.harness.errors import InfrastructureError
-from splitbrain.harness.protocols import ProcessState
+from splitbrain.harness.interfaces.protocols import ProcessState
 
 
 class LocalProcesses:
-    """Implements `harness.protocols.Processes`.
+    """Implements `harness.interfaces.protocols.Processes`.
 
     Attributes:
         commands: Each node's command line.

@@ -8,14 +8,14 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness import clock
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.product_protocol import members_at
-from splitbrain.harness.protocols import Clocks, Cluster, Disks, Net, Option, Processes, System
+from splitbrain.harness.base import clock
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.interfaces.product_protocol import members_at
+from splitbrain.harness.interfaces.protocols import Clocks, Cluster, Disks, Net, Option, Processes, System
 
 
 class RunningEnvironment:
-    """Implements `Environment`, `Tunable` and `Counted` of `harness.protocols`."""
+    """Implements `Environment`, `Tunable` and `Counted` of `harness.interfaces.protocols`."""
 
     name = "running"
     faults = frozenset[str]()
@@ -45,7 +45,7 @@ class RunningEnvironment:
 
 
 class RunningCluster:
-    """Implements `Cluster` of `harness.protocols`, and `HasMembers` and `HasOldData` of `harness.product_protocol`."""
+    """Implements the protocols `Cluster`, `HasMembers` and `HasOldData`."""
 
     net: Net | None = None
     processes: Processes | None = None

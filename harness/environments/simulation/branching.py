@@ -33,7 +33,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from splitbrain.harness import clock
+from splitbrain.harness.base import clock
 from splitbrain.harness.environments.simulation.world import Turn
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from splitbrain.harness.environments.simulation.fault_interfaces import SimClocks, SimDisks, SimNet, SimProcesses
 from splitbrain.harness.environments.simulation.node import SimNode
-from splitbrain.harness.protocols import Clocks, Cut, Disks, Net, Processes, Simulated
+from splitbrain.harness.interfaces.protocols import Clocks, Cut, Disks, Net, Processes, Simulated
 
 if TYPE_CHECKING:
     from splitbrain.harness.environments.simulation.loop import SimLoop
@@ -22,7 +22,7 @@ START_SPREAD_NS: Final = 20_000_000
 
 
 class SimCluster:
-    """Implements `harness.protocols.Cluster` and `ObservesNodes`."""
+    """Implements `harness.interfaces.protocols.Cluster` and `ObservesNodes`."""
 
     def __init__(self, loop: SimLoop, system: Simulated, names: Sequence[str], options: Mapping[str, Any]) -> None:
         self.nodes = tuple(names)
@@ -49,7 +49,7 @@ class SimCluster:
             self._loop.call_at_ns(self._loop.virtual_ns + int(random.random() * START_SPREAD_NS), host.start, ())
 
     def listen(self, listener: Callable[[str, str, str], None]) -> None:
-        """See `harness.protocols.ObservesNodes`. Also reports "append done" and so on after each disk call."""
+        """See `interfaces.protocols.ObservesNodes`. Also reports "append done" and so on after each disk call."""
         for host in self._hosts.values():
             host.listen(listener)
 
@@ -63,7 +63,7 @@ class SimCluster:
         return self._hosts[node].observe()
 
     def log_tail(self, node: str) -> str:
-        """See `harness.product_protocol.TailsLogs`."""
+        """See `harness.interfaces.product_protocol.TailsLogs`."""
         return "".join(self._hosts[node].lines[-1:])
 
     async def collect_logs(self, folder: Path) -> None:

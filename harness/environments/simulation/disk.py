@@ -36,7 +36,7 @@ NameChange = tuple[tuple[str, File | None], ...]
 
 
 class SimDisk:
-    """Implements `harness.protocols.Disk`; `random` decides what a loss of power leaves."""
+    """Implements `harness.interfaces.protocols.Disk`; `random` decides what a loss of power leaves."""
 
     def __init__(self, random: Random, capacity_bytes: int = CAPACITY_BYTES, world: World | None = None) -> None:
         self._random = random

@@ -20,20 +20,20 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.cluster import SimCluster
 from splitbrain.harness.environments.simulation.fault_interfaces import SimClocks, SimDisks, SimNet, SimProcesses
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.recording import EVENTS_MAX, MESSAGES_MAX, Recording
 from splitbrain.harness.environments.simulation.world import World, read_world
-from splitbrain.harness.errors import InfrastructureError
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.protocols import Cluster, Option, Simulated, System, capabilities
+from splitbrain.harness.interfaces.protocols import Cluster, Option, Simulated, System, capabilities
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.randomness.tape import Tape
 
 
 class SimEnvironment:
-    """Implements `harness.protocols.Environment`, `Traced`, `Taped` and `ConfiguresWorld`.
+    """Implements `harness.interfaces.protocols.Environment`, `Traced`, `Taped` and `ConfiguresWorld`.
 
     Attributes (may be changed until the loop is created):
         seed: Determines all random choices.

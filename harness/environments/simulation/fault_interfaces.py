@@ -1,4 +1,4 @@
-"""The fault interfaces of a simulated cluster. `harness/protocols.py` documents their methods.
+"""The fault interfaces of a simulated cluster. `harness/interfaces/protocols.py` documents their methods.
 
 Limits: the simulation does not track memory, so `limit_memory` is refused. Servers receive no signals, so `stop` kills
 the server between two callbacks.
@@ -10,11 +10,11 @@ import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, Literal, get_args
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.network import ROUND_TRIP_GAP_S
 from splitbrain.harness.environments.simulation.node import SimNode
 from splitbrain.harness.environments.simulation.trouble import BREAKAGES, Breakage
-from splitbrain.harness.errors import InfrastructureError
-from splitbrain.harness.protocols import Cut, LinkShape, ProcessState
+from splitbrain.harness.interfaces.protocols import Cut, LinkShape, ProcessState
 from splitbrain.harness.randomness.streams import Streams
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from statistics import NormalDist
 from typing import Final, Literal
 
 from splitbrain.harness.environments.simulation.world import Delay, World
-from splitbrain.harness.protocols import LinkShape
+from splitbrain.harness.interfaces.protocols import LinkShape
 from splitbrain.harness.randomness.streams import Random, Streams
 from splitbrain.harness.randomness.tape import TapedRandom, happens, uniform_below
 

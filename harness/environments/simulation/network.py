@@ -28,7 +28,7 @@ from splitbrain.harness.environments.simulation.process import CONTROL, CURRENT,
 from splitbrain.harness.environments.simulation.server import SimServer
 from splitbrain.harness.environments.simulation.transport import SimTransport
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.protocols import LinkShape
+from splitbrain.harness.interfaces.protocols import LinkShape
 from splitbrain.harness.randomness.streams import Streams
 
 if TYPE_CHECKING:

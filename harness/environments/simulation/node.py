@@ -5,7 +5,7 @@ that, half of these faults wait up to STRIKE_WAIT_S for an effect (a disk call o
 after it. This exposes servers that rely on unsynced data. With the world's `recovery_crashes`, some starts are killed
 in the same way while the server reads its disk.
 
-Listeners (`harness.protocols.ObservesNodes`) receive every log line, and every effect both before ("append", "sync",
+Listeners (`interfaces.protocols.ObservesNodes`) receive every log line, and every effect both before ("append", "sync",
 ..., "send") and after it ("append done", ..., "sent"). They may inject a fault at that point.
 """
 
@@ -22,7 +22,7 @@ from splitbrain.harness.environments.simulation.disk import SimDisk
 from splitbrain.harness.environments.simulation.handles import SimTask
 from splitbrain.harness.environments.simulation.process import CURRENT, Process, When
 from splitbrain.harness.environments.simulation.trouble import MachineDisk, Trouble
-from splitbrain.harness.protocols import Disk, Machine, ProcessState
+from splitbrain.harness.interfaces.protocols import Disk, Machine, ProcessState
 from splitbrain.harness.randomness.streams import Random
 from splitbrain.harness.randomness.tape import decide, happens, uniform_below
 
@@ -345,7 +345,7 @@ class SimNode:
 
 
 class SimMachine:
-    """Implements `harness.protocols.Machine` for one server process. A dead process logs nothing."""
+    """Implements `harness.interfaces.protocols.Machine` for one server process. A dead process logs nothing."""
 
     def __init__(self, node: SimNode, process: Process, disk: Disk) -> None:
         self.name = node.name

@@ -12,8 +12,8 @@ import sysconfig
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
+from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.environments.simulation.process import CURRENT
-from splitbrain.harness.errors import SplitbrainError
 
 SIMULATION: Final = str(Path(__file__).parent)
 STANDARD_LIBRARY: Final = (sysconfig.get_paths()["stdlib"], "<frozen")

@@ -1,6 +1,6 @@
 """Failures of a running disk, and the disk as a server process sees it.
 
-The nemesis injects and lifts some failures (`harness.protocols.BreaksDisks`): a full, read-only, slow, hung or failing
+The nemesis injects and lifts some failures (`BreaksDisks`): a full, read-only, slow, hung or failing
 disk, or one that ignores syncs. Others occur at random, at the rates that the world sets: an ignored sync, a flipped
 bit in a read, or a transient error.
 
@@ -85,7 +85,7 @@ class Trouble:
 
 
 class MachineDisk:
-    """Implements `harness.protocols.Disk` for one process: applies failures, and reports each call as an effect."""
+    """Implements `interfaces.protocols.Disk` for one process: applies failures, and reports each call as an effect."""
 
     def __init__(self, loop: SimLoop, disk: SimDisk, process: Process, trouble: Trouble) -> None:
         self._loop = loop

@@ -8,7 +8,7 @@ scheduling, disks that keep a prefix of unsynced writes, and slightly drifting c
 
 Probabilities range from 0 to 1. `read_world` builds a world from the fields in a plan or on the command line.
 
-To change one link's bandwidth, loss or delay during a run, use `harness.protocols.ShapesLinks`.
+To change one link's bandwidth, loss or delay during a run, use `harness.interfaces.protocols.ShapesLinks`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from splitbrain.harness.errors import PlanError, nearest
+from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.randomness.moments import parse_skips
 
 

@@ -19,14 +19,14 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
-from splitbrain.harness import clock
+from splitbrain.harness.base import clock
+from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.ssh.fleet import Fleet
 from splitbrain.harness.environments.ssh.login import Access
 from splitbrain.harness.environments.ssh.machines import Machine, parse_machine, read_machines
 from splitbrain.harness.environments.ssh.servers import ServerProcesses
-from splitbrain.harness.errors import PlanError, UsageError
-from splitbrain.harness.protocols import Cluster, Installable, Option, System, capabilities
+from splitbrain.harness.interfaces.protocols import Cluster, Installable, Option, System, capabilities
 
 THREADS_PER_MACHINE: Final = 8
 
@@ -43,7 +43,7 @@ OPTIONS: Final = (
 
 
 class SshEnvironment:
-    """Implements `Environment`, `Tunable` and `Counted` of `harness.protocols`."""
+    """Implements `Environment`, `Tunable` and `Counted` of `harness.interfaces.protocols`."""
 
     name = "ssh"
     faults = frozenset({"net", "processes"}) | capabilities(IptablesNet, ServerProcesses)

@@ -11,6 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
 
+from splitbrain.harness.archive.store import MISSING_LOG
+from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.node_image import CHAIN, LOG_FOLDER, PROBE_PORT
@@ -19,9 +21,7 @@ from splitbrain.harness.environments.ssh.installation import MACHINE_SCRIPT, arc
 from splitbrain.harness.environments.ssh.login import Access
 from splitbrain.harness.environments.ssh.machines import Machine, named
 from splitbrain.harness.environments.ssh.servers import ServerProcesses
-from splitbrain.harness.errors import InfrastructureError, RemoteError
-from splitbrain.harness.protocols import Clocks, Disks, Installable, Net, Processes
-from splitbrain.harness.store import MISSING_LOG
+from splitbrain.harness.interfaces.protocols import Clocks, Disks, Installable, Net, Processes
 
 SETUP_S: Final = 60.0
 CLEAN_S: Final = 20.0
@@ -117,7 +117,7 @@ class Fleet:
 
 
 class SshCluster:
-    """Implements `harness.protocols.Cluster`, without clock or disk faults."""
+    """Implements `harness.interfaces.protocols.Cluster`, without clock or disk faults."""
 
     def __init__(
         self,

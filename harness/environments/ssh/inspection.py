@@ -8,10 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Final
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.ssh.fleet import Fleet
 from splitbrain.harness.environments.ssh.login import Access
 from splitbrain.harness.environments.ssh.machines import Machine, named
-from splitbrain.harness.errors import InfrastructureError
 
 LOOK_S: Final = 15.0
 PROGRAMS: Final = ("python3", "iptables", "iptables-restore", "tar", "setsid", "bash", "pkill", "ping")

@@ -18,9 +18,9 @@ from typing import Any, Final
 
 import paramiko
 
+from splitbrain.harness.base.errors import InfrastructureError, UsageError
 from splitbrain.harness.environments.ssh.connection import open_socket
 from splitbrain.harness.environments.ssh.machines import Machine
-from splitbrain.harness.errors import InfrastructureError, UsageError
 
 USUAL_KEYS: Final = ("id_ed25519", "id_ecdsa", "id_rsa")
 SSH_PORT: Final = 22

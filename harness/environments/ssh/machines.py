@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.base.errors import UsageError
 
 _MACHINE: Final = re.compile(
     r"(?:(?P<user>[^@\s/:]+)@)?(?:\[(?P<six>[0-9A-Fa-f:.]+)\]|(?P<host>[A-Za-z0-9._-]+))(?::(?P<port>\d{1,5}))?"

@@ -8,16 +8,16 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, get_args
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node_image import PYTHON
-from splitbrain.harness.errors import InfrastructureError
-from splitbrain.harness.protocols import ProcessState
+from splitbrain.harness.interfaces.protocols import ProcessState
 
 SERVER: Final = (*PYTHON, "/opt/splitbrain/node/server.py")
 
 
 class ServerProcesses:
-    """Implements `Processes` and `StopsProcesses` of `harness.protocols`.
+    """Implements `Processes` and `StopsProcesses` of `harness.interfaces.protocols`.
 
     Args:
         control: Runs commands on the nodes.

@@ -7,6 +7,6 @@
 - `overtime`   extends the main phase until every kind of fault has happened
 - `recording`  turns a finished run back into lists
 
-The list elements are defined in `harness/planned.py`. Each fault carries its own seed and target, so removing one does
+The list elements are defined in `plan/script.py`. Each fault carries its own seed and target, so removing one does
 not change the others.
 """

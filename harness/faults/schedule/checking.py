@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from splitbrain.harness.errors import PlanError, nearest
+from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.faults.schedule.watch import check_triggers
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import validate, validate_end
 from splitbrain.harness.history.holders import ACQUIRE, LOCK_HOLDER
+from splitbrain.harness.interfaces.protocols import Announcing, System
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.planned import THERE, PlannedFault
-from splitbrain.harness.protocols import Announcing, System
+from splitbrain.harness.plan.script import THERE, PlannedFault
 
 
 def check_lists(plan: Plan, system: System, *, observed: bool) -> None:

@@ -18,7 +18,7 @@ from typing import Final
 import msgspec
 
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.planned import PlannedFault
+from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.randomness.streams import Random, Streams
 
 FAULTS_MAX: Final = 100_000

@@ -11,7 +11,7 @@ import msgspec
 
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.planned import PlannedFault, PlannedOp
+from splitbrain.harness.plan.script import PlannedFault, PlannedOp
 
 
 def exact_plan(plan: Plan, faults: Sequence[PlannedFault], events: Sequence[Op], final_index: int) -> Plan:

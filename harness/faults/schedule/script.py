@@ -23,7 +23,7 @@ import msgspec
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.planned import PlannedFault, PlannedOp
+from splitbrain.harness.plan.script import PlannedFault, PlannedOp
 
 SECOND_NS: Final = 1_000_000_000
 FAR: Final = Pending(2**62)

@@ -12,11 +12,11 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import chain
 from typing import Final
 
-from splitbrain.harness.errors import PlanError, nearest
+from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.faults.schedule.script import TRIGGERED
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.planned import ACKNOWLEDGED, EFFECTS, PlannedFault, Trigger
-from splitbrain.harness.protocols import Cluster, ObservesNodes
+from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
+from splitbrain.harness.plan.script import ACKNOWLEDGED, EFFECTS, PlannedFault, Trigger
 
 ELECTED: Final = "elected"
 POLL_S: Final = 0.05

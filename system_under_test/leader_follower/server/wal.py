@@ -35,7 +35,7 @@ from ..core.messages import NOTHING, Entry, Version
 from .json_text import to_json
 
 if TYPE_CHECKING:
-    from splitbrain.harness.protocols import Disk
+    from splitbrain.harness.interfaces.protocols import Disk
 
 HEADER = struct.Struct(">II")
 FRAME_BYTES_MAX = 1 << 20

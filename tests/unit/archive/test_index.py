@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from splitbrain.harness.archive import index, marks
 from splitbrain.harness.archive.record import Configuration, Found, Record
-from splitbrain.harness.errors import StoreError, UsageError
-from splitbrain.harness.memory import gc_paused
+from splitbrain.harness.base.errors import StoreError, UsageError
+from splitbrain.harness.base.memory import gc_paused
 
 STORE = Configuration("store", "register", "sim", {"read": "follower", "share": 0.5, "cas": True})
 

@@ -11,8 +11,8 @@ from splitbrain.harness.archive import index
 from splitbrain.harness.archive.merging import merge_night
 from splitbrain.harness.archive.record import Configuration, Found, Record
 from splitbrain.harness.archive.triage import triage
+from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli import main
-from splitbrain.harness.errors import UsageError
 
 
 def job(store: Path, at: str, fault: str, *anomalies: str) -> Path:

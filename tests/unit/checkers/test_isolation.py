@@ -57,7 +57,7 @@ def test_progress_is_passed_on():
 def test_a_checker_that_hangs_is_killed_and_its_progress_is_reported(monkeypatch):
     # The clock stands still until the process reports progress, however long it takes to start.
     progress = []
-    monkeypatch.setattr("splitbrain.harness.deadline.now_ns", lambda: 5 * 10**9 if progress else 0)
+    monkeypatch.setattr("splitbrain.harness.base.deadline.now_ns", lambda: 5 * 10**9 if progress else 0)
     verdict = isolated("sleep", seconds=4, listener=progress.append)
     assert verdict.answer == "unknown"
     assert verdict.reason == "it did not end within its budget of 4 s and was ended; 1 of 2 keys decided."

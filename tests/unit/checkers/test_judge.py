@@ -15,7 +15,7 @@ from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.planned import PlannedFault, Trigger
+from splitbrain.harness.plan.script import PlannedFault, Trigger
 
 
 @dataclass

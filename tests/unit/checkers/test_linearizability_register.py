@@ -9,7 +9,7 @@ from oracle.rechecked import verify
 
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import Budget
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import Anomaly, Verdict

@@ -11,8 +11,8 @@ from made_histories import Story
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.streaming import StreamingCounter, StreamingRegister, StreamingSessions, Watch
 from splitbrain.checkers.streaming.files import check_stream
+from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.cli import main
-from splitbrain.harness.errors import HistoryError
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.streaming import EventStream, StreamError

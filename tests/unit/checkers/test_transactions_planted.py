@@ -10,7 +10,7 @@ from oracle.rechecked import verify
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import Anomaly, Verdict

@@ -7,10 +7,10 @@ import stat
 
 import pytest
 
-from splitbrain.harness import registry
+from splitbrain.harness.base import registry
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.listing import THINGS
-from splitbrain.harness.history.definition import MODELS
+from splitbrain.harness.history.validate import MODELS
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import suites
 

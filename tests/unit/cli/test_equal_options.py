@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness import registry
-from splitbrain.harness.matrix import Cell
-from splitbrain.harness.options import own_options
+from splitbrain.harness.base import registry
+from splitbrain.harness.campaigns import matrix
+from splitbrain.harness.interfaces.matrix import Cell
+from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.products import Option
 from splitbrain.harness.runs import command, planning
 from splitbrain.harness.runs.command import repeat_command
-from splitbrain.harness.search import table
 from splitbrain.system_under_test.etcd import Etcd
 from splitbrain.workloads.register import WORKLOAD
 
@@ -64,7 +64,7 @@ def test_the_repeat_command_prefixes_ambiguous_options(parse_plan: Any) -> None:
 
 def test_a_row_of_the_matrix_prefixes_ambiguous_options(monkeypatch: pytest.MonkeyPatch) -> None:
     workload = replace(WORKLOAD, options=(*WORKLOAD.options, Option("read", 0.5, "share of reads")))
-    monkeypatch.setattr(table, "registry", Parts(Etcd(), workload))
+    monkeypatch.setattr(matrix, "registry", Parts(Etcd(), workload))
     cell = Cell(workload="register", configuration={"read": "serializable"}, faults=(), promises={})
-    plan = table.plan_of(cell, table.TableOptions("etcd"), "docker", 0)
+    plan = matrix.plan_of(cell, matrix.TableOptions("etcd"), "docker", 0)
     assert (plan.options["read"], plan.options["etcd-read"]) == (0.5, "serializable")

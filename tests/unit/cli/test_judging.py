@@ -6,11 +6,11 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.checkers.protocol import Budget
-from splitbrain.harness import registry
+from splitbrain.harness.archive.store import MISSING_LOG, create_run
+from splitbrain.harness.base import registry
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import judging
-from splitbrain.harness.store import MISSING_LOG, create_run
 
 
 @pytest.fixture

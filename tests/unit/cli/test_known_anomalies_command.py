@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness import cli
-from splitbrain.harness.errors import InfrastructureError
-from splitbrain.harness.search.known_anomalies import entries, running
-from splitbrain.harness.search.known_anomalies.results import Trial
+from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.campaigns.known_anomalies import entries, running
+from splitbrain.harness.campaigns.known_anomalies.results import Trial
 
 ENTRY = """
 [[anomaly]]

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness import cli, registry
+from splitbrain.harness import cli
+from splitbrain.harness.base import registry
 from splitbrain.harness.faults.catalogue import general_faults
 
 ADVICE = "The system 'cache' needs the driver redis: run `pip install '.[products]'` in your clone of splitbrain."

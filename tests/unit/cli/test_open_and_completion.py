@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness import arguments
+from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli import COMMANDS, main
 from splitbrain.harness.cli.browse import has_browser
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.interfaces import arguments
 
 ROOT = Path(__file__).resolve().parents[3]
 

@@ -6,7 +6,7 @@ from types import ModuleType
 
 import pytest
 
-from splitbrain.harness import commands
+from splitbrain.harness.base import commands
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.judging import write_reports
 from splitbrain.harness.runs.pages import current_versions

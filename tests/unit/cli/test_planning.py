@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.errors import PlanError, UsageError
+from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.plan import Plan, Thresholds
 from splitbrain.harness.runs import planning
 from splitbrain.harness.runs.command import repeat_command

@@ -9,12 +9,12 @@ from splitbrain.checkers.advisory import Extra
 from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.streaming.files import check_stream
+from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.cli import main
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.result import Counts, Result
 from splitbrain.harness.history.verdict import Anomaly, Verdict
-from splitbrain.harness.memory import gc_paused
 from splitbrain.harness.runs import judging
 
 EMPTY_HISTORY = History(Header(), ())

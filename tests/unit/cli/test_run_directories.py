@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.cli import main
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.store import Run, create_run
 
 LOST = """{"splitbrain":1,"model":"cas-register","workload":"register"}
 {"process":0,"type":"invoke","f":"write","key":"k","value":1}

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness import registry
+from splitbrain.harness.base import registry
 from splitbrain.harness.cli import main
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import checking, pages, suites

@@ -4,7 +4,7 @@ import asyncio
 import os
 import signal
 
-from splitbrain.harness.runs.waiting import answering
+from splitbrain.harness.runs.open_operations import answering
 
 
 async def reading(gate: asyncio.Event) -> None:

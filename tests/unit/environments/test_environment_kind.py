@@ -4,16 +4,16 @@ from pkgutil import resolve_name
 
 import pytest
 
-from splitbrain.harness import registry
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.cli import cleanup, matrix
-from splitbrain.harness.environment_kind import (
+from splitbrain.harness.interfaces.environment_kind import (
     CleanupRequest,
     EnvironmentKind,
     all_environments,
     environment_traits,
     find_environment,
 )
-from splitbrain.harness.errors import PlanError, UsageError
 
 
 @pytest.mark.parametrize("name", registry.names("environments"))

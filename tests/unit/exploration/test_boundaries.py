@@ -4,9 +4,17 @@ from itertools import combinations
 
 import pytest
 
+from splitbrain.harness.campaigns.explore.boundaries import (
+    Counter,
+    describe,
+    evenly,
+    golden,
+    of_faults,
+    pairs,
+    single_faults,
+)
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.streams import Streams
-from splitbrain.harness.search.boundaries import Counter, describe, evenly, golden, of_faults, pairs, single_faults
 
 KINDS = ("kill", "partition")
 

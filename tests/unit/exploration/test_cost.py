@@ -1,8 +1,8 @@
 """The time limit of a run follows from its plan and from the measured speed."""
 
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.planned import PlannedOp
-from splitbrain.harness.search.cost import LEAST_S, UNMEASURED, cost_s, limit_s
+from splitbrain.harness.plan.script import PlannedOp
+from splitbrain.harness.runs.cost import LEAST_S, UNMEASURED, cost_s, limit_s
 
 
 def test_more_time_nodes_and_operations_cost_more():

@@ -7,14 +7,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.harness.campaigns.explore import templates
+from splitbrain.harness.campaigns.explore.bandit import Bandit
+from splitbrain.harness.campaigns.explore.states import abstract_states, circumstances, never_exercised
+from splitbrain.harness.campaigns.statistics import interval, upper_bound
 from splitbrain.harness.faults.schedule.checking import check_lists
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.streams import Streams
-from splitbrain.harness.search import templates
-from splitbrain.harness.search.bandit import Bandit
-from splitbrain.harness.search.states import abstract_states, circumstances, never_exercised
-from splitbrain.harness.search.statistics import interval, upper_bound
 from splitbrain.reports.terminal.exploration import Grid
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 

@@ -3,14 +3,14 @@
 import msgspec
 import pytest
 
+from splitbrain.harness.campaigns.explore import mutation, templates
+from splitbrain.harness.campaigns.explore.campaign import Exploration
+from splitbrain.harness.campaigns.explore.mutation import KEPT_MAX, STEPS, Corpus
+from splitbrain.harness.campaigns.explore.trial import Finding
 from splitbrain.harness.faults.schedule.checking import check_lists
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.planned import PlannedFault, Trigger
+from splitbrain.harness.plan.script import PlannedFault, Trigger
 from splitbrain.harness.randomness.streams import Streams
-from splitbrain.harness.search import mutation, templates
-from splitbrain.harness.search.exploration import Exploration
-from splitbrain.harness.search.exploring import Finding
-from splitbrain.harness.search.mutation import KEPT_MAX, STEPS, Corpus
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
 NODES = ("n1", "n2", "n3")

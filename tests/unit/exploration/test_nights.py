@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.errors import PlanError, UsageError
-from splitbrain.harness.search.nights import SEEDS_A_NIGHT, first_seed, plans_of, read_night
+from splitbrain.harness.base.errors import PlanError, UsageError
+from splitbrain.harness.campaigns.nightly import SEEDS_A_NIGHT, first_seed, plans_of, read_night
 
 ROOT = Path(__file__).resolve().parents[3]
 

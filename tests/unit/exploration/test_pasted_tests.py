@@ -4,7 +4,7 @@ import ast
 
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.search.keeping import test_source as source_of
+from splitbrain.harness.shrink.keeping import test_source as source_of
 
 
 def test_an_answer_of_the_system_cannot_escape_from_the_docstring() -> None:

@@ -7,12 +7,12 @@ import msgspec
 import pytest
 
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.planned import PlannedFault, PlannedOp, Trigger
-from splitbrain.harness.search import chance, steps
-from splitbrain.harness.search.deletion import delete_all
-from splitbrain.harness.search.failure import Failure
-from splitbrain.harness.search.shrinking import shrink
-from splitbrain.harness.search.windows import guesses
+from splitbrain.harness.plan.script import PlannedFault, PlannedOp, Trigger
+from splitbrain.harness.shrink import draws, edits
+from splitbrain.harness.shrink.deletion import delete_all
+from splitbrain.harness.shrink.failure import Failure
+from splitbrain.harness.shrink.shrinker import shrink
+from splitbrain.harness.shrink.window_passes import guesses
 
 
 def trials_of(fails):
@@ -78,7 +78,7 @@ def test_a_made_up_failure_is_shrunk_to_its_three_elements():
     assert (fault.target, fault.draw) == ("leader", 0) and fault.duration_s < 0.5
     assert shrunk.plan.concurrency <= 2 and not shrunk.plan.combine
     for element in (*shrunk.plan.faults, *shrunk.plan.operations):
-        assert not needs_a_kill_between_a_write_and_a_final_read(steps.without(shrunk.plan, element))
+        assert not needs_a_kill_between_a_write_and_a_final_read(edits.without(shrunk.plan, element))
 
 
 def test_faults_that_depend_on_each_other_are_removed_in_pairs():
@@ -114,14 +114,14 @@ def test_keys_and_values_are_renamed_consistently():
         PlannedOp(f="cas", key="k9", value=[70, 71]),
         PlannedOp(f="write", key="k4", value=71),
     )
-    (renamed,) = steps.simpler(Plan(operations=ops, faults=(), time_limit_s=0.05, quiet_s=0, concurrency=1))
+    (renamed,) = edits.simpler(Plan(operations=ops, faults=(), time_limit_s=0.05, quiet_s=0, concurrency=1))
     assert [(op.key, op.value) for op in renamed.operations] == [("k0", 1), ("k0", [1, 2]), ("k1", 2)]
 
 
 def test_removing_nodes_removes_the_references_to_them():
     faults = (PlannedFault(kind="kill", target="n5"), PlannedFault(kind="kill", target="n1,n5"))
     plan = Plan(nodes=5, faults=faults, operations=(PlannedOp(f="read", node="n4"),))
-    smaller = steps.with_nodes(plan, 3)
+    smaller = edits.with_nodes(plan, 3)
     assert [fault.target for fault in smaller.faults] == ["n1"] and smaller.operations[0].node is None
 
 
@@ -174,19 +174,19 @@ def test_the_result_does_not_depend_on_the_number_of_parallel_trials():
 
 
 def remembering(plan, memory=""):
-    return chance.with_memory(plan, memory)
+    return draws.with_memory(plan, memory)
 
 
 def test_removed_time_is_skipped_so_that_later_random_draws_stay_the_same():
     plan = msgspec.structs.replace(large_plan(), options={"election_timeout_ms": 100}, faults=())
     ops = (plan.operations[10], plan.operations[150])  # begun at 0.1 s and 1.5 s
-    plan = steps.with_operations(plan, ops)
-    (first, last) = steps.close_gaps(remembering(plan), 7_000_000_000).operations
+    plan = edits.with_operations(plan, ops)
+    (first, last) = edits.close_gaps(remembering(plan), 7_000_000_000).operations
     gone_s = 1.5 - last.at_s
     assert first.at_s == 0.1 and gone_s > 1.0
-    world = steps.close_gaps(remembering(plan), 7_000_000_000).world
+    world = edits.close_gaps(remembering(plan), 7_000_000_000).world
     assert world["skips"] == f"{7_000_000_000 + round(last.at_s * 1e9)}+{round(gone_s * 1e9)}"
-    assert "skips" not in steps.close_gaps(plan, 7_000_000_000).world
+    assert "skips" not in edits.close_gaps(plan, 7_000_000_000).world
 
 
 def test_a_pause_is_shortened_once_whatever_rounding_leaves():
@@ -195,50 +195,50 @@ def test_a_pause_is_shortened_once_whatever_rounding_leaves():
         ops = [PlannedOp(f="read", at_s=draw.uniform(0.0, 9.0)) for _ in range(6)]
         plan = remembering(Plan(nodes=3, operations=tuple(ops), faults=(), options={"election_timeout_ms": 60}))
         for _ in range(3):
-            plan = steps.close_gaps(plan, 5) or plan
-            (rounded,) = [other for other in steps.simpler(plan) if other.world == plan.world][-1:] or [plan]
-            assert steps.close_gaps(plan, 5) is None and steps.close_gaps(rounded, 5) is None
+            plan = edits.close_gaps(plan, 5) or plan
+            (rounded,) = [other for other in edits.simpler(plan) if other.world == plan.world][-1:] or [plan]
+            assert edits.close_gaps(plan, 5) is None and edits.close_gaps(rounded, 5) is None
             plan = rounded
 
 
 def test_a_later_start_drops_earlier_events_and_keeps_the_random_draws():
-    later = steps.cut_before(remembering(large_plan()), 1.0, 100)
+    later = edits.cut_before(remembering(large_plan()), 1.0, 100)
     kept = [op for op in later.operations if op.phase == "main"]
-    assert len(kept) == 100 and min(op.at_s for op in kept) == pytest.approx(steps.SLACK_S)
+    assert len(kept) == 100 and min(op.at_s for op in kept) == pytest.approx(edits.SLACK_S)
     assert [round(fault.at_s, 6) for fault in later.faults] == [round(n / 10 - 0.95, 6) for n in range(10, 20)]
     assert later.world["skips"] == "100+950000000" and len(later.operations) == 105
     waiting = PlannedFault(kind="kill", after=Trigger("acknowledged"))
-    assert steps.cut_before(steps.with_faults(large_plan(), [waiting]), 1.0) is None
-    assert steps.cut_before(large_plan(), 0.01) == large_plan()
+    assert edits.cut_before(edits.with_faults(large_plan(), [waiting]), 1.0) is None
+    assert edits.cut_before(large_plan(), 0.01) == large_plan()
 
 
 def test_denser_is_twice_as_fast_until_it_is_short():
     plan, rounds = large_plan(), 0
-    while (denser := steps.denser(plan)) is not None:
-        assert steps.end_s(denser) < steps.end_s(plan) and denser.time_limit_s <= plan.time_limit_s
+    while (denser := edits.denser(plan)) is not None:
+        assert edits.end_s(denser) < edits.end_s(plan) and denser.time_limit_s <= plan.time_limit_s
         plan, rounds = denser, rounds + 1
-    assert rounds in (1, 2) and steps.end_s(plan) <= steps.DENSE_UNITS * steps.unit_s(plan)
+    assert rounds in (1, 2) and edits.end_s(plan) <= edits.DENSE_UNITS * edits.unit_s(plan)
     assert [fault.duration_s for fault in plan.faults] == [0.777] * 20
 
 
 def test_streams_and_draws_can_be_forgotten_one_by_one():
     plan = remembering(large_plan(), "network/n1>n2@5.0=ff 9.0=1 node/n1@7.0=3")
-    assert chance.streams(plan) == ["network/n1>n2", "node/n1"] and len(chance.draws(plan)) == 3
-    assert chance.with_streams(plan, ["node/n1"]).world["remembered"] == "node/n1@7.0=3"
-    fewer = chance.with_draws(plan, [draw for draw in chance.draws(plan) if draw[1] != (9, 0)])
+    assert draws.streams(plan) == ["network/n1>n2", "node/n1"] and len(draws.draws(plan)) == 3
+    assert draws.with_streams(plan, ["node/n1"]).world["remembered"] == "node/n1@7.0=3"
+    fewer = draws.with_draws(plan, [draw for draw in draws.draws(plan) if draw[1] != (9, 0)])
     assert fewer.world["remembered"] == "network/n1>n2@5.0=ff node/n1@7.0=3"
-    assert chance.without_memory(fewer).world == large_plan().world
+    assert draws.without_memory(fewer).world == large_plan().world
 
 
 def test_a_failure_that_depends_on_two_draws_is_shrunk_to_those_two():
     """Every run draws ten numbers, and fails if it has both of the needed ones."""
     needed = {("node/n1", (7, 0), 3), ("node/n1", (8, 0), 5)}
     noted = "node/n1@1.0=1 2.0=1 3.0=1 7.0=3 8.0=5 9.0=7 node/n2@4.0=9 5.0=2 6.0=6 7.0=7"
-    whole = steps.with_faults(large_plan(), ())
+    whole = edits.with_faults(large_plan(), ())
 
     def failure(plan):
-        if chance.is_remembering(plan):
-            return Failure(plan, memory=noted) if needed <= set(chance.draws(plan)) else None
+        if draws.is_remembering(plan):
+            return Failure(plan, memory=noted) if needed <= set(draws.draws(plan)) else None
         return Failure(plan, memory=noted) if plan.operations == whole.operations and plan.seed == 0 else None
 
     shrunk = shrink(whole, lambda plans: [failure(plan) for plan in plans], FakeClock(), budget_s=60)

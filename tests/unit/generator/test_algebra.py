@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from splitbrain.harness.errors import SplitbrainError
+from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.generator import (
     BUSY,
     PENDING,

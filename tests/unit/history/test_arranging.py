@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history.arranging import apart, with_invocations
-from splitbrain.harness.history.definition import Event
+from splitbrain.harness.base.errors import HistoryError
+from splitbrain.harness.history.normalize import apart, with_invocations
 from splitbrain.harness.history.op import NEMESIS
 from splitbrain.harness.history.reader import read_history
+from splitbrain.harness.history.validate import Event
 
 
 def read(tmp_path, *events):

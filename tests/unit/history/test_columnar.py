@@ -11,7 +11,7 @@ import msgspec
 import numpy as np
 import pytest
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import Header, History, Operations, columnar, reader
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.operations import pair

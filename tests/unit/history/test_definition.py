@@ -5,12 +5,12 @@ import json
 import msgspec
 import pytest
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history.answers import MALFORMED, AnswerCheck
-from splitbrain.harness.history.definition import MODELS, EventCheck, shown
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.reader import read_history
+from splitbrain.harness.history.validate import MODELS, EventCheck, shown
 
 
 def read(tmp_path, *events, **header):

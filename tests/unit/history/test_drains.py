@@ -10,7 +10,7 @@ from oracle.rechecked import verify
 
 from splitbrain.checkers.datatypes import TotalQueue
 from splitbrain.checkers.protocol import Budget
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.drains import drained
 from splitbrain.harness.history.op import Op

@@ -10,14 +10,14 @@ import pytest
 
 from splitbrain.checkers.streaming.files import check_stream
 from splitbrain.checkers.transactions.reading import read_transactions
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import files, reader
 from splitbrain.harness.history.columnar import read_columns
 from splitbrain.harness.history.events import Events
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.history.streaming import EventStream
-from splitbrain.harness.store import Run
 
 HEADER = '{"splitbrain":1,"model":"register"}\n'
 

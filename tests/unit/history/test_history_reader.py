@@ -5,7 +5,7 @@ import time
 import msgspec
 import pytest
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.reader import read_history

@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history.reader import read_history
 
 LOG = """INFO  jepsen.core - Running

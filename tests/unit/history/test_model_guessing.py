@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.history.vocabulary import model_of
+from splitbrain.harness.history.infer_model import model_of
 
 
 @pytest.mark.parametrize(

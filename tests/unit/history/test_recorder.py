@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from splitbrain.harness.errors import StoreError
+from splitbrain.harness.base.errors import StoreError
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.reader import read_history

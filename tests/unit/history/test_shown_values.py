@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.history.definition import shown
+from splitbrain.harness.history.validate import shown
 
 
 def test_invisible_characters_are_written_out_as_json_has_them() -> None:

@@ -6,7 +6,7 @@ from collections import Counter
 import idle_time
 import pytest
 
-from splitbrain.harness.errors import SplitbrainError, StoreError
+from splitbrain.harness.base.errors import SplitbrainError, StoreError
 from splitbrain.harness.generator import (
     clients,
     each_thread,
@@ -24,8 +24,8 @@ from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.operations import pair
 from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.interpreter import Interpreter
 from splitbrain.harness.randomness.streams import Streams
+from splitbrain.harness.runs.interpreter import Interpreter
 
 READ = Op(f="read", key="k")
 
@@ -97,7 +97,7 @@ def test_every_operation_begins_and_ends(tmp_path):
     assert types(events) == {"invoke": 100, "ok": 100}
     assert [op.index for op in events] == list(range(200))
     assert [op.time for op in events] == sorted(op.time for op in events)
-    assert harness.interpreter.problems == []
+    assert harness.runs.interpreter.problems == []
 
 
 def test_one_client_per_worker_closed_at_the_end(tmp_path):
@@ -130,7 +130,7 @@ def test_an_exception_in_a_client_is_indeterminate_and_reported(tmp_path):
 
     harness, events = drive(tmp_path, broken, clients(limit(3, repeat(READ))))
     assert [op.error for op in events if op.type == "info"] == ["RuntimeError: oh <no>"] * 3
-    assert harness.interpreter.problems == ["read raised RuntimeError: oh <no>"]
+    assert harness.runs.interpreter.problems == ["read raised RuntimeError: oh <no>"]
 
 
 def test_a_completion_of_another_operation_is_indeterminate(tmp_path):
@@ -139,7 +139,7 @@ def test_a_completion_of_another_operation_is_indeterminate(tmp_path):
 
     harness, events = drive(tmp_path, lie, clients(limit(1, repeat(READ))))
     assert types(events) == {"invoke": 1, "info": 1}
-    assert "the client completed read" in harness.interpreter.problems[0]
+    assert "the client completed read" in harness.runs.interpreter.problems[0]
 
 
 def test_a_client_that_cannot_be_opened_fails_the_operation(tmp_path):
@@ -149,7 +149,7 @@ def test_a_client_that_cannot_be_opened_fails_the_operation(tmp_path):
         def refuse(worker, process):
             raise ConnectionRefusedError("nobody there")
 
-        harness.interpreter._open_client = refuse
+        harness.runs.interpreter._open_client = refuse
         return await harness.run(clients(limit(2, repeat(READ))))
 
     events = idle_time.run(main())
@@ -193,7 +193,7 @@ def test_a_client_that_ignores_its_cancellation_is_left_behind(tmp_path):
 
     harness, events = idle_time.run(main())
     assert types(events) == {"invoke": 2, "info": 2}
-    assert harness.interpreter.problems == ["2 clients did not stop when they were cancelled"]
+    assert harness.runs.interpreter.problems == ["2 clients did not stop when they were cancelled"]
 
 
 def test_an_answer_after_the_deadline_changes_nothing(tmp_path):
@@ -352,10 +352,10 @@ def test_a_full_disk_ends_the_run(tmp_path):
 
         flush, harness.recorder.flush = harness.recorder.flush, full
         try:
-            await asyncio.wait_for(harness.interpreter.run(clients(stagger(0.01, repeat(READ)))), 10)
+            await asyncio.wait_for(harness.runs.interpreter.run(clients(stagger(0.01, repeat(READ)))), 10)
         finally:
             harness.recorder.flush = flush
-            await harness.interpreter.close()
+            await harness.runs.interpreter.close()
             harness.recorder.close()
 
     with pytest.raises(StoreError, match="no space left"):

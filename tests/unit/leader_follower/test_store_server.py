@@ -13,8 +13,8 @@ import pytest
 from loopback import FAST, LoopCluster, do, reserved_addresses
 from memory_disk import MemoryDisk
 
+from splitbrain.harness.base.errors import SetupError
 from splitbrain.harness.environments.disk import RealDisk
-from splitbrain.harness.errors import SetupError
 from splitbrain.system_under_test.leader_follower.connection import Connection, Lost
 from splitbrain.system_under_test.leader_follower.core.objects import OBJECT_BYTES_MAX
 from splitbrain.system_under_test.leader_follower.server.wal import CorruptLog

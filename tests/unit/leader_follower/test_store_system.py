@@ -6,9 +6,9 @@ import idle_time
 import pytest
 from scripted_nodes import ScriptedNodes
 
-from splitbrain.harness.errors import SetupError
+from splitbrain.harness.base.errors import SetupError
+from splitbrain.harness.interfaces.protocols import Simulated
 from splitbrain.harness.products import Product
-from splitbrain.harness.protocols import Simulated
 from splitbrain.system_under_test.leader_follower.configuration import Configuration
 from splitbrain.system_under_test.leader_follower.system import OPTIONS, SYSTEM, _explain_not_ready
 

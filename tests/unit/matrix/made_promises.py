@@ -2,7 +2,7 @@
 
 from typing import ClassVar
 
-from splitbrain.harness.matrix import Figures, Promise, Scenario, Statement
+from splitbrain.harness.interfaces.matrix import Figures, Promise, Scenario, Statement
 
 NOTHING = Figures(
     runs=1,

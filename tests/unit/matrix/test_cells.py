@@ -5,8 +5,8 @@ from itertools import combinations
 import pytest
 from made_promises import JUDGED, MadePromises
 
-from splitbrain.harness.matrix import Narrowed, covering, named_cells
-from splitbrain.harness.protocols import Option
+from splitbrain.harness.interfaces.matrix import Narrowed, covering, named_cells
+from splitbrain.harness.interfaces.protocols import Option
 
 PROMISES = MadePromises()
 

@@ -4,8 +4,8 @@ from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.result import Counts, Result
 from splitbrain.harness.history.verdict import Verdict
-from splitbrain.harness.matrix import measure
-from splitbrain.harness.matrix.figures import together
+from splitbrain.harness.interfaces.matrix import measure
+from splitbrain.harness.interfaces.matrix.figures import together
 
 SECOND = 1_000_000_000
 

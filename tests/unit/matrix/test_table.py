@@ -4,7 +4,7 @@ import msgspec
 import pytest
 from made_promises import JUDGED, NOTHING, MadePromises
 
-from splitbrain.harness.matrix import Promise, RunReport, Table, named_cells, row_of, state_of
+from splitbrain.harness.interfaces.matrix import Promise, RunReport, Table, named_cells, row_of, state_of
 
 HOLDS, MAY = Promise(True, "it holds"), Promise(False, "it may break")
 (CELL,) = named_cells(MadePromises(), JUDGED)  # linearizability holds, durability may break

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from oracle.single_faults import SingleFaults
 
+from splitbrain.harness.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.errors import InfrastructureError, PlanError
 from splitbrain.harness.faults.catalogue import find_fault, general_faults, system_faults, validate_faults
 from splitbrain.harness.faults.clock import DriftSample
 from splitbrain.harness.faults.disk import nodes_to_damage
@@ -20,8 +20,8 @@ from splitbrain.harness.faults.membership import Membership
 from splitbrain.harness.faults.nemesis import lifting_order
 from splitbrain.harness.faults.targets import resolve
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import LinkShape
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.protocols import LinkShape
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
@@ -503,7 +503,7 @@ def test_the_store_supports_membership_changes() -> None:
 
 
 def test_a_registered_nemesis_must_be_a_fault(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("splitbrain.harness.registry.load", lambda group, name: 7)
+    monkeypatch.setattr("splitbrain.harness.base.registry.load", lambda group, name: 7)
     with pytest.raises(PlanError, match="registered as 7"):
         find_fault("strange")
 

@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 from test_effects import NODES, FakeMachines, run_virtual
 
-from splitbrain.harness.errors import PlanError
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.targets import Scene, resolve, resolve_cuts, validate, validate_end
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.planned import PlannedFault
+from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.randomness.streams import Streams
 
 

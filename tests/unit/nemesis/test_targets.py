@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.errors import PlanError
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.faults.targets import resolve, validate
 from splitbrain.harness.randomness.streams import Streams
 

@@ -13,8 +13,8 @@ from typing import Any
 import idle_time
 import pytest
 
+from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.cli import main
-from splitbrain.harness.errors import PlanError, SetupError
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_program import Answer, complete, lacks_result

@@ -11,7 +11,7 @@ from confluent_kafka import KafkaError, KafkaException
 from splitbrain.harness.generator import clients, limit
 from splitbrain.harness.generator.simulate import imperfect
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.product_protocol import members_at
+from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.runs import planning
 from splitbrain.harness.runs.command import repeat_command
 from splitbrain.system_under_test import kafka_client

@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from splitbrain.harness.product_protocol import Address
+from splitbrain.harness.interfaces.product_protocol import Address
 from splitbrain.harness.products import Refused
 from splitbrain.system_under_test import lease_holder
 from splitbrain.system_under_test.etcd_holders import HolderStore

@@ -11,7 +11,7 @@ import pymysql
 import pytest
 
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.product_protocol import Members, members_at
+from splitbrain.harness.interfaces.product_protocol import Members, members_at
 from splitbrain.system_under_test import galera, mysql, mysql_family
 
 NAMES = ("n1", "n2", "n3")

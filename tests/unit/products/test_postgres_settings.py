@@ -9,7 +9,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from splitbrain.harness.environments.running.environment import RunningCluster
-from splitbrain.harness.product_protocol import Address, Members
+from splitbrain.harness.interfaces.product_protocol import Address, Members
 from splitbrain.harness.products import Http
 from splitbrain.system_under_test import patroni, postgres
 

@@ -16,9 +16,9 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness import registry
-from splitbrain.harness.errors import PlanError, SetupError
-from splitbrain.harness.product_protocol import Address, Image, Members
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import PlanError, SetupError
+from splitbrain.harness.interfaces.product_protocol import Address, Image, Members
 from splitbrain.harness.products import Http, Product, Status, apt, go_module
 from splitbrain.harness.products.product import Situation
 from splitbrain.harness.runs.client_logs import logged_to

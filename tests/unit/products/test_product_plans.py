@@ -2,12 +2,12 @@
 
 import pytest
 
-from splitbrain.harness.errors import PlanError
-from splitbrain.harness.matrix import Cell
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.campaigns.matrix import TableOptions, plan_of
+from splitbrain.harness.interfaces.matrix import Cell
 from splitbrain.harness.runs import planning
 from splitbrain.harness.runs.preflight import preflight
 from splitbrain.harness.runs.suites import judged_guarantees
-from splitbrain.harness.search.table import TableOptions, plan_of
 from splitbrain.reports.story.why import why
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from splitbrain.harness.matrix import describe_unpromised
+from splitbrain.harness.interfaces.matrix import describe_unpromised
 from splitbrain.harness.products import Break, PromiseTable, stale_reads
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES

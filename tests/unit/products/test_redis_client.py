@@ -9,7 +9,7 @@ import pytest
 from redis import exceptions
 
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.product_protocol import members_at
+from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.products.key_value import KeyValueClient
 from splitbrain.system_under_test import redis
 

@@ -10,12 +10,12 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.archive.store import Run
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.result import Counts, FaultProof, Result
 from splitbrain.harness.history.verdict import Anomaly, Outcome, Verdict
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.store import Run
 
 MS = 1_000_000
 SECOND = 1_000_000_000

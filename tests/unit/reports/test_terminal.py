@@ -226,7 +226,7 @@ def test_a_closed_pipe_leaves_the_exit_code_alone(tmp_path: Path) -> None:
     history = stale_history()
     run = write_run(tmp_path, history, violation(history))
     program = (
-        "import sys; from pathlib import Path; from splitbrain.harness.store import Run;"
+        "import sys; from pathlib import Path; from splitbrain.harness.archive.store import Run;"
         "from splitbrain.reports.story import Known, tell;"
         "from splitbrain.reports.terminal.report import print_verdict;"
         "run = Run(Path(sys.argv[1])); sys.stdin.read(); result = run.result();"

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from splitbrain.harness.output import ACTING as UNSAFE
+from splitbrain.harness.base.output import ACTING as UNSAFE
 from splitbrain.reports.text import (
     count_text,
     counted,

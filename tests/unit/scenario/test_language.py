@@ -2,8 +2,8 @@
 
 import pytest
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.scenario.language import FORMS, parse, typed
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.runs.scenario.language import FORMS, parse, typed
 
 END = "\nexpect nothing broken"
 
@@ -73,7 +73,7 @@ def test_an_option_with_a_wrong_name_or_type_is_refused():
 
 
 def test_every_form_is_documented_in_the_module_docstring():
-    import splitbrain.harness.scenario.language as language
+    import splitbrain.harness.runs.scenario.language as language
 
     for kind in FORMS:
         assert kind.split()[0] in language.__doc__

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from splitbrain.harness.errors import PlanError
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.faults.schedule.checking import check_targets
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.planned import PlannedFault
+from splitbrain.harness.plan.script import PlannedFault
 
 AIMED = (
     Plan(workload="register", nemesis=("kill",), target="lock-holder"),

@@ -7,7 +7,7 @@ from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.generator import any_, clients, nemesis, repeat, stagger, time_limit
 from splitbrain.harness.generator.simulate import simulate
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.planned import PlannedFault
+from splitbrain.harness.plan.script import PlannedFault
 
 SECOND_NS = 1_000_000_000
 FAULTS = [PlannedFault(kind="kill", at_s=1.0, duration_s=2.0), PlannedFault(kind="pause", at_s=5.0, duration_s=3.0)]

@@ -8,7 +8,7 @@ from splitbrain.harness.generator import any_, clients, nemesis, time_limit
 from splitbrain.harness.generator.simulate import quick, simulate
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.planned import PlannedFault, PlannedOp, Trigger
+from splitbrain.harness.plan.script import PlannedFault, PlannedOp, Trigger
 from splitbrain.harness.randomness.streams import Streams
 
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from splitbrain.harness.errors import PlanError
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.faults.schedule.watch import Watch, check_triggers
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.planned import PlannedFault, Trigger
+from splitbrain.harness.plan.script import PlannedFault, Trigger
 
 EVENTS = {"elected": "^leader of"}
 

@@ -6,10 +6,10 @@ import os
 
 import pytest
 
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.environments.simulation.branching import Child, fork_each, leave
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.world import Turn, World, format_turns, read_world
-from splitbrain.harness.errors import PlanError
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.randomness.tape import Tape
 

@@ -7,7 +7,7 @@ import itertools
 import pytest
 from little import run, simulate
 
-from splitbrain.harness.protocols import LinkShape
+from splitbrain.harness.interfaces.protocols import LinkShape
 
 
 class Receiver(asyncio.DatagramProtocol):

@@ -8,7 +8,7 @@ from little import ProgramSystem, ask, simulate
 
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.protocols import ObservesNodes
+from splitbrain.harness.interfaces.protocols import ObservesNodes
 
 STEPS = ("append", "append done", "sync", "sync done", "rename", "rename done", "send", "sent")
 

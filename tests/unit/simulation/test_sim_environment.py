@@ -6,9 +6,9 @@ import gc
 import pytest
 from little import ProgramSystem, ask, echo
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.errors import InfrastructureError
-from splitbrain.harness.protocols import CAPABILITIES
+from splitbrain.harness.interfaces.protocols import CAPABILITIES
 
 
 class Product:

@@ -9,7 +9,7 @@ from little import ProgramSystem, ask, echo, simulate
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.link import delays
 from splitbrain.harness.environments.simulation.world import Delay, World
-from splitbrain.harness.protocols import ClogsLinks, CutsPorts, LinkShape, ProbesPorts, ShapesLinks
+from splitbrain.harness.interfaces.protocols import ClogsLinks, CutsPorts, LinkShape, ProbesPorts, ShapesLinks
 from splitbrain.harness.randomness.streams import Streams
 
 FORWARD = ("n1", "n2")

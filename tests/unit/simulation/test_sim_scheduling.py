@@ -6,10 +6,10 @@ import itertools
 import pytest
 from little import ProgramSystem, ask, echo
 
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.world import Delay, World, read_world
-from splitbrain.harness.errors import PlanError
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.randomness.tape import Tape
 

@@ -7,10 +7,16 @@ import errno
 import pytest
 from little import NO_DRIFT, ProgramSystem, ask, echo, simulate
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.world import World
-from splitbrain.harness.errors import InfrastructureError
-from splitbrain.harness.protocols import BreaksDisks, DriftsClocks, LimitsProcesses, StopsProcesses, TellsLimits
+from splitbrain.harness.interfaces.protocols import (
+    BreaksDisks,
+    DriftsClocks,
+    LimitsProcesses,
+    StopsProcesses,
+    TellsLimits,
+)
 
 SECOND_NS = 10**9
 

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from ssh_server import Server, serving
 
+from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.ssh import connection as ssh
-from splitbrain.harness.errors import InfrastructureError, RemoteError
 
 pytestmark = pytest.mark.real_time
 

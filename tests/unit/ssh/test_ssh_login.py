@@ -10,11 +10,11 @@ import paramiko
 import pytest
 from ssh_server import Server, serving
 
+from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.ssh import connection as ssh
 from splitbrain.harness.environments.ssh.fleet import Fleet
 from splitbrain.harness.environments.ssh.login import Access
 from splitbrain.harness.environments.ssh.machines import Machine
-from splitbrain.harness.errors import InfrastructureError, RemoteError
 
 pytestmark = pytest.mark.real_time
 

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.environments.ssh.environment import SshEnvironment, access_of, machines_of
 from splitbrain.harness.environments.ssh.machines import Machine, named, parse_machine, read_machines
-from splitbrain.harness.errors import UsageError
 
 
 @pytest.mark.parametrize(

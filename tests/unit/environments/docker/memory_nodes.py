@@ -11,12 +11,12 @@ import shlex
 from collections.abc import Sequence
 from typing import Any
 
+from splitbrain.harness.base.errors import RemoteError
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.network import SHOW_ADDRESSES
 from splitbrain.harness.environments.docker.node_image import CHAIN, CONNECT, HEARD_FOLDER, TELL_LINKS
 from splitbrain.harness.environments.ssh.connection import Completed
 from splitbrain.harness.environments.ssh.servers import SERVER
-from splitbrain.harness.errors import RemoteError
 
 
 class MemoryNodes:

@@ -11,11 +11,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from memory_nodes import MemoryNodes
 
+from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.docker.network import IptablesNet, answered, parse_round_trips
 from splitbrain.harness.environments.docker.rules import Faults, rules
 from splitbrain.harness.environments.ssh.servers import ServerProcesses
-from splitbrain.harness.errors import InfrastructureError, RemoteError
-from splitbrain.harness.protocols import LinkShape
+from splitbrain.harness.interfaces.protocols import LinkShape
 
 NODES = ("n1", "n2", "n3")
 LINKS = [(source, destination) for source in NODES for destination in NODES if source != destination]

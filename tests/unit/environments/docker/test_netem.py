@@ -11,7 +11,7 @@ from memory_nodes import MemoryNodes
 from splitbrain.harness.environments.docker import availability, netem
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.ssh.connection import Completed
-from splitbrain.harness.protocols import LinkShape
+from splitbrain.harness.interfaces.protocols import LinkShape
 
 
 @pytest.mark.parametrize(

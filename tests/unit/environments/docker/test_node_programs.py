@@ -13,12 +13,12 @@ from typing import Any
 
 import pytest
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.disks import describe
 from splitbrain.harness.environments.docker.host import Host, command
 from splitbrain.harness.environments.docker.node_image import capture, connect, disk_tool, process_clocks, sync_faults
 from splitbrain.harness.environments.docker.node_image.link_queue import Links, attribute, attributes
 from splitbrain.harness.environments.docker.volume import lost_bytes
-from splitbrain.harness.errors import InfrastructureError
 
 MS = 1_000_000
 PEER = "10.0.0.2"

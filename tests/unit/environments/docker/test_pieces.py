@@ -18,13 +18,13 @@ from typing import Any
 import docker.errors
 import pytest
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker import images, leftovers, node_image, owner
 from splitbrain.harness.environments.docker.cluster import LOG_BYTES_MAX, DockerCluster, unpack_logs
 from splitbrain.harness.environments.docker.engine import connect, plain
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.node_image import probe_listener
 from splitbrain.harness.environments.docker.product_images import Images
-from splitbrain.harness.errors import InfrastructureError
 from splitbrain.harness.products import Product, Recipe
 
 # ── images ───────────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -1,0 +1,251 @@
+"""The store: one directory per run, written phase by phase, each file atomically.
+
+    store/<system>-<workload>/<utc time>-<id>/
+        plan.json  history.jsonl  verdict.json  story.json  report.html  junit.xml  log.jsonl  nodes/<node>/…
+        certificates/  product.json (version and image of a product)  clients.log (what client libraries logged)
+    store/<system>-<workload>/latest and store/latest link to the newest.
+
+Everything that judges or reports starts from such a directory, never from memory, so that a stored run can be judged
+again. `history.jsonl` is the one file that grows in place; all others are written atomically. Once the run is over,
+`history.jsonl.gz` takes its place.
+
+A run directory may come from someone else, and a symbolic link in it could point to any file of this user. So links are
+never followed: readers get their path from `Run.file`, and writers use `Run.write`. Only the directory itself may be a
+link, as `store/latest` is.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import secrets
+import stat
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import datetime
+from itertools import pairwise
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from splitbrain.harness.base import clock
+from splitbrain.harness.base.errors import StoreError, UsageError
+from splitbrain.harness.history.files import HISTORY, PACKED, pack
+from splitbrain.harness.history.result import Result
+from splitbrain.harness.plan import Plan
+
+T = TypeVar("T")
+MISSING_LOG: Final = "missing.txt"
+"""Takes the place of a node's log that could not be collected, and holds the reason."""
+
+
+@dataclass(frozen=True)
+class Run:
+    """One run directory."""
+
+    path: Path
+
+    @property
+    def run_id(self) -> str:
+        """The directory's name."""
+        return self.path.name
+
+    @property
+    def history_path(self) -> Path:
+        """The history: `history.jsonl` during the run, the compressed file afterwards."""
+        recorded, packed = self.file(HISTORY), self.file(PACKED)
+        return packed if packed.exists() and not recorded.exists() else recorded
+
+    @property
+    def report_path(self) -> Path:
+        """Where the HTML page goes."""
+        return self.path / "report.html"
+
+    def file(self, name: str) -> Path:
+        """The path of a file or folder in it, which need not exist; `name` may have folders.
+
+        Raises:
+            UsageError: it is a link, lies behind one, or is neither a file nor a folder.
+        """
+        path = self.path
+        for part in Path(name).parts:
+            path = path / part
+            kind = stat.S_IFMT(path.lstat().st_mode) if os.path.lexists(path) else stat.S_IFREG
+            if kind == stat.S_IFLNK:
+                raise UsageError(f"{path} is a symbolic link, and no link in a run directory is followed.")
+            if kind not in (stat.S_IFREG, stat.S_IFDIR):
+                raise UsageError(f"{path} is no file.")
+        return path
+
+    def read_optional(self, name: str) -> bytes:
+        """Return a file's content; b"" if it is missing, unreadable or behind a link."""
+        try:
+            return self.file(name).read_bytes()
+        except (OSError, UsageError):
+            return b""
+
+    def first_log_entry(self) -> dict[str, Any]:
+        """Return the first line of log.jsonl: when the run began, and with which versions; {} without one."""
+        try:
+            return msgspec.json.decode(self.read_optional("log.jsonl").partition(b"\n")[0], type=dict[str, Any])
+        except msgspec.MsgspecError:
+            return {}
+
+    def plan(self) -> Plan:
+        """The stored plan.
+
+        Raises:
+            UsageError: there is none, or it is broken.
+        """
+        return self._decode("plan.json", Plan)
+
+    def result(self) -> Result:
+        """The stored verdict.
+
+        Raises:
+            UsageError: there is none, or it is broken.
+        """
+        return self._decode("verdict.json", Result)
+
+    def product(self) -> dict[str, str]:
+        """What exactly was tested: product, version, image and digest; {} where that was not recorded."""
+        try:
+            return self._decode("product.json", dict[str, str])
+        except UsageError:
+            return {}
+
+    def client_failures(self) -> str:
+        """The last error that was logged about client programs; "" if there is none."""
+        text = self.read_optional("clients.log").decode(errors="replace")
+        _, marker, after = text.rpartition(" ERROR client program: ")
+        return after.partition("\n")[0] if marker else ""
+
+    def write(self, name: str, content: bytes) -> Path:
+        """Write a file atomically; `name` may include folders. A link of that name is replaced, not followed.
+
+        Raises:
+            StoreError: naming the file and the reason.
+        """
+        target = self.path / name
+        temporary = f".{target.name}.part"
+        try:
+            with self._open_folder(Path(name).parent) as folder:
+                with contextlib.suppress(FileNotFoundError):  # left by a killed harness, or a planted link
+                    os.unlink(temporary, dir_fd=folder)
+                try:
+                    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o666, dir_fd=folder)
+                    with os.fdopen(descriptor, "wb") as file:
+                        file.write(content)
+                        file.flush()
+                        os.fsync(file.fileno())
+                    os.replace(temporary, target.name, src_dir_fd=folder, dst_dir_fd=folder)
+                except OSError:
+                    with contextlib.suppress(OSError):
+                        os.unlink(temporary, dir_fd=folder)
+                    raise
+        except OSError as error:
+            raise StoreError(f"{target}: cannot be written: {error.strerror}.") from error
+        return target
+
+    @contextlib.contextmanager
+    def _open_folder(self, name: Path) -> Iterator[int]:
+        """Open a subfolder, creating it if needed. Each level is opened with O_NOFOLLOW to prevent symlink races."""
+        self.path.mkdir(parents=True, exist_ok=True)
+        with contextlib.ExitStack() as stack:
+            folder = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
+            stack.callback(os.close, folder)
+            for part in name.parts:
+                with contextlib.suppress(FileExistsError):
+                    os.mkdir(part, dir_fd=folder)
+                folder = os.open(part, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=folder)
+                stack.callback(os.close, folder)
+            yield folder
+
+    def pack_history(self) -> None:
+        """Compress the history. Only the process that recorded it may call this, once nothing more is recorded.
+
+        A process that is killed meanwhile, or a full disk, leaves the history as it was recorded.
+        """
+        with contextlib.suppress(OSError, StoreError, UsageError):
+            recorded = self.file(HISTORY)
+            self.write(PACKED, pack(recorded))
+            recorded.unlink()
+
+    def log(self, event: str, **facts: Any) -> None:
+        """Append one line to log.jsonl, with the wall clock. A full disk must not abort the run."""
+        line = msgspec.json.encode({"at": clock.utc_now().isoformat(timespec="milliseconds"), "event": event, **facts})
+        with contextlib.suppress(OSError, UsageError), self.file("log.jsonl").open("ab") as file:
+            file.write(line + b"\n")
+
+    def durations(self) -> list[tuple[str, float]]:
+        """Every phase and every checker with the seconds that it took, the longest first."""
+        marks: list[tuple[str, datetime]] = []
+        with contextlib.suppress(OSError, UsageError, msgspec.MsgspecError, KeyError, ValueError):
+            for line in self.file("log.jsonl").read_bytes().splitlines():
+                entry = msgspec.json.decode(line)
+                if entry["event"] in ("phase", "checker", "end"):
+                    marks.append((str(entry.get("name", "")), datetime.fromisoformat(entry["at"])))
+        spans = [(name, (after - at).total_seconds()) for (name, at), (_, after) in pairwise(marks)]
+        return sorted(spans, key=lambda span: -span[1])
+
+    def _decode(self, name: str, kind: type[T]) -> T:
+        file = self.file(name)
+        try:
+            return msgspec.json.decode(file.read_bytes(), type=kind)
+        except OSError as error:
+            raise UsageError(f"{file}: cannot be read: {error.strerror}.") from error
+        except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+            raise UsageError(f"{file}: is broken: {error}.") from error
+
+
+def create_run(store: Path, plan: Plan) -> Run:
+    """Make a fresh run directory for a plan, with its plan.json, and point the `latest` links at it.
+
+    Raises:
+        StoreError: naming the directory and the reason.
+    """
+    run = create_folder(store, f"{plan.system}-{plan.workload}")
+    run.write("plan.json", plan.to_json())
+    _update_link(run, store / "latest", Path(run.path.parent.name) / run.run_id)
+    return run
+
+
+def create_folder(store: Path, family: str) -> Run:
+    """Make a fresh directory `store/<family>/<utc time>-<id>`, and point its family's `latest` at it.
+
+    Raises:
+        StoreError: naming the directory and the reason.
+    """
+    name = f"{clock.utc_now():%Y%m%dT%H%M%S}-{secrets.token_hex(3)}"
+    run = Run(store / family / name)
+    try:
+        run.path.mkdir(parents=True)
+    except OSError as error:
+        raise StoreError(f"{run.path}: the run directory cannot be made: {error.strerror}.") from error
+    _update_link(run, store / family / "latest", Path(name))
+    return run
+
+
+def open_run(path: Path) -> Run:
+    """A run directory that exists.
+
+    Raises:
+        UsageError: it is not one.
+    """
+    if not (path / "plan.json").is_file():
+        raise UsageError(f"{path} is not a run directory: it has no plan.json.")
+    return Run(path.resolve())
+
+
+def _update_link(run: Run, link: Path, target: Path) -> None:
+    """Atomically point a symbolic link at a run. On file systems without links, there is no `latest`."""
+    temporary = run.path / ".latest"
+    with contextlib.suppress(OSError):
+        temporary.symlink_to(target)
+        temporary.replace(link)
+
+
+def default_store() -> Path:
+    """$SPLITBRAIN_STORE, else ./store."""
+    return Path(os.environ.get("SPLITBRAIN_STORE") or "store")

@@ -1,0 +1,113 @@
+"""A process pool whose workers exit with their parent, even if the parent is killed.
+
+The workers of a standard pool hold both ends of their task pipe, so they never see it close. After a SIGKILL of the
+harness they would wait forever.
+
+    with workers(jobs) as pool:
+        futures = [pool.submit(judge, history) for history in histories]
+
+Workers are spawned, not forked, so that the parent's open files do not leak into a run.
+
+If an exception such as Ctrl-C leaves the block, running tasks get a KeyboardInterrupt and clean up after themselves.
+Queued tasks do not start.
+
+Limits: only Linux kills the workers of a killed harness. Their unfinished work is lost.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import signal
+import sys
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ProcessPoolExecutor
+from contextlib import contextmanager
+from multiprocessing import active_children, get_context
+from typing import Any, Final, ParamSpec, TypeVar
+
+from splitbrain.harness.base import output, shutdown
+
+_PR_SET_PDEATHSIG: Final = 1
+_LIBC: Final = ctypes.CDLL(None)
+
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class _Pool(ProcessPoolExecutor):
+    """A pool whose tasks can be interrupted."""
+
+    def submit(self, task: Callable[P, T], /, *args: P.args, **settings: P.kwargs) -> Future[T]:
+        return super().submit(_run_task, task, *args, **settings)  # type: ignore[arg-type]  # the task's own arguments
+
+
+@contextmanager
+def workers(count: int) -> Iterator[ProcessPoolExecutor]:
+    """Open a pool of `count` processes. Leaving the block cancels the tasks that have not started.
+
+    Submit tasks from the thread that entered the block, because a worker dies with the thread that started it.
+    """
+    others = set(active_children())
+    with _Pool(count, mp_context=get_context("spawn"), initializer=begin, initargs=(os.getpid(),)) as pool:
+        try:
+            yield pool
+        except BaseException:
+            for process in set(active_children()) - others:
+                process.terminate()
+            raise
+        finally:
+            pool.shutdown(wait=True, cancel_futures=True)
+
+
+# ── in a worker ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+_is_working = _is_ended = False
+
+
+def _run_task(task: Callable[..., T], *args: Any, **settings: Any) -> T:
+    """Run a task, unless the worker is shutting down: the pool cannot cancel tasks that it has already queued."""
+    global _is_working, _is_ended
+    if _is_ended:
+        raise KeyboardInterrupt
+    _is_working = True
+    try:
+        return task(*args, **settings)
+    except KeyboardInterrupt:  # a run has handlers of its own
+        _is_ended = True
+        raise
+    finally:
+        _is_working = False
+
+
+def _handle_signal(number: int, _frame: object) -> None:
+    """Interrupt the task, but not its cleanup. An idle worker waits for the pool to shut it down."""
+    global _is_ended
+    interrupt = _is_working and (number == signal.SIGALRM or not _is_ended)
+    _is_ended = True
+    if interrupt:
+        raise KeyboardInterrupt
+
+
+def begin(parent: int) -> None:
+    """Initialize a worker process: tie it to its parent, escape its output, and handle signals."""
+    end_with(parent)
+    output.guard()
+    shutdown.insist(_handle_signal)
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, _handle_signal)
+
+
+def end_with(parent: int) -> None:
+    """Ask Linux to kill this process when the thread that started it exits.
+
+    So start such processes only from a thread that lives as long as the harness.
+
+    Args:
+        parent: The parent's process id. If the parent is gone already, this process exits at once.
+    """
+    if sys.platform == "linux":
+        _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+        if os.getppid() != parent:
+            os._exit(1)

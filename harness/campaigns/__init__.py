@@ -1,0 +1,1 @@
+"""Campaigns make many runs: a night, a table of promises, planted bugs, known anomalies, an exploration."""

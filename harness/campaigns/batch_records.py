@@ -1,0 +1,133 @@
+"""Adds the results of `explore`, `matrix` and `bugs` to the index of a store. One record sums up many runs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from splitbrain.harness.archive.record import DECIDED, Configuration, Found, Record
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base import clock
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs import judging, overview, pages
+from splitbrain.harness.runs.records import add_to_index, configuration_of, is_promised
+
+if TYPE_CHECKING:
+    from splitbrain.harness.interfaces.matrix.table import Table
+    from splitbrain.reports.terminal.bugs import BugsReport
+
+
+def remember_exploration(folder: Run, plan: Plan, report: Mapping[str, Any]) -> None:
+    """Add the runs of `splitbrain explore`.
+
+    Args:
+        folder: Its directory in the store.
+        plan: What was explored.
+        report: The content of `explore.json`.
+    """
+    from splitbrain.reports.story.kinds import kind_of
+
+    findings = [
+        Found(
+            group["anomaly"],
+            kind_of(group["anomaly"], group["guarantee"]).headline,
+            group["sentence"],
+            is_promised(plan, plan.nemesis, (group["guarantee"],)),
+            group["runs"],
+        )
+        for group in report["groups"]
+    ]
+    record = _record(
+        folder,
+        plan.system,
+        kind="explore",
+        configuration=configuration_of(plan),
+        faults=tuple(sorted(plan.nemesis)),
+        findings=tuple(findings),
+        runs=report["runs"],
+        decided=report["decided"],
+        page="explore.json",
+    )
+    _add_batch(folder, [record])
+
+
+def remember_matrix(folder: Run, table: Table) -> None:
+    """Add the rows of `splitbrain matrix`, each of which is a configuration under faults."""
+    _add_batch(folder, list(_matrix_records(folder, table)))
+
+
+def _matrix_records(folder: Run, table: Table) -> Iterator[Record]:
+    from splitbrain.reports.story.kinds import kind_of
+
+    for number, row in enumerate(table.rows):
+        cell = row.cell
+        settings = {name: value for name, value in cell.configuration.items() if value != table.usual.get(name)}
+        yield _record(
+            folder,
+            table.system,
+            kind="matrix",
+            configuration=Configuration(table.system, cell.workload, table.on, settings | dict(cell.options)),
+            faults=tuple(sorted(cell.faults)),
+            findings=tuple(
+                Found(one.guarantee, kind_of(one.guarantee).headline, one.sentence, one.promise.holds, one.broken)
+                for one in row.observations
+                if one.broken
+            ),
+            runs=len(row.runs),
+            decided=sum(run.outcome in DECIDED for run in row.runs),
+            reason=" ".join(row.troubles[:1]),
+            page=f"matrix.html#row-{number}",
+        )
+
+
+def remember_bugs(folder: Run, report: BugsReport) -> None:
+    """Add the searches of `splitbrain bugs`. Missed bugs and false alarms count as findings."""
+    missed = "A planted bug was not found"
+    records = [
+        _record(
+            folder,
+            "leader-follower",
+            kind="bugs",
+            configuration=Configuration("leader-follower", row.workload, "sim", {"bug": row.name}),
+            findings=() if row.runs else (Found("missed-bug", missed, row.safeguard, True, row.given_up),),
+            runs=sum(row.runs) + row.given_up * row.limit,
+            decided=len(row.runs) + row.given_up,
+            page="bugs.md",
+        )
+        for row in report.bugs
+    ]
+    for correct in report.correct:
+        alarm = Found("false-alarm", "The correct store was flagged", "", True, len(correct.alarms))
+        records.append(
+            _record(
+                folder,
+                "leader-follower",
+                kind="bugs",
+                configuration=Configuration("leader-follower", correct.workload, "sim", {"setting": correct.setting}),
+                findings=(alarm,) if correct.alarms else (),
+                runs=sum(correct.outcomes.values()),
+                decided=sum(correct.outcomes.get(outcome, 0) for outcome in DECIDED),
+                page="bugs.md",
+            )
+        )
+    _add_batch(folder, records)
+
+
+def _add_batch(folder: Run, records: Sequence[Record]) -> None:
+    if add_to_index(folder, records):
+        overview.refresh(folder.path.parent.parent, after_batch=True)
+
+
+def _record(folder: Run, system: str, *, findings: Sequence[Found], decided: int, **fields: Any) -> Record:
+    outcome = "violation" if findings else "valid" if decided else "untested"
+    headline = findings[0].headline if findings else "Nothing found" if decided else "No run proves anything"
+    return Record(
+        run=f"{folder.path.parent.name}/{folder.run_id}",
+        at=clock.utc_now().isoformat(timespec="seconds"),
+        outcome=outcome,  # type: ignore[arg-type]  # one of the three
+        headline=headline,
+        findings=tuple(findings),
+        decided=decided,
+        versions=pages.current_versions(judging.system_of(system)),
+        **fields,
+    )

@@ -1,0 +1,1 @@
+"""Runs one plan many times in the simulation, with other faults each time."""

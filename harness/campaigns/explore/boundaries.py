@@ -1,0 +1,159 @@
+"""Lists the boundaries of a run: the moments at which a single fault can make a difference.
+
+A node affects the world only through its disk and its messages. Killing it anywhere between two such effects is the
+same as killing it just before the second. So it is enough to kill it before each disk access, before each message, and
+after a message if nothing else follows in the same instant. A link is cut before a message, which is then lost, and
+after it, so that the message arrives and its answer doesn't.
+
+    counter = Counter(now_ns)
+    run_judged(golden(plan), on_cluster=counter.begin, watcher=counter)
+    faults = single_faults(counter.found(), ("kill", "partition"), duration_s=0.2)
+
+A boundary is identified by counting events in the main phase, such as "the 7th sync of n2". The counted run has a fault
+that never triggers, so a run with a real fault matches it step by step up to the boundary.
+
+Limits: the first fault changes the run, so the second fault of a pair may trigger at another moment, or never.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.script import DISK_EVENTS, SEND, SENT, THERE, PlannedFault, Trigger
+from splitbrain.harness.randomness.streams import Random
+from splitbrain.harness.shrink.edits import replace, with_faults
+
+STRIKES: Final = ("kill", "power")
+CUT: Final = "partition"
+NEVER: Final = 1_000_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class Boundary:
+    """A moment at which a fault can be triggered.
+
+    Attributes:
+        event: What the node is about to do, or "sent" just after a message.
+        node: The node that does it.
+        count: Which of the node's events of this kind it is (1 = first).
+        link: Sender and receiver of a message between two nodes; otherwise None.
+        is_last: Whether the node does nothing more in that instant.
+    """
+
+    event: str
+    node: str
+    count: int
+    link: tuple[str, str] | None
+    is_last: bool
+
+
+class Counter:
+    """A `runs.controller.Watcher` that collects the boundaries of a run. `now_ns` reads the virtual clock."""
+
+    def __init__(self, now_ns: Callable[[], int]) -> None:
+        self._now_ns = now_ns
+        self._seen: list[tuple[int, str, str, int, tuple[str, str] | None]] = []
+        self._counts: dict[tuple[str, str], int] = {}
+        self._counting = False
+
+    def begin(self, cluster: Cluster) -> None:
+        """Start listening to the nodes. A cluster that cannot be observed has no boundaries."""
+        if not isinstance(cluster, ObservesNodes):
+            return
+        nodes = cluster.nodes
+
+        def count_event(node: str, event: str, text: str) -> None:
+            if self._counting and (event in DISK_EVENTS or event in (SEND, SENT)):
+                count = self._counts[event, node] = self._counts.get((event, node), 0) + 1
+                link = (node, text) if event not in DISK_EVENTS and text in nodes else None
+                self._seen.append((self._now_ns(), event, node, count, link))
+
+        cluster.listen(count_event)
+
+    def phase(self, name: str) -> None:
+        """Count only during the main phase, where faults begin."""
+        self._counting = name == "main"
+
+    def event(self, op: Op) -> None:
+        """Ignore client events: they are not boundaries."""
+
+    def found(self) -> list[Boundary]:
+        """Return the boundaries in order of time."""
+        boundaries: list[Boundary] = []
+        next_ns: dict[str, int] = {}
+        for at_ns, event, node, count, link in reversed(self._seen):
+            boundaries.append(Boundary(event, node, count, link, next_ns.get(node) != at_ns))
+            next_ns[node] = at_ns
+        return boundaries[::-1]
+
+
+def golden(plan: Plan) -> Plan:
+    """Return the plan of the reference run, whose only fault never triggers."""
+    never = PlannedFault(kind="kill", after=Trigger(SENT, count=NEVER), target=THERE)
+    return with_faults(plan, (never,))
+
+
+def single_faults(boundaries: Sequence[Boundary], kinds: Sequence[str], duration_s: float) -> list[PlannedFault]:
+    """List every possible single fault, in the order in which they would trigger.
+
+    Args:
+        boundaries: The boundaries of the reference run.
+        kinds: Fault kinds, from `STRIKES` and `CUT`.
+        duration_s: How long each fault lasts.
+    """
+    return [fault for boundary in boundaries for fault in _faults_at(boundary, kinds, duration_s)]
+
+
+def _faults_at(boundary: Boundary, kinds: Sequence[str], duration_s: float) -> Iterator[PlannedFault]:
+    after = Trigger(boundary.event, boundary.node, boundary.count)
+    for kind in kinds:
+        if kind in STRIKES and (boundary.event != SENT or boundary.is_last):
+            yield PlannedFault(kind=kind, after=after, duration_s=duration_s, target=THERE)
+        elif kind == CUT and boundary.link is not None:
+            cuts = (boundary.link, boundary.link[::-1])
+            yield PlannedFault(kind=kind, after=after, duration_s=duration_s, target=THERE, cuts=cuts)
+
+
+def evenly(faults: Sequence[PlannedFault], most: int) -> list[PlannedFault]:
+    """Pick at most `most` faults, evenly spaced."""
+    count = min(most, len(faults))
+    return [faults[index * len(faults) // count] for index in range(count)]
+
+
+def pairs(faults: Sequence[PlannedFault], count: int, random: Random) -> list[tuple[PlannedFault, PlannedFault]]:
+    """Sample distinct pairs of faults, with the earlier fault first in each.
+
+    Args:
+        faults: The single faults, in order of time.
+        count: How many pairs to return at most.
+        random: Chooses the pairs.
+    """
+    total = len(faults) * (len(faults) - 1) // 2
+    numbers = sorted(random.sample(range(total), min(count, total)))
+    return [(faults[first], faults[second]) for first, second in map(_nth_pair, numbers)]
+
+
+def _nth_pair(number: int) -> tuple[int, int]:
+    """Return an element of the sequence (0, 1), (0, 2), (1, 2), (0, 3), ..., counting from 0."""
+    # The first pair that ends in s has the number s * (s - 1) / 2. Solve that for s: number 4 gives s = 3, so (1, 3).
+    second = (1 + math.isqrt(1 + 8 * number)) // 2
+    return number - second * (second - 1) // 2, second
+
+
+def of_faults(plan: Plan, *faults: PlannedFault) -> Plan:
+    """Return the plan with these faults, which may overlap."""
+    return replace(with_faults(plan, faults), combine=len(faults) > 1)
+
+
+def describe(faults: Sequence[PlannedFault]) -> str:
+    """Label a run by its faults, such as "kill at the disk", "partition at a message" or "pair"."""
+    if len(faults) > 1:
+        return "pair"
+    where = "the disk" if faults[0].after is not None and faults[0].after.event in DISK_EVENTS else "a message"
+    return f"{faults[0].kind} at {where}"

@@ -1,0 +1,79 @@
+"""Ends a night: prunes the store, writes the summary in every format, and prints it.
+
+`splitbrain nightly` and `splitbrain summary` share these options and this ending.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from splitbrain.harness.archive import index
+from splitbrain.harness.archive.marks import read_marks
+from splitbrain.harness.archive.pruning import parse_limit
+from splitbrain.harness.archive.record import Record
+from splitbrain.harness.archive.store import Run, default_store
+from splitbrain.harness.archive.triage import triage
+from splitbrain.harness.runs import overview, records
+
+
+def add_options(parser: argparse.ArgumentParser) -> None:
+    """Add the options that `finish_night` reads, except --known, whose default depends on the command."""
+    parser.add_argument("--fail-on", choices=("any", "new"), default="any", help="exit with 1 for these (default: any)")
+    parser.add_argument(
+        "--store",
+        type=Path,
+        default=default_store(),
+        help="where runs are kept (default: $SPLITBRAIN_STORE, else ./store)",
+    )
+    parser.add_argument(
+        "--keep", type=parse_limit, metavar="LIMIT", help="afterwards, remove the oldest runs beyond 30d, 500 or 20GB"
+    )
+    parser.add_argument("--store-url", default="", metavar="URL", help="where the store is published, for links")
+    parser.add_argument("--annotate", choices=("github", "gitlab"), help="also report findings to this CI service")
+
+
+def finish_night(night: str, made: Sequence[Record], given: argparse.Namespace) -> int:
+    """Write `store/nights/` and the page of all runs, and print the findings; returns the exit code.
+
+    Args:
+        night: Its name, from `name_night`.
+        made: Its runs, which --keep never removes.
+        given: The options of `add_options`, and `known`, the file of marks.
+    """
+    from splitbrain.reports.ci import night as formats
+    from splitbrain.reports.html.night_page import render_night
+    from splitbrain.reports.night import NightSummary, describe_place, how_often
+    from splitbrain.reports.text import inert
+
+    store: Path = given.store
+    if given.keep:
+        overview.prune(store, given.keep, given.known, [Run(store / record.run) for record in made])
+    triaged = triage(index.read(store), read_marks(given.known), night)
+    examples = {finding.example.run for finding in triaged.of("new")}
+    stories = {run: story for run in examples if (story := records.read_story(Run(store / run)))}
+    summary = NightSummary(night, triaged, stories, str(store), given.store_url, str(given.known))
+    folder = Run(store / overview.NIGHTS)
+    for suffix, content in (
+        ("html", render_night(summary)),
+        ("md", formats.render_night_markdown(summary).encode()),
+        ("xml", formats.render_night_junit(summary)),
+    ):
+        folder.write(f"{night}.{suffix}", content)
+        folder.write(f"latest.{suffix}", content)  # a copy, since artefacts of CI services lose links
+    overview.write_overview(store, given.known)
+
+    sys.stdout.write(f"{summary.headline}\n{summary.lead}\n\n")
+    for finding in triaged.findings:
+        sys.stdout.write(f"  {finding.state:<9} {inert(finding.headline)}: {how_often(finding)}\n")
+        sys.stdout.write(f"            {describe_place(finding)}\n")
+        if finding.state == "untested" and finding.why:
+            sys.stdout.write(f"            why: {inert(finding.why)}\n")
+    sys.stdout.write(f"\nsummary  {folder.path / night}.html\n")
+    if given.annotate == "github":
+        sys.stdout.write(formats.render_github_annotations(summary))
+    elif given.annotate == "gitlab":
+        folder.write("annotations.json", formats.render_gitlab_annotations(summary))
+    return summary.exit_code(given.fail_on)

@@ -1,0 +1,1 @@
+"""The interfaces through which systems, environments, faults and their options meet the harness."""

@@ -1,0 +1,46 @@
+"""Compares what a system promises with what its runs show. `harness.campaigns.matrix` makes the runs.
+
+- `promise`     how a system declares its promises
+- `cells`       chooses the combinations of configuration, faults and workload to run
+- `figures`     measures one run
+- `table`       compares predictions with observations
+- `unpromised`  explains a violation of a guarantee that was not promised
+"""
+
+from splitbrain.harness.interfaces.matrix.cells import Cell, Narrowed, covering, named_cells
+from splitbrain.harness.interfaces.matrix.figures import Figures, measure
+from splitbrain.harness.interfaces.matrix.promise import Promise, Promises, Promising, Scenario, Statement
+from splitbrain.harness.interfaces.matrix.table import (
+    Observation,
+    Row,
+    RunReport,
+    Shown,
+    State,
+    Table,
+    row_of,
+    state_of,
+)
+from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
+
+__all__ = [
+    "Cell",
+    "Figures",
+    "Narrowed",
+    "Observation",
+    "Promise",
+    "Promises",
+    "Promising",
+    "Row",
+    "RunReport",
+    "Scenario",
+    "Shown",
+    "State",
+    "Statement",
+    "Table",
+    "covering",
+    "describe_unpromised",
+    "measure",
+    "named_cells",
+    "row_of",
+    "state_of",
+]

@@ -1,0 +1,182 @@
+"""Compares each promise with what the runs showed.
+
+    promised           no run broke it    held
+    promised           some run broke it  BROKEN: a bug of the system, or of the promise
+    may break          some run broke it  seen
+    may break          no run broke it    not seen
+    either             no run decided it  untested
+
+A violation always counts. A valid answer counts only if the run tested something: operations succeeded, and the faults
+are proven. Sessions need not have moved between nodes, because in some configurations only the leader serves reads.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Literal
+
+import msgspec
+
+from splitbrain.harness.history.verdict import Answer, Outcome
+from splitbrain.harness.interfaces.matrix.cells import Cell
+from splitbrain.harness.interfaces.matrix.figures import Figures, together
+from splitbrain.harness.interfaces.matrix.promise import Promise
+from splitbrain.harness.plan import Setting
+
+State = Literal["held", "broken", "seen", "not-seen", "untested"]
+STATES: tuple[State, ...] = ("held", "broken", "seen", "not-seen", "untested")
+STATE_WORDS: dict[State, str] = {
+    "held": "promised and held",
+    "broken": "promised and BROKEN",
+    "seen": "may break, seen broken",
+    "not-seen": "may break, not seen",
+    "untested": "not decided by any run",
+}
+
+
+class RunReport(msgspec.Struct, frozen=True, kw_only=True):
+    """The summary of one run.
+
+    Attributes:
+        tested: Whether every kind of operation succeeded at least once and every fault is proven.
+        reason: Why the outcome is neither valid nor a violation.
+        answers: The checker's answer for each guarantee.
+        sentences: The first anomaly of each violated guarantee.
+        repeat: The command that repeats the run.
+        figures: Its measurements; None if no history was recorded.
+        kept: Its directory, if it broke a promise or failed.
+    """
+
+    seed: int
+    outcome: Outcome
+    tested: bool
+    reason: str = ""
+    answers: dict[str, Answer] = {}
+    sentences: dict[str, str] = {}
+    repeat: str = ""
+    figures: Figures | None = None
+    kept: str = ""
+
+
+class Observation(msgspec.Struct, frozen=True):
+    """The result for one guarantee in one row.
+
+    Attributes:
+        promise: What the system predicted.
+        state: How the runs compare with that.
+        broken: The number of runs that violated the guarantee.
+        decided: The number of runs that count for or against it.
+        repeat: The command for a run that violated it, or else for the first run.
+        sentence: That run's anomaly, if it has one.
+    """
+
+    guarantee: str
+    promise: Promise
+    state: State
+    broken: int
+    decided: int
+    repeat: str = ""
+    sentence: str = ""
+
+
+class Row(msgspec.Struct, frozen=True):
+    """One cell and what its runs showed. `troubles`: why runs proved nothing, each reason once."""
+
+    cell: Cell
+    observations: tuple[Observation, ...]
+    figures: Figures | None
+    runs: tuple[RunReport, ...]
+    troubles: tuple[str, ...] = ()
+
+
+class Shown(msgspec.Struct, frozen=True):
+    """A statement, whether its rows confirm it (None if one wasn't run), and a summary of their figures."""
+
+    sentence: str
+    shown: bool | None
+    figures: str
+    rows: tuple[str, ...] = ()
+
+
+class Table(msgspec.Struct, frozen=True, kw_only=True):
+    """The whole table: the content of `matrix.json`.
+
+    Attributes:
+        schema: The version of this format.
+        system, on: The system and the environment.
+        command: The command that made the table.
+        usual: The safest value of every dimension. Rows show only what differs from it.
+        guarantees: The columns, in order.
+        seconds, jobs, runs: The wall-clock time, the number of processes and the total number of runs.
+    """
+
+    schema: int = 1
+    system: str
+    on: str
+    command: str
+    usual: dict[str, Setting] = {}
+    guarantees: tuple[str, ...] = ()
+    rows: tuple[Row, ...]
+    statements: tuple[Shown, ...] = ()
+    seconds: float = 0.0
+    jobs: int = 1
+    runs: int = 0
+
+    def counts(self) -> dict[State, int]:
+        """How many observations there are in each state."""
+        counts = Counter(observation.state for row in self.rows for observation in row.observations)
+        return {state: counts[state] for state in STATES}
+
+    def failures(self) -> list[RunReport]:
+        """List the runs in which the environment or the harness failed."""
+        return [run for row in self.rows for run in row.runs if run.outcome in ("infrastructure", "harness")]
+
+    @property
+    def exit_code(self) -> int:
+        """1 when a promise is broken; else 255 when a run failed; else 2 when a promise was not decided; else 0."""
+        counts = self.counts()
+        if counts["broken"]:
+            return 1
+        if self.failures():
+            return 255
+        undecided = (each for row in self.rows for each in row.observations if each.state == "untested")
+        return 2 if any(each.promise.holds for each in undecided) else 0
+
+
+def state_of(promise: Promise, broken: int, decided: int) -> State:
+    """Classify a `promise`, given the number of runs that `decided` it and in how many it was `broken`."""
+    if broken:
+        return "broken" if promise.holds else "seen"
+    if not decided:
+        return "untested"
+    return "held" if promise.holds else "not-seen"
+
+
+def row_of(cell: Cell, runs: Sequence[RunReport]) -> Row:
+    """The row of a cell."""
+    figures = [run.figures for run in runs if run.figures is not None]
+    troubles = dict.fromkeys(f"{run.outcome}: {run.reason}" for run in runs if run.reason)
+    observations = tuple(_observe(guarantee, promise, runs) for guarantee, promise in cell.promises.items())
+    return Row(cell, observations, together(figures) if figures else None, tuple(runs), tuple(troubles))
+
+
+def _observe(guarantee: str, promise: Promise, runs: Sequence[RunReport]) -> Observation:
+    broken = [run for run in runs if run.answers.get(guarantee) == "invalid"]
+    held = [run for run in runs if run.answers.get(guarantee) == "valid" and _is_conclusive(run)]
+    decided = len(broken) + len(held)
+    example = (broken or list(runs))[:1]
+    return Observation(
+        guarantee,
+        promise,
+        state_of(promise, len(broken), decided),
+        len(broken),
+        decided,
+        example[0].repeat if example else "",
+        example[0].sentences.get(guarantee, "") if example else "",
+    )
+
+
+def _is_conclusive(run: RunReport) -> bool:
+    """Whether a run without a violation counts in favour of a guarantee."""
+    return run.tested and run.outcome not in ("infrastructure", "harness")

@@ -1,0 +1,62 @@
+"""Explains that a run's options don't promise the guarantee that it violated, and which option would.
+
+describe_unpromised("postgres", promises, {"replication": "async", ...}, frozenset(), "read-your-writes")
+"postgres with --replication async does not promise read-your-writes; --replication remote-apply does."
+"""
+
+from __future__ import annotations
+
+from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, Promises
+from splitbrain.harness.plan import Setting
+
+
+def promising_option(
+    promises: Promises, configuration: Configuration, faults: Faults, guarantee: str
+) -> tuple[str, Setting] | None:
+    """Find a single option change that makes the system promise a guarantee, trying the safest values first.
+
+    Args:
+        promises: What the system promises.
+        configuration: The value of every dimension.
+        faults: The kinds of fault that happened.
+        guarantee: The one that the run broke.
+
+    Returns:
+        None if changing a single option does not suffice.
+    """
+    for name, values in promises.dimensions.items():
+        for value in values:
+            changed = {**configuration, name: value}
+            if promises.possible(changed) and promises.promise(changed, faults, guarantee).holds:
+                return name, value
+    return None
+
+
+def describe_unpromised(
+    system: str, promises: Promises, configuration: Configuration, faults: Faults, guarantee: str
+) -> str:
+    """One sentence that names the option which does promise the guarantee, if changing a single one suffices.
+
+    Args:
+        system: The name of the system.
+        promises, configuration, faults, guarantee: As for `promising_option`.
+
+    Returns:
+        "" if the guarantee was promised, or if the system says nothing about it.
+    """
+    if guarantee not in promises.guarantees:
+        return ""
+    promise = promises.promise(configuration, faults, guarantee)
+    if promise.holds:
+        return ""
+    if (option := promising_option(promises, configuration, faults, guarantee)) is not None:
+        name, value = option
+        now, better = option_text(name, configuration[name]), option_text(name, value)
+        return f"{system} with {now} does not promise {guarantee}; {better} does."
+    return f"{system} does not promise {guarantee} here: {promise.reason}."
+
+
+def option_text(name: str, value: Setting) -> str:
+    """An option as it is typed: "--replication async"."""
+    text = str(value).lower() if isinstance(value, bool) else str(value)
+    return f"--{name.replace('_', '-')} {text}"

@@ -1,0 +1,263 @@
+"""The interface between a product and the environment that runs it.
+
+The environment asks a product how a node starts (`Start`) and what the node reports about itself (`Status`). In return
+the product gets its nodes (`Node`), on which it can run programs, and the cluster that they form (`Members`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
+
+from splitbrain.harness.base.errors import InfrastructureError
+
+if TYPE_CHECKING:
+    from splitbrain.harness.interfaces.protocols import Cluster
+
+
+@dataclass(frozen=True)
+class Start:
+    """How a node starts now.
+
+    Attributes:
+        command: The server's command line. It replaces the image's entrypoint, so that all images start alike.
+        files: Configuration files by name, as text or copied. They are written below `Node.files` before anything runs.
+        before: Commands that run to completion first, in the same image: initdb, pg_basebackup, format.
+        environment: Variables of the server and of the commands before it.
+        user: Who runs all of these; the data folder belongs to that user. "" means root.
+        shared_memory_mib: Size of /dev/shm.
+    """
+
+    command: Sequence[str]
+    files: Mapping[str, str | Path] = field(default_factory=dict)
+    before: Sequence[Sequence[str]] = ()
+    environment: Mapping[str, str] = field(default_factory=dict)
+    user: str = ""
+    shared_memory_mib: int = 64
+
+
+@dataclass(frozen=True)
+class Status:
+    """What a node reports about itself.
+
+    Attributes:
+        leads: Whether it believes that it leads.
+        term: The generation of the leader that it knows. Of two leaders, the one with the higher term is the real one.
+        missing: What keeps the node from serving, in a few words; "" if nothing does.
+        version: The version of the running server.
+    """
+
+    leads: bool
+    term: int = 0
+    missing: str = ""
+    version: str = ""
+
+
+@dataclass(frozen=True)
+class Patience:
+    """How long a product may take, in seconds on a busy machine.
+
+    Attributes:
+        start_s: From the start of all nodes until the cluster serves.
+        elect_s: Until a new leader serves after the old one is gone.
+        recover_s: Until the whole cluster is healthy again after the last fault.
+    """
+
+    start_s: float = 60.0
+    elect_s: float = 5.0
+    recover_s: float = 15.0
+
+
+@dataclass(frozen=True)
+class Image:
+    """A container image.
+
+    Attributes:
+        name: The name with its tag, such as "redis:7.0".
+        digest: The hash of its content.
+    """
+
+    name: str
+    digest: str
+
+
+class Node(Protocol):
+    """One node, as a product sees it.
+
+    Attributes:
+        name: "n1", "n2", ...
+        host: Its address, for other nodes and for clients.
+        ports: Port numbers by name; "client" is always there.
+        data: The folder where the server keeps its data.
+        files: The folder that holds the files of `Start.files`.
+        has_data: Whether an earlier start left something in `data`.
+        members: The cluster that it belongs to.
+    """
+
+    name: str
+    host: str
+    ports: Mapping[str, int]
+    data: str
+    files: str
+    has_data: bool
+    members: Members
+
+    async def run(self, *command: str, timeout_s: float = 10.0) -> str:
+        """Run a program of the product's image beside the server, and return its output.
+
+        Raises:
+            RemoteError: The program failed. The message quotes its last lines.
+        """
+        ...
+
+    async def restart(self, *, wipe: bool = False) -> None:
+        """Kill the server and start it again. `wipe` empties the data folder in between."""
+        ...
+
+
+@dataclass
+class Members:
+    """The nodes that form a cluster, in order.
+
+    Attributes:
+        formed: Whether the cluster has served before. A node without data then joins instead of founding a cluster.
+    """
+
+    nodes: tuple[Node, ...]
+    formed: bool = False
+
+    def __getitem__(self, name: str) -> Node:
+        """The node of that name."""
+        return next(node for node in self.nodes if node.name == name)
+
+
+@runtime_checkable
+class HasMembers(Protocol):
+    """A cluster that keeps one `Members` for the whole run."""
+
+    members: Members
+
+
+@runtime_checkable
+class ReportsExits(Protocol):
+    """A cluster that notices when a server ends by itself."""
+
+    async def exited(self, node: str) -> str | None:
+        """The exit code and last log lines of a server that is not running; None while it runs."""
+        ...
+
+
+@runtime_checkable
+class HasImage(Protocol):
+    """A cluster whose servers run a container image."""
+
+    image: Image
+
+
+@runtime_checkable
+class NamesPorts(Protocol):
+    """A cluster whose servers listen on several ports."""
+
+    faulty_port: int
+    """The port that the fault `port` cuts."""
+
+
+@runtime_checkable
+class Identified(Protocol):
+    """A system that can say what exactly was tested."""
+
+    async def identity(self, cluster: Cluster) -> Mapping[str, str]:
+        """`version` as the servers report it, `image` and `digest`; what is unknown is left out."""
+
+
+@runtime_checkable
+class TailsLogs(Protocol):
+    """A cluster whose logs can be read while it runs."""
+
+    nodes: tuple[str, ...]
+
+    def log_tail(self, node: str) -> str:
+        """The end of a server's log. Called from another thread, and may block."""
+
+
+@runtime_checkable
+class HasOldData(Protocol):
+    """A cluster that ran before, and keeps what was written then."""
+
+    key_prefix: str
+    """Keeps the keys of this run apart from those of earlier runs."""
+
+
+@runtime_checkable
+class HasAliases(Protocol):
+    """A cluster whose servers know each other by other names than "n1" and "n2"."""
+
+    aliases: Mapping[str, Sequence[str]]
+    """The other names of each node."""
+
+
+@runtime_checkable
+class GoesOffline(Protocol):
+    """A cluster in which a node has no network while its server is stopped."""
+
+    offline: set[str]
+    """The nodes that have no network now."""
+
+
+@runtime_checkable
+class ClosesClients(Protocol):
+    """A system whose clients leave something running when they are closed."""
+
+    async def close_clients(self) -> None:
+        """Stop what the clients left running. Called once, after the last operation."""
+        ...
+
+
+@runtime_checkable
+class LogsCrashes(Protocol):
+    """A system whose nodes have their own log messages for crashes."""
+
+    crash_log: str
+    """A regular expression for log lines that indicate a crash, in addition to generic ones such as "panic"."""
+
+
+@runtime_checkable
+class LogsAlarms(Protocol):
+    """A healthy system whose logs can look like a crash, such as a traceback whenever a peer is down."""
+
+    healthy_log: str
+    """A regular expression of log lines that do not mean a crash, whatever they look like."""
+
+
+@dataclass
+class Address:
+    """A node of an environment that only knows where its server listens."""
+
+    name: str
+    host: str
+    ports: Mapping[str, int]
+    data: str = ""
+    files: str = ""
+    has_data: bool = True
+    members: Members = field(default_factory=lambda: Members(()), repr=False)
+
+    async def run(self, *command: str, timeout_s: float = 10.0) -> str:
+        """Not possible here."""
+        raise InfrastructureError(f"{self.name}: this environment cannot run {command[0]} on a node; use --on docker.")
+
+    async def restart(self, *, wipe: bool = False) -> None:
+        """Not possible here."""
+        raise InfrastructureError(
+            f"{self.name}: this environment cannot restart a node for a product; use --on docker."
+        )
+
+
+def members_at(addresses: Mapping[str, tuple[str, int]], ports: Mapping[str, int]) -> Members:
+    """Build the members of a cluster from each node's host and client port, and the product's other ports."""
+    members = Members(())
+    members.nodes = tuple(
+        Address(name, host, {**ports, "client": port}, members=members) for name, (host, port) in addresses.items()
+    )
+    return members

@@ -1,0 +1,132 @@
+"""The plan describes a whole test as plain data, so that it can be stored, hashed and run again.
+
+>>> Plan(nodes=3).nodes
+3
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from pathlib import Path
+
+import msgspec
+
+from splitbrain.harness.base.errors import PlanError, nearest
+from splitbrain.harness.plan.script import PlannedFault, PlannedOp
+
+Setting = str | int | float | bool
+
+
+class Thresholds(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """The availability that a run must reach from the main phase on. None means no requirement.
+
+    Attributes:
+        recovery_s_max: The longest time from lifting a fault to the first success of an operation begun after that.
+        unavailable_s_max: The longest time without a success while clients were sending operations.
+        success_share_min: The smallest share of operations that must succeed.
+    """
+
+    recovery_s_max: float | None = None
+    unavailable_s_max: float | None = None
+    success_share_min: float | None = None
+
+
+class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """Everything that decides a run. Times in seconds, rates in operations per second.
+
+    Attributes:
+        system, workload, on: registered names; `on` is the environment.
+        nodes: how many; they are called n1, n2, ...
+        concurrency: client workers.
+        rate: operations per second over all workers together.
+        time_limit_s: length of the main phase.
+        op_timeout_s: a client's deadline for one operation.
+        seed: decides every random choice; on `sim` it decides the run.
+        nemesis: kinds of faults to inject; each happens at least once. Empty: a run without faults.
+        target: which nodes faults aim at: one, minority, majority, leader, followers, all, none, random, or n1,n2.
+        partition: shape of partitions: halves, random-halves, isolate, blocks, majorities-ring, bridge, one-way; auto
+            isolates the target, and draws random halves when the target is random.
+        interval_s: mean pause between faults.
+        duration_s: mean length of one fault. A run that is too short for one fault of each kind shortens both.
+        combine: whether faults of different kinds may overlap.
+        quiet_s: pause after the final heal, before the final reads.
+        options: options of the system, the workload and the environment, by name.
+        check_budget_s: deadline for all checkers together.
+        checkers: names of the checkers that judge the run. Empty: the workload's checkers.
+        faults: an explicit list of faults, instead of random ones. It overwrites `nemesis` with their kinds.
+        operations: an explicit list of client operations, including final reads, instead of the workload's.
+        stop_on_violation: whether the main phase ends as soon as a streaming checker finds a violation.
+        thresholds: the required availability.
+        world: on `sim`, the simulation settings that differ from the defaults (docs/simulation-world.md).
+    """
+
+    system: str = "leader-follower"
+    workload: str = "register"
+    on: str = "sim"
+    nodes: int = 5
+    concurrency: int = 10
+    rate: float = 200.0
+    time_limit_s: float = 30.0
+    op_timeout_s: float = 2.0
+    seed: int = 0
+    nemesis: tuple[str, ...] = ("partition", "kill")
+    target: str = "random"
+    partition: str = "auto"
+    interval_s: float = 3.0
+    duration_s: float = 3.0
+    combine: bool = False
+    quiet_s: float = 3.0
+    options: dict[str, Setting] = msgspec.field(default_factory=dict)
+    check_budget_s: float = 120.0
+    checkers: tuple[str, ...] = ()
+    faults: tuple[PlannedFault, ...] | None = None
+    operations: tuple[PlannedOp, ...] | None = None
+    stop_on_violation: bool = False
+    thresholds: Thresholds = msgspec.field(default_factory=Thresholds)
+    world: dict[str, Setting] = msgspec.field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        """Derive `nemesis` from an explicit list of faults."""
+        if self.faults is not None:
+            msgspec.structs.force_setattr(self, "nemesis", tuple(sorted({fault.kind for fault in self.faults})))
+
+    def node_names(self) -> tuple[str, ...]:
+        """n1, n2, ..."""
+        return tuple(f"n{i + 1}" for i in range(self.nodes))
+
+    def to_json(self) -> bytes:
+        """Canonical JSON: equal plans give equal bytes."""
+        return msgspec.json.format(msgspec.json.encode(self, order="deterministic"), indent=2)
+
+    def digest(self) -> str:
+        """Twelve hex digits that name this plan."""
+        return hashlib.sha256(self.to_json()).hexdigest()[:12]
+
+
+def read_plan(path: Path) -> Plan:
+    """Read a plan from a TOML or JSON file.
+
+    Raises:
+        PlanError: The file cannot be read, or a field is unknown or has the wrong type.
+    """
+    try:
+        raw = path.read_bytes()
+    except OSError as error:
+        raise PlanError(f"{path}: the plan cannot be read: {error.strerror}.") from error
+    try:
+        decode = msgspec.toml.decode if path.suffix == ".toml" else msgspec.json.decode
+        return decode(raw, type=Plan)
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise PlanError(f"{path}: {_describe_error(str(error))}") from error
+
+
+def _describe_error(error: str) -> str:
+    """An error of msgspec as a sentence about a field of the plan."""
+    if (wrong := re.fullmatch(r"Expected `(.+)`, got `(.+)` - at `\$\.(.+)`", error)) is not None:
+        return f"the field {wrong[3]!r} must be {wrong[1]}, not {wrong[2]}."
+    unknown = re.fullmatch(r"Object contains unknown field `(.+?)`(?: - at `\$\.(thresholds)`)?", error)
+    if unknown is not None:
+        known = Thresholds if unknown[2] else Plan
+        return f"there is no field {unknown[1]!r}.{nearest(unknown[1], known.__struct_fields__)}"
+    return f"this is not a plan: {error}."

@@ -1,0 +1,336 @@
+"""The main loop of a run: takes operations from a generator and runs them on workers, all in one thread.
+
+    generator ──op──▶ recorder ──▶ worker ──▶ client
+        ▲                ▲                      │
+        └─────update─────┴──────completion──────┘
+
+The loop has three steps:
+
+1. Record the completions that have arrived. This comes first, so that operations that did not overlap are not recorded
+   as if they had. An operation past its deadline ends `info` and its worker is replaced, so a client that hangs cannot
+   hold up the run.
+2. Start every operation that is due.
+3. Sleep until the next completion, deadline or operation. Only a generator that is pending without a time is polled.
+
+Example: `benchmarks/runs/interpreter.py`. Limits: a client that blocks the thread blocks the run; operations per second
+are in docs/performance.md.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import deque
+from collections.abc import Sequence
+from typing import Final
+
+from splitbrain.harness.base.errors import SplitbrainError
+from splitbrain.harness.generator.context import ThreadContext
+from splitbrain.harness.generator.lift import ask, tell
+from splitbrain.harness.generator.protocol import BUSY, Generator, Pending
+from splitbrain.harness.history.answers import AnswerCheck
+from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.history.recorder import Recorder
+from splitbrain.harness.interfaces.protocols import Nemesis
+from splitbrain.harness.randomness.streams import Random
+from splitbrain.harness.runs.interpreter.worker import ClientInvoker, Invoker, NemesisInvoker, OpenClient, Worker
+
+POLL_NS: Final = 1_000_000
+FLUSH_S: Final = 0.1
+CLOSE_TIMEOUT_S: Final = 2.0
+FOREVER_S: Final = 1e9
+MAX_PROBLEMS: Final = 50
+
+
+class Interpreter:
+    """Runs generators one after another on the same workers.
+
+    Args:
+        recorder: Writes the history and provides the clock.
+        concurrency: The number of client workers.
+        open_client: Opens the client for a process.
+        nemesis: Runs fault operations; None for a run without faults.
+        random: The stream for all random choices of generators.
+        op_timeout_s, nemesis_timeout_s: After this time, an operation of a client or the nemesis ends `info`.
+        answers: Turns malformed answers into `info`.
+
+    Attributes:
+        problems: Up to `MAX_PROBLEMS` distinct messages about misbehaving clients, for the log.
+    """
+
+    def __init__(
+        self,
+        recorder: Recorder,
+        *,
+        concurrency: int,
+        open_client: OpenClient,
+        nemesis: Nemesis | None,
+        random: Random,
+        op_timeout_s: float,
+        nemesis_timeout_s: float = 60.0,
+        answers: AnswerCheck | None = None,
+    ) -> None:
+        self.problems: list[str] = []
+        self._recorder = recorder
+        self._answers = answers
+        self._open_client = open_client
+        self._nemesis = nemesis
+        self._timeout_ns = round(op_timeout_s * 1e9)
+        self._nemesis_timeout_ns = round(nemesis_timeout_s * 1e9)
+        self._ctx = ThreadContext.start(concurrency, random, nemesis=nemesis is not None)
+        self._generator: Generator = None
+        self._upcoming: tuple[Op, Generator] | None = None
+        """An operation that isn't due yet, and the generator that follows it."""
+        self._invocations: dict[int | str, Op] = {}  # the latest one of each thread
+        self._workers: dict[int | str, Worker] = {}
+        self._abandoned: list[Worker] = []
+        self._completions: deque[tuple[Worker, Op]] = deque()
+        self._announcements: deque[Op] = deque()
+        self._deadlines: deque[tuple[int, Op]] = deque()
+        self._nemesis_deadline: tuple[int, Op] | None = None
+        self._wake: asyncio.Future[None] | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_ns = 0
+        self._stop: asyncio.Event | None = None
+        self._disk_failed = False
+
+    # ── what the controller does ─────────────────────────────────────────────────────────────────────────────────────
+
+    async def run(self, generator: Generator, *, stop: asyncio.Event | None = None) -> None:
+        """Carry out a generator until it is exhausted and everything it began has ended.
+
+        Args:
+            stop: Once it is set, no more operations start, not even one that the generator has already emitted.
+
+        Raises:
+            SplitbrainError: the generator emitted an operation that cannot be started.
+            StoreError: the history could not be written.
+        """
+        loop = asyncio.get_running_loop()
+        self._generator, self._stop, self._disk_failed = generator, stop, False
+        flusher = loop.create_task(self._flush_periodically(), name="flush history")
+        helpers = [flusher]
+        if stop is not None:
+            helpers.append(loop.create_task(self._watch(stop), name="watch stop"))
+        try:
+            await self._pump(loop)
+        finally:
+            for helper in helpers:
+                helper.cancel()
+            await asyncio.wait(helpers)  # else asyncio warns about a pending task that was destroyed
+            self._wake = None
+            self._recorder.flush()
+        if flusher.done() and not flusher.cancelled() and (error := flusher.exception()) is not None:
+            raise error
+
+    async def close(self) -> None:
+        """Cancel all workers, which close their clients. Wait at most `CLOSE_TIMEOUT_S` for them."""
+        for worker in self._workers.values():
+            worker.abandon()
+        workers = [*self._workers.values(), *self._abandoned]
+        self._workers = {}
+        if workers:
+            await asyncio.wait([worker.task for worker in workers], timeout=CLOSE_TIMEOUT_S)
+        stuck = sum(not worker.task.done() for worker in workers)
+        if stuck:
+            self.problem(f"{stuck} clients did not stop when they were cancelled")
+        if self._timer is not None:
+            self._timer.cancel()
+
+    # ── what workers do ──────────────────────────────────────────────────────────────────────────────────────────────
+
+    def completed(self, worker: Worker, op: Op) -> None:
+        """Queue a completion for the main loop to record."""
+        self._completions.append((worker, op))
+        self._wake_up()
+
+    def announce(self, event: Op) -> None:
+        """Pass an event to the generator without recording it."""
+        self._announcements.append(event)
+        self._wake_up()
+
+    def problem(self, text: str) -> None:
+        """Note a problem for the log, unless it is already known."""
+        if text not in self.problems and len(self.problems) < MAX_PROBLEMS:
+            self.problems.append(text)
+
+    # ── the pump ─────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _pump(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._upcoming = None
+        while True:
+            if self._drain(self._recorder.elapsed_ns()):
+                self._upcoming = None  # the events may have changed the generator, so ask it again
+            wake_ns = self._begin_all()
+            if wake_ns is None and self._is_idle():
+                return
+            await self._wait(loop, wake_ns)
+
+    def _begin_all(self) -> int | None:
+        """Start every operation that is due. Returns when to call again, or None if the generator is exhausted."""
+        now_ns = self._recorder.elapsed_ns()
+        while True:
+            step = None if self._is_stopped() else self._upcoming or self._ask(now_ns)
+            self._upcoming = None
+            if step is None:
+                return None
+            answer, rest = step
+            if isinstance(answer, Pending):
+                self._generator = rest
+                if answer.until_ns is None:
+                    return now_ns + POLL_NS
+                if answer.until_ns == BUSY.until_ns and self._is_idle():
+                    raise SplitbrainError("The generator waits for a thread, and all of them are free: it is stuck.")
+                return answer.until_ns
+            if (answer.time or 0) > now_ns:
+                self._upcoming = answer, rest
+                return answer.time
+            now_ns = self._begin(answer, rest)
+
+    def _ask(self, now_ns: int) -> tuple[Op | Pending, Generator] | None:
+        if self._ctx.time_ns != now_ns:
+            self._ctx = self._ctx.at(now_ns)
+        return ask(self._generator, self._ctx)
+
+    def _is_stopped(self) -> bool:
+        return self._disk_failed or (self._stop is not None and self._stop.is_set())
+
+    def _is_idle(self) -> bool:
+        return not self._completions and self._ctx.all_free()
+
+    def _begin(self, op: Op, rest: Generator) -> int:
+        """Record an invocation and pass it to its worker; an `info` is only recorded. Returns the recorded time."""
+        if op.type != "invoke":
+            self._generator = rest
+            return self._recorder.record(op).time or 0
+        ctx = self._ctx
+        thread = ctx.thread(op.process)
+        if not ctx.is_free(thread) or ctx.process(thread) != op.process:
+            raise SplitbrainError(f"A generator emitted {op.f} for the process {op.process}, which is not free.")
+        recorded = self._recorder.record(op)
+        now_ns = recorded.time or 0
+        self._ctx = ctx = ctx.busy(thread, now_ns)
+        self._generator = tell(rest, ctx, recorded)
+        if thread == NEMESIS:
+            self._nemesis_deadline = now_ns + self._nemesis_timeout_ns, recorded
+        else:
+            self._deadlines.append((now_ns + self._timeout_ns, recorded))
+        worker = self._workers.get(thread) or self._start_worker(thread)
+        self._invocations[thread] = recorded
+        worker.begin(recorded)
+        return now_ns
+
+    def _drain(self, now_ns: int) -> bool:
+        """Process announcements, completions and timeouts. Returns whether there were any."""
+        any_ended = bool(self._announcements)
+        while self._announcements:
+            self._generator = tell(self._generator, self._ctx, self._announcements.popleft())
+        while self._completions:
+            worker, op = self._completions.popleft()
+            if not worker.abandoned:
+                self._end(worker.thread, op)
+                any_ended = True
+        for op in self._pop_overdue(now_ns):
+            worker = self._workers.pop(self._ctx.thread(op.process))
+            worker.abandon()
+            self._abandoned = [*(other for other in self._abandoned if not other.task.done()), worker]
+            self._end(worker.thread, op.info("timeout"))
+            any_ended = True
+        return any_ended
+
+    def _end(self, thread: int | str, op: Op) -> None:
+        if self._answers is not None and thread != NEMESIS:
+            op = self._answers.sanitize(self._invocations[thread], op)
+        recorded = self._recorder.record(op)
+        self._ctx = self._ctx.freed(thread, recorded.time or 0)
+        self._generator = tell(self._generator, self._ctx, recorded)
+        if recorded.type == "info" and isinstance(thread, int):
+            self._ctx = self._ctx.retired(thread)
+
+    def _pop_overdue(self, now_ns: int) -> Sequence[Op]:
+        """Return the operations that have timed out. All clients have the same timeout, so their queue is sorted."""
+        overdue = []
+        deadlines = self._deadlines
+        while deadlines:
+            deadline_ns, op = deadlines[0]
+            if self._is_running(op):
+                if deadline_ns > now_ns:
+                    break
+                overdue.append(op)
+            deadlines.popleft()
+        if self._nemesis_deadline is not None:
+            deadline_ns, op = self._nemesis_deadline
+            if not self._is_running(op):
+                self._nemesis_deadline = None
+            elif deadline_ns <= now_ns:
+                self._nemesis_deadline = None
+                overdue.append(op)
+        return overdue
+
+    def _is_running(self, op: Op) -> bool:
+        worker = self._workers.get(self._ctx.thread(op.process))
+        return worker is not None and worker.op is op
+
+    def _start_worker(self, thread: int | str) -> Worker:
+        invoker: Invoker
+        if isinstance(thread, int):
+            invoker = ClientInvoker(thread, self._open_client)
+        else:
+            assert self._nemesis is not None, "there is a nemesis thread only where there is a nemesis"
+            invoker = NemesisInvoker(self._nemesis)
+        worker = self._workers[thread] = Worker(thread, invoker, self, asyncio.get_running_loop())
+        return worker
+
+    # ── waiting ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _wait(self, loop: asyncio.AbstractEventLoop, until_ns: int | None) -> None:
+        """Sleep until an event arrives, a deadline passes or `until_ns` is reached."""
+        if self._completions or self._announcements:
+            return
+        moments = [] if until_ns is None else [until_ns]
+        if self._deadlines:
+            moments.append(self._deadlines[0][0])
+        if self._nemesis_deadline is not None:
+            moments.append(self._nemesis_deadline[0])
+        if moments:
+            self._set_timer(loop, min(moments))
+        self._wake = loop.create_future()
+        try:
+            await self._wake
+        finally:
+            self._wake = None
+
+    def _set_timer(self, loop: asyncio.AbstractEventLoop, moment_ns: int) -> None:
+        """Arrange to wake up by `moment_ns`. An earlier timer is kept, since a spurious wake-up is cheap."""
+        if self._timer is not None and self._timer_ns <= moment_ns:
+            return
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        # Slightly less, so that rounding to seconds and back never adds a nanosecond.
+        delay_s = math.nextafter(max(0, moment_ns - self._recorder.elapsed_ns()) / 1e9, 0.0)
+        if delay_s < FOREVER_S:
+            self._timer, self._timer_ns = loop.call_later(delay_s, self._on_timer), moment_ns
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        self._wake_up()
+
+    def _wake_up(self) -> None:
+        if self._wake is not None and not self._wake.done():
+            self._wake.set_result(None)
+
+    async def _watch(self, stop: asyncio.Event) -> None:
+        await stop.wait()
+        self._wake_up()
+
+    async def _flush_periodically(self) -> None:
+        """Flush the history even while nothing is being recorded. A write error ends the run."""
+        try:
+            while True:
+                await asyncio.sleep(FLUSH_S)
+                self._recorder.flush()
+        except Exception:
+            self._disk_failed = True
+            self._wake_up()
+            raise

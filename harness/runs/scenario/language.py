@@ -1,0 +1,240 @@
+"""Parses the scenario language: one step per line, with its expected outcome after an arrow.
+
+    A lost acknowledged write                     the title: the first line
+    nodes 3                                       settings: nodes, workload, seed, timeout, and any option as
+    with replication async, read leader           `with NAME VALUE, ...`
+
+    call the leader A
+    write x=1 by alice on A           -> done     also: refused, unknown
+    read x by bob on B                -> 1        also: nothing
+    cut A from all                                also: cut A from B; cut A off, one way: no node hears A
+    heal
+    kill A; pause A; power off A; start A; resume A
+    set the clock of A by -500 ms
+    wait 300 ms
+    elect                                         waits until another node is the leader
+    meanwhile write x=2 by carol on A -> unknown  runs in the background until `join` or the end
+    join
+    when A has acknowledged, cut A from all       waits for A's next successful answer; also: when A is elected
+    expect lost-write                             an anomaly or a guarantee; or: expect nothing broken
+
+`#` begins a comment. Nodes are called n1, n2, ..., and `call` gives an alias to `the leader`, `a follower` or
+`another follower`. Keys and values are words or integers.
+
+>>> parse("A story\\nwrite x=1 by alice on n1 -> done\\nexpect nothing broken").steps[0].words["key"]
+'x'
+"""
+
+from __future__ import annotations
+
+import re
+from argparse import ArgumentTypeError
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import MappingProxyType
+from typing import Final
+
+from splitbrain.harness.base.errors import UsageError, nearest
+from splitbrain.harness.interfaces.arguments import parse_truth
+from splitbrain.harness.plan import Setting
+
+NO_CHOICES: Final[Mapping[str, Sequence[str]]] = MappingProxyType({})
+NAME: Final = r"[A-Za-z][\w-]*"
+
+FORMS: Final = {
+    "call": rf"call (?P<whom>the leader|a follower|another follower|{NAME}) (?P<name>{NAME})",
+    "write": rf"write (?P<key>{NAME})\s*=\s*(?P<value>-?\w+) by (?P<client>{NAME})(?: on (?P<node>{NAME}))?",
+    "read": rf"read (?P<key>{NAME}) by (?P<client>{NAME})(?: on (?P<node>{NAME}))?",
+    "cut": rf"cut (?P<node>{NAME}) from (?P<other>all|{NAME})",
+    "cut off": rf"cut (?P<node>{NAME}) off, one way",
+    "heal": r"heal",
+    "kill": rf"kill (?P<node>{NAME})",
+    "pause": rf"pause (?P<node>{NAME})",
+    "power off": rf"power off (?P<node>{NAME})",
+    "start": rf"start (?P<node>{NAME})",
+    "resume": rf"resume (?P<node>{NAME})",
+    "clock": rf"set the clock of (?P<node>{NAME}) by (?P<amount>[+-]?\d+) ms",
+    "wait": r"wait (?P<amount>\d+) ms",
+    "elect": r"elect",
+    "join": r"join",
+    "expect": rf"expect (?P<what>nothing broken|{NAME})",
+}
+"""The syntax of every kind of step."""
+OPERATIONS: Final = ("write", "read")
+WHEN: Final = re.compile(rf"when (?P<node>{NAME}) (?P<event>has acknowledged|is elected), (?P<rest>.+)")
+SETTINGS: Final = {
+    "nodes": (r"\d+", "a number"),
+    "workload": (NAME, "a name"),
+    "seed": (r"\d+", "a number"),
+    "timeout": (r"\d+ ms", "a time such as 500 ms"),
+}
+"""The syntax of each setting, and its description for error messages."""
+
+
+class ScenarioError(UsageError):
+    """A line of a scenario is not understood."""
+
+
+@dataclass(frozen=True)
+class Step:
+    """One step of a scenario.
+
+    Attributes:
+        kind: A key of `FORMS`.
+        words: The named groups of that form.
+        line, text: The line's number and content.
+        expected: The text after the arrow, if there is one.
+        meanwhile: Whether the step runs in the background.
+        when: The (node, event) to wait for before the step.
+    """
+
+    kind: str
+    words: dict[str, str]
+    line: int
+    text: str
+    expected: str | None = None
+    meanwhile: bool = False
+    when: tuple[str, str] | None = None
+
+
+@dataclass(frozen=True)
+class Scenario:
+    """A parsed scenario file. `title` is its first line, and `options` holds its `with` lines as text."""
+
+    title: str
+    steps: tuple[Step, ...]
+    nodes: int = 3
+    workload: str = "register"
+    seed: int = 1
+    timeout_s: float = 2.0
+    options: dict[str, str] = field(default_factory=dict)
+
+
+def parse(text: str, name: str = "scenario") -> Scenario:
+    """Read a scenario.
+
+    Raises:
+        ScenarioError: naming the line, what was found and what was wanted.
+    """
+    lines = [(number, line.partition("#")[0].strip()) for number, line in enumerate(text.splitlines(), 1)]
+    lines = [(number, line) for number, line in lines if line]
+    if not lines:
+        raise ScenarioError(f"{name}: the file is empty; its first line is the title.")
+    settings: dict[str, str] = {}
+    options: dict[str, str] = {}
+    steps: list[Step] = []
+    for number, line in lines[1:]:
+        where = f"{name}, line {number}"
+        if line.startswith("with "):
+            options |= _parse_options(line.removeprefix("with "), where)
+        elif (setting := _parse_setting(line, where)) is not None:
+            if steps:
+                raise ScenarioError(f"{where}: settings must come before the first step, found {line!r}.")
+            settings |= setting
+        else:
+            steps.append(_parse_step(line, number, where))
+    if not any(step.kind == "expect" for step in steps):
+        raise ScenarioError(f"{name}: there is no `expect`; say what is broken in the end, or `expect nothing broken`.")
+    return Scenario(
+        lines[0][1],
+        tuple(steps),
+        int(settings.get("nodes", "3")),
+        settings.get("workload", "register"),
+        int(settings.get("seed", "1")),
+        int(settings.get("timeout", "2000 ms").split()[0]) / 1000,
+        options,
+    )
+
+
+def read_scenario(path: Path) -> Scenario:
+    """Read a scenario from its file.
+
+    Raises:
+        UsageError: The file cannot be read, or a line is wrong.
+    """
+    try:
+        return parse(path.read_text(encoding="utf-8"), str(path))
+    except OSError as error:
+        raise UsageError(f"{path}: the scenario cannot be read: {error.strerror}.") from error
+    except UnicodeDecodeError as error:
+        line = error.object.count(b"\n", 0, error.start) + 1
+        raise UsageError(f"{path}, line {line}: there is a byte that is not UTF-8.") from error
+
+
+def _parse_setting(line: str, where: str) -> dict[str, str] | None:
+    word, _, value = line.partition(" ")
+    if word not in SETTINGS:
+        return None
+    if re.fullmatch(SETTINGS[word][0], value) is None:
+        raise ScenarioError(f"{where}: {word} expects {SETTINGS[word][1]}, found {value!r}.")
+    return {word: value}
+
+
+def _parse_options(text: str, where: str) -> dict[str, str]:
+    pairs = [part.split() for part in text.split(",")]
+    for pair in pairs:
+        if len(pair) != 2:
+            raise ScenarioError(f"{where}: `with` expects NAME VALUE, with commas between; found {' '.join(pair)!r}.")
+    return {name.replace("-", "_"): value for name, value in pairs}
+
+
+def _parse_step(line: str, number: int, where: str) -> Step:
+    text, arrow, expected = line.partition("->")
+    text = text.strip()
+    when, meanwhile = None, False
+    if (waits := WHEN.fullmatch(text)) is not None:
+        when, text = (waits["node"], waits["event"]), waits["rest"]
+    if text.startswith("meanwhile "):
+        meanwhile, text = True, text.removeprefix("meanwhile ")
+    for kind, form in FORMS.items():
+        if (match := re.fullmatch(form, text)) is not None:
+            if (arrow or meanwhile) and kind not in OPERATIONS:
+                raise ScenarioError(f"{where}: only a read or a write has an outcome or takes `meanwhile`: {line!r}.")
+            words = {part: value for part, value in match.groupdict().items() if value is not None}
+            return Step(kind, words, number, line, expected.strip() if arrow else None, meanwhile, when)
+    raise ScenarioError(f"{where}: not understood: {line!r}.{_hint(text)}")
+
+
+def _hint(text: str) -> str:
+    first = text.split()[0] if text else ""
+    for kind, form in FORMS.items():
+        if kind.split()[0] == first:
+            plain = re.sub(r"\(\?P<(\w+)>(?:[^()]|\[[^\]]*\])*\)", lambda part: part[1].upper(), form)
+            return f" Wanted: {re.sub(r'[(][?]:|[)][?]|.s[*]', '', plain)}"
+    return nearest(first, {kind.split()[0] for kind in FORMS})
+
+
+def typed(
+    options: dict[str, str], defaults: dict[str, Setting], name: str, choices: Mapping[str, Sequence[str]] = NO_CHOICES
+) -> dict[str, Setting]:
+    """Convert a scenario's options to the types of their defaults, and fill in the rest.
+
+    Args:
+        options: The scenario's options, as text.
+        defaults: Every known option with its default.
+        name: The file, for error messages.
+        choices: The allowed values of options that have a fixed set.
+
+    Raises:
+        ScenarioError: An option is unknown or has an invalid value.
+    """
+    result = dict(defaults)
+    for option, text in options.items():
+        if option not in defaults and option.replace("_", "-") in defaults:
+            option = option.replace("_", "-")
+        if option not in defaults:
+            raise ScenarioError(f"{name}: there is no option {option!r}.{nearest(option, defaults)}")
+        default = defaults[option]
+        try:
+            result[option] = parse_truth(text) if isinstance(default, bool) else type(default)(text)
+        except (ValueError, ArgumentTypeError) as error:
+            raise ScenarioError(f"{name}: {option} must be {type(default).__name__}, not {text!r}.") from error
+        if choices.get(option) and result[option] not in choices[option]:
+            raise ScenarioError(f"{name}: {option} cannot be {text!r}.{nearest(text, choices[option])}")
+    return result
+
+
+def names(steps: Iterable[Step]) -> set[str]:
+    """Return the names of the clients in these steps."""
+    return {step.words["client"] for step in steps if "client" in step.words}

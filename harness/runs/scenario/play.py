@@ -1,0 +1,271 @@
+"""Runs a scenario on a cluster, and records a history as any other run does.
+
+Each client is one process. An unexpected outcome doesn't stop the scenario, because later steps often explain it.
+
+Limits: `elect` and `when NODE is elected` poll for the leader every 10 ms, and may miss one that leads for less.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from splitbrain.harness.base.errors import InfrastructureError, PlanError
+from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.history.recorder import Recorder
+from splitbrain.harness.interfaces.protocols import Client, Cluster, Cut, System
+from splitbrain.harness.plan import Setting
+from splitbrain.harness.runs.scenario.language import Scenario, ScenarioError, Step
+
+POLL_S: Final = 0.01
+PATIENCE_S: Final = 30.0
+KINDS: Final = {
+    "cut": ("partition", True),
+    "cut off": ("partition", True),
+    "heal": ("partition", False),
+    "kill": ("kill", True),
+    "power off": ("power", True),
+    "start": ("kill", False),
+    "pause": ("pause", True),
+    "resume": ("pause", False),
+    "clock": ("clock", True),
+}
+"""For each step: the kind of fault, and whether the step starts (True) or ends it."""
+OUTCOMES: Final = {"ok": "done", "fail": "refused", "info": "unknown"}
+
+
+@dataclass
+class Player:
+    """One run of a scenario.
+
+    Attributes:
+        surprises: A sentence for each step with an unexpected outcome.
+        log: A line for each step, with its outcome.
+        outcomes: The line number and outcome of each read and write, such as (7, "done").
+    """
+
+    scenario: Scenario
+    system: System
+    cluster: Cluster
+    settings: Mapping[str, Setting]
+    recorder: Recorder
+    surprises: list[str] = field(default_factory=list)
+    log: list[str] = field(default_factory=list)
+    outcomes: list[tuple[int, str]] = field(default_factory=list)
+    _clients: dict[str, tuple[int, Client]] = field(default_factory=dict)
+    _names: dict[str, str] = field(default_factory=dict)
+    _cuts: set[Cut] = field(default_factory=set)
+    _running: list[asyncio.Task[None]] = field(default_factory=list)
+    _acknowledged: dict[str, int] = field(default_factory=dict)
+    _last_leader: str | None = None
+    _active_faults: list[dict[str, Any]] = field(default_factory=list)
+    _fault_count: int = 0
+
+    async def play(self) -> None:
+        """Run all steps, then close the clients and heal the network."""
+        self._last_leader = await self.system.leader(self.cluster)
+        try:
+            for step in self.scenario.steps:
+                await self._run_step(step)
+            await self._join()
+        finally:
+            for task in self._running:
+                task.cancel()
+            for _, client in self._clients.values():
+                await client.close()
+            if self.cluster.net is not None:
+                await self.cluster.net.heal()
+
+    async def _run_step(self, step: Step) -> None:
+        if step.when is not None:
+            await self._wait_for_event(*step.when)
+        if step.kind in ("write", "read"):
+            task = asyncio.create_task(self._run_operation(step))
+            if step.meanwhile:
+                self._running.append(task)
+            else:
+                await task
+            return
+        begun_ns = self.recorder.elapsed_ns()
+        await self._act(step)
+        if step.kind != "expect":
+            self.log.append(f"{begun_ns / 1e9:8.3f} s  {step.text}")
+
+    async def _act(self, step: Step) -> None:
+        words = step.words
+        match step.kind:
+            case "call":
+                self._names[words["name"]] = await self._choose_node(words["whom"])
+            case "wait":
+                await asyncio.sleep(int(words["amount"]) / 1000)
+            case "elect":
+                await self._wait_until(self._has_new_leader, "a new leader")
+            case "join":
+                await self._join()
+            case "expect":
+                pass
+            case _:
+                await self._run_fault(step)
+
+    # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _run_operation(self, step: Step) -> None:
+        words = step.words
+        node = self._node(words["node"]) if "node" in words else None
+        process, client = self._client(words["client"], node)
+        value = _parse_value(words["value"]) if "value" in words else None
+        op = Op(process=process, f=step.kind, key=words["key"], value=value, node=node)
+        call = self.recorder.record(op)
+        try:
+            async with asyncio.timeout(self.scenario.timeout_s):
+                completion = await client.invoke(call)
+        except TimeoutError:
+            completion = call.info("timeout")
+        self.recorder.record(completion)
+        if completion.type == "ok" and completion.node is not None:
+            self._acknowledged[completion.node] = self._acknowledged.get(completion.node, 0) + 1
+        outcome = _format_outcome(completion)
+        self.outcomes.append((step.line, outcome))
+        source = f" (says {self._alias_of(completion.node)})" if completion.node else ""
+        request = step.text.partition("->")[0].strip()
+        self.log.append(f"{(call.time or 0) / 1e9:8.3f} s  {request:<46} -> {outcome}{source}")
+        if step.expected is not None and outcome != step.expected:
+            why = f" ({completion.error})" if completion.error else ""
+            self.surprises.append(f"line {step.line}: {step.text!r} came out as {outcome}{why}")
+
+    def _client(self, name: str, node: str | None) -> tuple[int, Client]:
+        if name not in self._clients:
+            home = node or self.cluster.nodes[0]
+            process = len(self._clients)
+            self._clients[name] = process, self.system.client(self.cluster, home, self.settings, process)
+        return self._clients[name]
+
+    async def _join(self) -> None:
+        running, self._running = self._running, []
+        await asyncio.gather(*running)
+
+    # ── names, and waiting ───────────────────────────────────────────────────────────────────────────────────────────
+
+    def _node(self, name: str) -> str:
+        node = self._names.get(name, name)
+        if node not in self.cluster.nodes:
+            raise ScenarioError(f"There is no node {name!r}; the nodes are {', '.join(self.cluster.nodes)}.")
+        return node
+
+    def _alias_of(self, node: str | None) -> str:
+        return next((name for name, other in self._names.items() if other == node), str(node))
+
+    async def _choose_node(self, description: str) -> str:
+        if description == "the leader":
+            await self._wait_until(self._has_leader, "a leader")
+            leader = await self.system.leader(self.cluster)
+            assert leader is not None or self._last_leader is not None
+            self._last_leader = leader or self._last_leader
+            return str(self._last_leader)
+        taken = {*self._names.values(), await self.system.leader(self.cluster)}
+        if description in ("a follower", "another follower"):
+            unnamed = [node for node in self.cluster.nodes if node not in taken]
+            if not unnamed:
+                raise ScenarioError("Every follower already has an alias; use more nodes.")
+            return unnamed[0]
+        return self._node(description)
+
+    async def _has_leader(self) -> bool:
+        return await self.system.leader(self.cluster) is not None
+
+    async def _has_new_leader(self) -> bool:
+        leader = await self.system.leader(self.cluster)
+        if leader is None or leader == self._last_leader:
+            return False
+        self._last_leader = leader
+        return True
+
+    async def _wait_for_event(self, name: str, event: str) -> None:
+        node = self._node(name)
+        if event == "is elected":
+
+            async def leads() -> bool:
+                return await self.system.leader(self.cluster) == node
+
+            await self._wait_until(leads, f"{name} to be elected")
+            return
+        before = self._acknowledged.get(node, 0)
+
+        async def acknowledged() -> bool:
+            return self._acknowledged.get(node, 0) > before
+
+        await self._wait_until(acknowledged, f"{name} to acknowledge an operation")
+
+    async def _wait_until(self, condition: Callable[[], Awaitable[bool]], goal: str) -> None:
+        loop = asyncio.get_running_loop()
+        end_s = loop.time() + PATIENCE_S
+        while not await condition():
+            if loop.time() > end_s:
+                raise InfrastructureError(f"The scenario timed out after {PATIENCE_S:g} s while waiting for {goal}.")
+            await asyncio.sleep(POLL_S)
+
+    # ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _run_fault(self, step: Step) -> None:
+        """Start or end a fault, and record that in the history."""
+        node = self._node(step.words["node"]) if "node" in step.words else ""
+        kind, begins = KINDS[step.kind]
+        if begins:
+            self._fault_count += 1
+            fault = {"fault": f"{kind}-{self._fault_count}", "kind": kind, "nodes": [node], "detail": step.text}
+            self._active_faults.append(fault)
+            faults = [fault]
+        else:
+            kinds = ("kill", "power") if step.kind == "start" else (kind,)
+            faults = [each for each in self._active_faults if each["kind"] in kinds and node in ("", *each["nodes"])]
+            self._active_faults = [each for each in self._active_faults if each not in faults]
+        f = f"{'start' if begins else 'stop'}-{faults[0]['kind'] if faults else kind}"
+        self.recorder.record(Op(process=NEMESIS, f=f))
+        await self._apply_fault(step, node)
+        for fault in faults:
+            self.recorder.record(Op(process=NEMESIS, type="ok", f=f, value=fault))
+
+    async def _apply_fault(self, step: Step, node: str) -> None:
+        cluster = self.cluster
+        match step.kind:
+            case "cut" | "cut off" | "heal":
+                await self._cut(step, node)
+            case "clock":
+                clocks = _require(cluster.clocks, step)
+                await clocks.set_offset_ns(node, await clocks.offset_ns(node) + int(step.words["amount"]) * 1_000_000)
+            case "power off":
+                await _require(cluster.disks, step).power_off(node)
+            case _:
+                await getattr(_require(cluster.processes, step), step.kind)(node)
+
+    async def _cut(self, step: Step, node: str) -> None:
+        net = _require(self.cluster.net, step)
+        others = [other for other in self.cluster.nodes if other != node]
+        if step.kind == "heal":
+            self._cuts.clear()
+        elif step.kind == "cut off":
+            self._cuts |= {(node, other) for other in others}
+        else:
+            other = step.words["other"]
+            ends = others if other == "all" else [self._node(other)]
+            self._cuts |= {cut for end in ends for cut in ((node, end), (end, node))}
+        await (net.cut(sorted(self._cuts)) if self._cuts else net.heal())
+
+
+def _require(interface: Any, step: Step) -> Any:
+    if interface is None:
+        raise PlanError(f"Line {step.line}: this environment cannot do {step.kind!r}.")
+    return interface
+
+
+def _parse_value(text: str) -> int | str:
+    return int(text) if text.lstrip("-").isdecimal() else text
+
+
+def _format_outcome(op: Op) -> str:
+    """Word an operation's outcome as a scenario would after the arrow."""
+    if op.type == "ok" and op.f == "read":
+        return "nothing" if op.value is None else str(op.value)
+    return OUTCOMES[op.type]
