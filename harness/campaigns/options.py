@@ -1,0 +1,70 @@
+"""The options that every campaign takes: where its cases run, and which share of them this process runs."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from dataclasses import dataclass
+from typing import Final
+
+from splitbrain.harness.interfaces import arguments
+
+DASK: Final = "dask://"
+
+
+@dataclass(frozen=True)
+class Shard:
+    """One of `count` shares of a campaign. `number` counts from 1.
+
+    >>> [position for position in range(10) if Shard(2, 4).owns(position)]
+    [1, 5, 9]
+    """
+
+    number: int
+    count: int
+
+    def __str__(self) -> str:
+        return f"{self.number}/{self.count}"
+
+    def owns(self, position: int) -> bool:
+        """Whether the item at this position (0 = first) belongs to this shard. Items are dealt out like cards."""
+        return position % self.count == self.number - 1
+
+
+WHOLE: Final = Shard(1, 1)
+
+
+def add_campaign_options(parser: argparse.ArgumentParser | argparse._ArgumentGroup) -> None:
+    """Add --jobs, --executor and --shard. Each is None unless it is typed."""
+    parser.add_argument(
+        "--jobs",
+        "-j",
+        type=arguments.jobs,
+        metavar="N",
+        help="runs at once (default: one per core on sim, else 1)",
+    )
+    parser.add_argument(
+        "--executor",
+        type=_parse_executor,
+        metavar="URL",
+        help="make the runs on a Dask cluster: dask://HOST:PORT",
+    )
+    parser.add_argument(
+        "--shard",
+        type=_parse_shard,
+        metavar="K/N",
+        help="make only share K of N, such as 3/20 in a CI job",
+    )
+
+
+def _parse_executor(text: str) -> str:
+    if not re.fullmatch(rf"{DASK}[^/\s]+:\d+", text, re.ASCII):
+        raise argparse.ArgumentTypeError(f"must be dask://HOST:PORT, not {text!r}")
+    return text
+
+
+def _parse_shard(text: str) -> Shard:
+    match = re.fullmatch(r"(\d{1,9})/(\d{1,9})", text, re.ASCII)
+    if match is None or not 1 <= int(match[1]) <= int(match[2]):
+        raise argparse.ArgumentTypeError(f"must be K/N with K from 1 to N, such as 3/20, not {text!r}")
+    return Shard(int(match[1]), int(match[2]))
