@@ -3,7 +3,7 @@
 .splitbrain:
   image: python:3.12
   before_script:
-    - command -v splitbrain || pip install "${SPLITBRAIN_PACKAGE:?Set it to where pip finds splitbrain}"
+    - command -v splitbrain || pip install "${SPLITBRAIN_PACKAGE:?Set it to the path or git URL of splitbrain}"
 
 .splitbrain-run:
   extends: .splitbrain

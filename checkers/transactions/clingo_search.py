@@ -1,6 +1,6 @@
 """The optional solver: clingo, whose search refuses cycles among arcs by itself (https://potassco.org/clingo).
 
-It is imported only where a part of a history is too hard for our own search: `pip install 'splitbrain[clingo]'`.
+It is imported only where a part of a history is too hard for our own search. It needs the extra `clingo`.
 """
 
 from __future__ import annotations

@@ -18,6 +18,8 @@ operation is not an exception: the worker records it as the operation's outcome.
 from __future__ import annotations
 
 import difflib
+import shlex
+import sys
 from collections.abc import Iterable
 
 
@@ -85,3 +87,12 @@ def nearest(name: str, known: Iterable[str]) -> str:
     names = sorted(known)
     close = difflib.get_close_matches(name, names, n=1, cutoff=0.5)
     return f" Did you mean {close[0]!r}?" if close else f" Known: {', '.join(names) or 'none'}."
+
+
+def how_to_install(extra: str) -> str:
+    """How to add an extra of this package, as the end of a sentence.
+
+    The command names this interpreter, because Debian refuses a bare `pip install`. It installs from the clone, because
+    the name `splitbrain` is not ours on PyPI.
+    """
+    return f"run `{shlex.quote(sys.executable)} -m pip install -e '.[{extra}]'` in your clone of splitbrain"

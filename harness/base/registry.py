@@ -13,7 +13,7 @@ from dataclasses import is_dataclass
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from splitbrain.harness.base.errors import MissingDriverError, PlanError, nearest
+from splitbrain.harness.base.errors import MissingDriverError, PlanError, how_to_install, nearest
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
@@ -47,8 +47,7 @@ def load(group: str, name: str) -> Any:
         module = (error.name or "").partition(".")[0] if isinstance(error, ModuleNotFoundError) else ""
         if module in DRIVERS:
             raise MissingDriverError(
-                f"The {_singular(group)} {name!r} needs the driver {module}: "
-                "run `pip install '.[products]'` in your clone of splitbrain."
+                f"The {_singular(group)} {name!r} needs the driver {module}: {how_to_install('products')}."
             ) from error
         where = f"The {_singular(group)} {name!r} ({entries[name].value})"
         raise PlanError(f"{where} cannot be loaded: {type(error).__name__}: {error}.") from error

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.errors import UsageError, how_to_install
 from splitbrain.harness.base.workers import workers
 from splitbrain.harness.campaigns.dask_worker import explore_encoded
 from splitbrain.harness.campaigns.explore.trial import Finding, Task, explore_some, explore_whole
@@ -60,7 +60,7 @@ def _connect(address: str) -> Any:
     try:
         distributed: Any = import_module(DASK)
     except ImportError as error:
-        raise UsageError("--executor dask:// needs Dask: pip install 'splitbrain[dask]'.") from error
+        raise UsageError(f"--executor dask:// needs Dask: {how_to_install('dask')}.") from error
     scheduler = address.removeprefix("dask://")
     try:
         return distributed.Client(f"tcp://{scheduler}", timeout="10s")

@@ -25,7 +25,7 @@ build-backend = "setuptools.build_meta"
 [project]
 name = "{name}-system"
 version = "0.1.0"
-dependencies = ["splitbrain"]
+# splitbrain is not listed as a dependency: on PyPI, that name is not ours. Install it from its clone first.
 
 [project.entry-points."splitbrain.systems"]
 {name} = "{module}:SYSTEM"

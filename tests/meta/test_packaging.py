@@ -89,6 +89,60 @@ def test_the_wheel_holds_every_file_of_the_packages(wheel: Path) -> None:
     assert inside == source_files()
 
 
+@pytest.fixture(scope="module")
+def source_without_links(source: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """What a ZIP or `git clone -c core.symlinks=false` gives: each link is a text file that holds its target."""
+    copy = tmp_path_factory.mktemp("without-links") / "source"
+    shutil.copytree(source, copy, symlinks=True, ignore=shutil.ignore_patterns("build", "*.egg-info"))
+    for package in PACKAGES:
+        link = copy / "splitbrain" / package
+        link.unlink()
+        link.write_text(f"../{package}")
+    return copy
+
+
+def test_sources_without_links_give_the_same_wheel(source_without_links: Path, wheel: Path, tmp_path: Path) -> None:
+    assert members(build("wheel", source_without_links, tmp_path, "*.whl")) == members(wheel)
+
+
+def test_sources_without_links_can_be_installed_for_editing(source_without_links: Path, tmp_path: Path) -> None:
+    """`make setup` installs them in this way."""
+    with zipfile.ZipFile(build("editable", source_without_links, tmp_path, "*.whl")) as archive:
+        archive.extractall(tmp_path / "site")
+    program = (
+        "import site, sys; site.addsitedir(sys.argv[1]);"
+        "from splitbrain.harness.base import errors;"
+        "assert errors.__file__.startswith(sys.argv[2]), errors.__file__"
+    )
+    run_python("-I", "-S", "-c", program, tmp_path / "site", source_without_links, cwd=tmp_path)
+
+
+FROM_A_REGISTRY = re.compile(
+    r"""
+      (?:pip[x3]?|uv\ tool)\ (?:install|run)\ (?:-\S+\ )*['"]?splitbrain(?![\w./-])
+    | (?:uvx|uv\ add|poetry\ add)\ ['"]?splitbrain(?![\w./-])
+    | dependencies\ =\ \[[^\]]*['"]splitbrain(?![\w-])
+    """,
+    re.VERBOSE,
+)
+
+
+def test_nothing_installs_our_name_from_a_registry() -> None:
+    """The name `splitbrain` on PyPI is somebody else's to take."""
+    paths = [*ROOT.glob("*.md"), ROOT / "Makefile", ROOT / "pyproject.toml"]
+    for folder in (*PACKAGES, "docs", "examples", "benchmarks", ".github", ".gitlab", ".ci"):
+        paths += [path for path in (ROOT / folder).rglob("*") if path.is_file() and "__pycache__" not in path.parts]
+    offenders = [path for path in paths if FROM_A_REGISTRY.search(path.read_text(encoding="utf-8", errors="ignore"))]
+    assert offenders == []
+
+
+@pytest.mark.parametrize(
+    "line", ["pip install 'splitbrain[dask]'", "pip install -U splitbrain", 'dependencies = ["splitbrain>=0.1"]']
+)
+def test_an_installation_from_a_registry_is_caught(line: str) -> None:
+    assert FROM_A_REGISTRY.search(line)
+
+
 def test_the_wheel_carries_the_licence(wheel: Path) -> None:
     assert any(name.endswith(".dist-info/licenses/LICENSE") for name in members(wheel))
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from importlib.metadata import EntryPoint
 from pathlib import Path
@@ -12,7 +13,8 @@ from splitbrain.harness import cli
 from splitbrain.harness.base import registry
 from splitbrain.harness.faults.catalogue import general_faults
 
-ADVICE = "The system 'cache' needs the driver redis: run `pip install '.[products]'` in your clone of splitbrain."
+COMMAND = f"{shlex.quote(sys.executable)} -m pip install -e '.[products]'"
+ADVICE = f"The system 'cache' needs the driver redis: run `{COMMAND}` in your clone of splitbrain."
 
 
 @pytest.fixture(autouse=True)
