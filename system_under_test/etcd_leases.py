@@ -65,7 +65,8 @@ class Lease:
 class LeasingStore(Store):
     def __init__(self, node: sb.Node, lease: Lease, *settings: Any) -> None:
         super().__init__(node, *settings)
-        self.kept, self.lease = lease, lease.number
+        self.kept = lease
+        self.lease_id = lease.number
 
     def read(self, key: str, serializable: bool) -> tuple[str | None, int]:
         result = super().read(key, serializable)

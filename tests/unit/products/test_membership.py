@@ -25,6 +25,7 @@ class FakeNode:
 
     def __init__(self, name: str) -> None:
         self.name = self.host = name
+        self.ports = {"client": 2379, "peer": 2380}
         self.actions: list[Any] = []
 
     async def run(self, *command: str, timeout_s: float = 10.0) -> str:
@@ -68,7 +69,7 @@ def test_a_removed_member_comes_back_without_its_data() -> None:
 def test_a_member_defragments_its_database() -> None:
     node: Any = FakeNode("n1")
     asyncio.run(ETCD.defragment(Members((node,)), node))
-    assert node.actions == [("etcdctl", "defrag")]
+    assert node.actions == [("etcdctl", "--endpoints=http://n1:2379", "defrag")]
 
 
 @pytest.mark.parametrize("is_over", [False, True])
