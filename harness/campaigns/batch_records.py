@@ -9,8 +9,9 @@ from splitbrain.harness.archive.record import DECIDED, Configuration, Found, Rec
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import judging, overview, pages
+from splitbrain.harness.runs import overview, pages
 from splitbrain.harness.runs.records import add_to_index, configuration_of, is_promised
+from splitbrain.harness.runs.resolve import find_system
 
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.matrix.table import Table
@@ -128,6 +129,6 @@ def _record(folder: Run, system: str, *, findings: Sequence[Found], decided: int
         headline=headline,
         findings=tuple(findings),
         decided=decided,
-        versions=pages.current_versions(judging.system_of(system)),
+        versions=pages.current_versions(find_system(system)),
         **fields,
     )

@@ -21,16 +21,12 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from splitbrain.harness.archive.record import Record
-from splitbrain.harness.archive.store import create_run
 from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.base.workers import workers
-from splitbrain.harness.campaigns.trials import drive_parts
-from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.faults.catalogue import validate_names
 from splitbrain.harness.plan import Plan, read_plan
-from splitbrain.harness.runs import judging, pages, planning, records
-from splitbrain.harness.runs.command import repeat_command
-from splitbrain.harness.runs.planning import Parts
+from splitbrain.harness.runs import keep, planning
+from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.resolve import resolve
 
 SEEDS_A_NIGHT: Final = 1000
 """The seeds of two nights are this far apart."""
@@ -94,20 +90,18 @@ def plans_of(night: Night, words: Sequence[str], seed: int) -> list[Plan]:
                 base = msgspec.convert(chosen, Plan)
             except msgspec.ValidationError as error:
                 raise PlanError(f"A configuration of this night is invalid: {error}.") from error
-            nodes = ["--nodes", str(base.nodes)] if "nodes" in fields else []  # or the system's default would win
-            plan = _apply_arguments([*nodes, *words], msgspec.structs.replace(base, seed=base.seed or seed))
+            plan = _apply_arguments(words, {**chosen, "seed": base.seed or seed})
             plans += [msgspec.structs.replace(plan, seed=plan.seed + number) for number in range(night.runs)]
     return plans
 
 
-def _apply_arguments(words: Sequence[str], base: Plan) -> Plan:
+def _apply_arguments(words: Sequence[str], base: dict[str, Any]) -> Plan:
     """Complete a plan. Mistakes are refused now, not hours into the night."""
     given, parts = planning.parse(words, base)
     for name in _ONLY_FOR_ONE_RUN:
         if getattr(given, name):
             what = "a second file" if name == "plan" else f"--{name.replace('_', '-')}"
             raise UsageError(f"splitbrain nightly does not take {what}.")
-    validate_names(parts.plan)
     return parts.plan
 
 
@@ -130,20 +124,6 @@ def run_night(plans: Sequence[Plan], store: Path, night: str, jobs: int) -> Iter
 
 def run_plan(plan: Plan, store: Path, night: str) -> Record | None:
     """Run and judge a `plan`, write its reports, and add it to the index of `store` under the date `night`."""
-    parts = Parts.of(plan)
-    run = create_run(store, plan)
-    run.log("run", repeat=repeat_command(plan), versions=pages.current_versions(parts.system))
-    simulations: list[SimEnvironment] = []
-
-    def record_messages(environment: object) -> None:
-        if isinstance(environment, SimEnvironment):
-            pages.record_messages(environment)
-            simulations.append(environment)
-
-    result = judging.judge_stored_run(run, plan, parts.workload, drive_parts(run, parts, record_messages))
-    if simulations and result.outcome == "violation":
-        pages.store_messages(run, simulations[0].recording())
-    kept, story = judging.keep(run, result)
-    run.log("end")
-    run.pack_history()
-    return records.remember(run, plan, kept, story, night=night)
+    test = resolve(plan)
+    finished = execute(test, keep.begin_run(test, store), record="messages")
+    return keep.keep(finished, store, night=night).record

@@ -28,7 +28,7 @@ from splitbrain.harness.campaigns.statistics import upper_bound
 from splitbrain.harness.history.verdict import flat
 from splitbrain.harness.plan import Plan, Thresholds
 from splitbrain.harness.runs.command import repeat_command
-from splitbrain.harness.runs.planning import Parts
+from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.runs.simulated import Judged, run_judged
 from splitbrain.reports.terminal.bugs import BugRow, BugsReport, CorrectRow, Witness
 
@@ -127,7 +127,7 @@ class PlantedBugs:
             seed: The seed of the run.
         """
         chosen = self.settings[setting]
-        options = Parts.of(Plan(system=self.system, workload=chosen.workload)).default_options()
+        options = resolve({"system": self.system, "workload": chosen.workload}).plan.options
         fields = {name: getattr(chosen, name) for name in Plan.__struct_fields__ if hasattr(chosen, name)}
         fields |= {
             "system": self.system,

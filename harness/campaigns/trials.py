@@ -11,13 +11,12 @@ Limits: if the system under test hangs in code that never awaits, so does its pr
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import as_completed
 from dataclasses import dataclass
 from pathlib import Path
 
 from splitbrain.harness.archive.store import Run, create_run
-from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.base.workers import workers
 from splitbrain.harness.environments.ledger import temporary_folder
 from splitbrain.harness.history.reader import read_history
@@ -26,12 +25,9 @@ from splitbrain.harness.history.verdict import flat
 from splitbrain.harness.interfaces.matrix.figures import measure
 from splitbrain.harness.interfaces.matrix.table import RunReport
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import judging
-from splitbrain.harness.runs.controller import Controller
-from splitbrain.harness.runs.judging import Failure
-from splitbrain.harness.runs.planning import Parts
-from splitbrain.harness.runs.preflight import preflight
-from splitbrain.harness.runs.run import drive
+from splitbrain.harness.runs import keep
+from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.resolve import resolve
 
 
 @dataclass(frozen=True)
@@ -64,30 +60,7 @@ def run_trial(trial: Trial) -> RunReport:
     """Make one run, judge it, and say what it showed."""
     with temporary_folder() as folder:
         run = create_run(folder, trial.plan)
-        parts = Parts.of(trial.plan)
-        result = judging.judge_stored_run(run, trial.plan, parts.workload, drive_parts(run, parts))
-        return _report(trial, run, result)
-
-
-def drive_parts(run: Run, parts: Parts, prepare: Callable[[object], None] | None = None) -> Failure | None:
-    """Run a plan into a run directory; returns how that failed, if it did.
-
-    Args:
-        run: The run directory.
-        parts: The plan with its system and workload.
-        prepare: Called with the environment before it starts.
-    """
-    try:
-        environment = preflight(parts, None)
-    except SplitbrainError as error:
-        return "infrastructure", str(error)
-    if prepare is not None:
-        prepare(environment)
-    controller = Controller(run, parts.plan, environment, parts.system, parts.workload)
-    failure = drive(controller)
-    if controller.interrupted:
-        raise KeyboardInterrupt  # the controller only ended this run, but the user meant the whole table
-    return failure
+        return _report(trial, run, execute(resolve(trial.plan), run.path).result)
 
 
 def _report(trial: Trial, run: Run, result: Result) -> RunReport:
@@ -118,7 +91,7 @@ def _report(trial: Trial, run: Run, result: Result) -> RunReport:
 
 def _keep(trial: Trial, run: Run, result: Result) -> str:
     """Write the reports, and move the run's directory to where it stays."""
-    judging.keep(run, result)
+    keep.write_result(run, result)
     run.pack_history()
     target = trial.keep / run.run_id
     target.parent.mkdir(parents=True, exist_ok=True)

@@ -11,7 +11,7 @@ from pathlib import Path
 from splitbrain.harness.archive.store import default_store, open_run
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.runs import judging
+from splitbrain.harness.runs import keep
 
 
 def build_parser() -> Parser:
@@ -37,7 +37,7 @@ def open_page(path: Path) -> Path:
     """Show the page of a run directory if there is a browser; returns the page's path."""
     run = open_run(path)
     if not run.report_path.is_file():
-        judging.write_reports(run, run.result())
+        keep.write_reports(run, run.result())
     if has_browser(os.environ, sys.platform):
         webbrowser.open(run.report_path.as_uri())
     return run.report_path

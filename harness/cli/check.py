@@ -9,7 +9,7 @@ from typing import Final
 from splitbrain.harness.base.errors import BudgetError
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.runs import checking, judging, suites
+from splitbrain.harness.runs import checking, keep, suites
 from splitbrain.harness.runs.progress import progress
 
 
@@ -84,7 +84,7 @@ def main(argv: Sequence[str]) -> int:
         if not given.json:
             raise
         checked = checking.undecided(given.path, str(error))
-    judging.show(checked.run, checked.result, checked.story, as_json=given.json, details=given.details)
+    keep.show(checked.run, checked.result, checked.story, as_json=given.json, details=given.details)
     return checked.result.exit_code
 
 

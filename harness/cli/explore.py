@@ -19,9 +19,7 @@ from splitbrain.harness.campaigns.explore.campaign import Exploration
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import find_environment
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import planning
-from splitbrain.harness.runs.preflight import preflight
 from splitbrain.harness.shrink.keeping import keep_run
 
 DEFAULT_KINDS: Final = ("partition", "kill", "pause")
@@ -74,10 +72,9 @@ def main(argv: Sequence[str]) -> int:
     given, rest = build_parser().parse_known_args(argv)
     if given.bugs is not None:
         return _explore_bugs(given, rest)
-    _, parts = planning.parse(rest, Plan(nemesis=DEFAULT_KINDS))
+    _, parts = planning.parse(rest, {"nemesis": DEFAULT_KINDS})
     if not find_environment(parts.plan.on).is_simulated:
         raise UsageError("splitbrain explore works in the simulation only: use --on sim.")
-    preflight(parts, None)
     from splitbrain.reports.terminal.exploration import Grid, summary_lines
 
     grid = Grid(sys.stderr if given.json else sys.stdout)

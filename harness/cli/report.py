@@ -9,7 +9,7 @@ from pathlib import Path
 from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.runs import checking, judging
+from splitbrain.harness.runs import checking, keep
 from splitbrain.harness.runs.progress import progress
 
 
@@ -41,17 +41,17 @@ def main(argv: Sequence[str]) -> int:
     result = run.result()
     match given.format:
         case "files":
-            judging.write_reports(run, result)
+            keep.write_reports(run, result)
             sys.stdout.write(f"{run.report_path}\n{run.path / 'junit.xml'}\n")
         case "markdown":
             from splitbrain.reports.ci.markdown import render_markdown
 
-            sys.stdout.write(render_markdown(result, judging.story_of(run, result)))
+            sys.stdout.write(render_markdown(result, keep.story_of(run, result)))
         case "junit":
             from splitbrain.reports.ci.junit import render_junit
 
-            sys.stdout.write(render_junit(result, judging.story_of(run, result)).decode())
+            sys.stdout.write(render_junit(result, keep.story_of(run, result)).decode())
         case _:
-            story = judging.story_of(run, result)
-            judging.show(run, result, story, as_json=False, details=given.format == "details")
+            story = keep.story_of(run, result)
+            keep.show(run, result, story, as_json=False, details=given.format == "details")
     return 0

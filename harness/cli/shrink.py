@@ -18,7 +18,7 @@ from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import judging
+from splitbrain.harness.runs import keep
 from splitbrain.harness.runs.simulated import run_judged
 from splitbrain.harness.shrink.keeping import exact_plan_of, keep_shrunk
 from splitbrain.harness.shrink.shrink_run import choose_anomalies, run_repeatedly, shrink_run
@@ -66,7 +66,7 @@ def main(argv: Sequence[str]) -> int:
     run, story, anomaly = keep_shrunk(given.store or default_store(), shrunk.plan, wanted)
     facts = {**_facts(anomaly, shrunk, seconds), "run": str(run.path)}
     run.write("shrunk.json", msgspec.json.format(msgspec.json.encode(facts), indent=1))
-    judging.write_reports(run, run.result())  # again, since the page shows what is in shrunk.json
+    keep.write_reports(run, run.result())  # again, since the page shows what is in shrunk.json
     if given.json:
         arguments.print_json(facts)
         return 1

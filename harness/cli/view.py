@@ -12,7 +12,7 @@ from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli.browse import open_page
 from splitbrain.harness.cli.compare import read_side
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.runs import judging, overview
+from splitbrain.harness.runs import keep, overview
 
 if TYPE_CHECKING:
     from splitbrain.reports.viewer.app import Viewer
@@ -71,7 +71,7 @@ def load_run(path: Path) -> LoadedRun:
 
     run = open_run(path)
     result = run.result()
-    stored = judging.load_stored(run, result)
+    stored = keep.load_stored(run, result)
     story = tell(result, stored.known)
     decisive_ns = next((moment.time_ns for moment in story.moments if moment.decisive), None)
     return LoadedRun(result, story, stored.known.history, stored.lines(decisive_ns or 0), stored.trouble)

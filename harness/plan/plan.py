@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import hashlib
 import re
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
@@ -16,6 +18,8 @@ from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.plan.script import PlannedFault, PlannedOp
 
 Setting = str | int | float | bool
+Fields = Mapping[str, Any]
+"""The fields of a plan that a user has set, by name."""
 
 
 class Thresholds(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -104,8 +108,34 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         return hashlib.sha256(self.to_json()).hexdigest()[:12]
 
 
-def read_plan(path: Path) -> Plan:
-    """Read a plan from a TOML or JSON file.
+def build_plan(fields: Fields) -> Plan:
+    """Return the plan with these fields, and the usual defaults for the others.
+
+    Raises:
+        PlanError: A field is unknown or has the wrong type.
+    """
+    try:
+        return msgspec.convert(msgspec.to_builtins(dict(fields)), Plan)
+    except (msgspec.ValidationError, TypeError) as error:
+        sentence = _describe_error(str(error))
+        raise PlanError(sentence[0].upper() + sentence[1:]) from error
+
+
+def merge_fields(base: Fields, changes: Fields) -> dict[str, Any]:
+    """Return the fields of `base` with `changes`. Options and thresholds are changed one by one.
+
+    >>> merge_fields({"nodes": 3, "options": {"read": "leader"}}, {"options": {"fsync": "never"}})
+    {'nodes': 3, 'options': {'read': 'leader', 'fsync': 'never'}}
+    """
+    merged = {**base, **changes}
+    for name in ("options", "thresholds"):
+        if isinstance(base.get(name), Mapping) and isinstance(changes.get(name), Mapping):
+            merged[name] = {**base[name], **changes[name]}
+    return merged
+
+
+def read_fields(path: Path) -> dict[str, Any]:
+    """Read the fields that a TOML or JSON file sets.
 
     Raises:
         PlanError: The file cannot be read, or a field is unknown or has the wrong type.
@@ -116,9 +146,16 @@ def read_plan(path: Path) -> Plan:
         raise PlanError(f"{path}: the plan cannot be read: {error.strerror}.") from error
     try:
         decode = msgspec.toml.decode if path.suffix == ".toml" else msgspec.json.decode
-        return decode(raw, type=Plan)
+        fields = decode(raw, type=dict[str, Any])
+        msgspec.convert(fields, Plan)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise PlanError(f"{path}: {_describe_error(str(error))}") from error
+    return fields
+
+
+def read_plan(path: Path) -> Plan:
+    """Read a plan that splitbrain has written. A user's file leaves fields out, so it goes through `read_fields`."""
+    return build_plan(read_fields(path))
 
 
 def _describe_error(error: str) -> str:

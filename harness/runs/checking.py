@@ -16,13 +16,12 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from splitbrain.harness.archive.store import Run, open_run
-from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import HistoryError, UsageError
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.files import size_of
 from splitbrain.harness.history.infer_model import DRAIN
 from splitbrain.harness.history.result import Counts, Result
-from splitbrain.harness.runs import judging, suites
+from splitbrain.harness.runs import judge, keep, suites
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Budget
@@ -53,7 +52,7 @@ class CheckOptions:
         memory: MiB for each checker, which then runs in a process of its own; 0 for no limit.
         jobs: How many processes share the work.
         stream: Whether to judge event by event.
-        verify: How many certificates to verify: quick, all or none. See `judging.verified`.
+        verify: How many certificates to verify: quick, all or none. See `judge.verified`.
     """
 
     path: Path
@@ -122,7 +121,7 @@ class Checked:
         from splitbrain.harness.runs import pages
 
         if self.run is not None:
-            pages.save_page(page, judging.render_run(self.run, self.result)[1])
+            pages.save_page(page, keep.render_run(self.run, self.result)[1])
         else:
             arguments = [str(options.path), *options.meaning_arguments()]
             pages.write_history_page(page, arguments, self.result, self.story, self.history)
@@ -166,15 +165,15 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
         )
     try:
         if (streamed := _check_stream(options, progress)) is not None:
-            return Checked(streamed, judging.story_within(None, streamed, None))
+            return Checked(streamed, keep.story_within(None, streamed, None))
         if run is not None and not options.meaning_arguments():
             return _check_run(run, options, progress)
         budget = options.new_budget(progress)
         file = run.history_path if run is not None else path
-        history = judging.read_within(budget, file, load, file, options)
+        history = judge.read_within(budget, file, load, file, options)
         result = _judge(history, options, budget, run)
         progress("looking for the simplest example")
-        return Checked(result, judging.story_within(budget.limit_s(REPORTS_END), result, history), history=history)
+        return Checked(result, keep.story_within(budget.limit_s(REPORTS_END), result, history), history=history)
     except RecursionError as error:
         raise HistoryError(f"{path}: a value in it is nested too deeply; at most 900 levels are allowed.") from error
 
@@ -191,14 +190,14 @@ def check_for_page(path: Path, progress: Progress) -> Checked:
     except (HistoryError, UsageError) as error:
         result = judge_history(history, [], budget, path.name)
         result = msgspec.structs.replace(result, outcome="inconclusive", headline="Not judged.", reason=str(error))
-    return Checked(result, judging.story_within(budget.limit_s(REPORTS_END), result, history), history=history)
+    return Checked(result, keep.story_within(budget.limit_s(REPORTS_END), result, history), history=history)
 
 
 def undecided(path: Path, reason: str) -> Checked:
     """Return the inconclusive result for a history that could not be read or streamed."""
     counts, headline = Counts(0, 0, 0, 0), "The history could not be judged."
     result = Result("inconclusive", headline, path.name, counts, (), reason=reason)
-    return Checked(result, judging.story_within(None, result, None))
+    return Checked(result, keep.story_within(None, result, None))
 
 
 def _check_run(run: Run, options: CheckOptions, progress: Progress) -> Checked:
@@ -206,15 +205,16 @@ def _check_run(run: Run, options: CheckOptions, progress: Progress) -> Checked:
     from splitbrain.checkers.protocol import Budget
     from splitbrain.harness.archive.index import RECORD
     from splitbrain.harness.runs import records
+    from splitbrain.harness.runs.resolve import resolve_stored
 
     plan = run.plan()
-    workload = registry.load("workloads", plan.workload)
+    test = resolve_stored(plan)
     if not run.history_path.is_file():
         raise HistoryError(f"{run.history_path}: the run recorded no history.")
     budget = Budget(options.budget or plan.check_budget_s, listener=progress)
-    result = judging.judge_stored_run(run, plan, workload, judging.stored_failure(run), budget, options.verify)
+    result = judge.judge(test, run.path, budget, failure=judge.stored_failure(run), extent=options.verify)
     progress("writing the reports")
-    result, story = judging.keep(run, result, budget.limit_s(REPORTS_END))
+    result, story = keep.write_result(run, result, budget.limit_s(REPORTS_END))
     if run.file(RECORD).is_file():  # the run is in the index of its store
         records.remember(run, plan, result, story)
     return Checked(result, story, run)
@@ -289,13 +289,15 @@ def _judge(history: History, options: CheckOptions, budget: Budget, run: Run | N
     if run is None:
         result = judge_history(history, checkers, budget, options.path.name)
     else:
-        logs, unread = judging.logs_of(run, run.plan())
+        from splitbrain.harness.runs.resolve import find_system
+
+        logs, unread = judge.logs_of(run, run.plan(), find_system(run.plan().system))
         checkers += logs
         result = judge_run(history, run.plan(), checkers, budget, repeat="", unread_logs=unread)
-        result = judging.with_failure(result, judging.stored_failure(run))
+        result = judge.with_failure(result, judge.stored_failure(run))
     if not history.header.splitbrain and _blames_null(history, result):
         result = msgspec.structs.replace(result, reason=NULL_MAY_BE_UNKNOWN)
-    return judging.verified(history, result, checkers, budget, options.verify)
+    return judge.verified(history, result, checkers, budget, options.verify)
 
 
 def _choose_checkers(history: History, options: CheckOptions) -> list[Any]:

@@ -49,6 +49,7 @@ from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.products.fresh_keys import FreshKeys
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.interpreter import Interpreter
+from splitbrain.harness.runs.observer import Observer, find_steering
 
 DEADLINES_S: Final = {
     "provision": 900.0,
@@ -63,26 +64,6 @@ PATIENCE: Final = Patience(start_s=85.0, recover_s=10.0)
 """How long to wait for a system that doesn't say how long it takes."""
 STATES_S: Final = 30.0
 """Deadline for asking every node whether its server runs."""
-
-
-class Watcher(Protocol):
-    """Follows a run. Its methods are called on the event loop, so they must be quick."""
-
-    def phase(self, name: str) -> None:
-        """A phase begins."""
-
-    def event(self, op: Op) -> None:
-        """An event was recorded."""
-
-
-class Silent:
-    """A watcher that ignores everything."""
-
-    def phase(self, name: str) -> None:
-        """Ignore it."""
-
-    def event(self, op: Op) -> None:
-        """Ignore it."""
 
 
 class Load(Protocol):
@@ -112,12 +93,11 @@ class Controller:
     Attributes:
         run: The directory to write to.
         plan, environment, system, load: What to run, and where.
-        watcher: Follows phases and events.
+        observers: Follow the run.
         watch: Called with every event of the main phase. If it returns a violation's description, the phase ends.
-        on_cluster: Called with the cluster once it is ready.
-        steering: The user's key presses, which pause clients or hurry faults; None if no keys are read.
         interrupted: How often the user pressed Ctrl-C.
         abandoned: Whether the run had to end at once.
+        overdue: Whether its event loop was stopped, because the processor time was over.
         problems: The first occurrence of each unexpected error, for the log.
         exact: After the run: its plan with every fault and operation listed, so that it can be run again exactly.
         started_ns: The environment's clock when the history began.
@@ -129,13 +109,12 @@ class Controller:
     environment: Environment
     system: System
     load: Load
-    watcher: Watcher = field(default_factory=Silent)
+    observers: Sequence[Observer] = ()
     watch: Callable[[Op], str | None] | None = None
-    on_cluster: Callable[[Cluster], None] | None = None
-    steering: Steering | None = None
     violation: str = ""
     interrupted: int = 0
     abandoned: bool = False
+    overdue: bool = False
     problems: list[str] = field(default_factory=list)
     exact: Plan | None = None
     started_ns: int = 0
@@ -197,15 +176,16 @@ class Controller:
             await self.system.wait_ready(cluster, self.settings, self.patience.start_s)
             if isinstance(self.system, Identified) and (identity := await self.system.identity(cluster)):
                 self.run.write("product.json", msgspec.json.format(msgspec.json.encode(identity), indent=2) + b"\n")
-        if self.on_cluster is not None:
-            self.on_cluster(cluster)
+        for observer in self.observers:
+            observer.on_cluster(cluster)
         faults = draw_faults(self.plan, streams)
         holders = Holders(lambda process: _home(cluster, process % self.plan.concurrency))
         fault_nemesis = FaultNemesis(self.plan, faults, cluster, situation_of(self.system, cluster), holders.node)
         triggered = any(fault.after is not None for fault in faults)
         leader = await self.system.leader(cluster) if triggered else None
         self.recorder = recorder = Recorder(self.run.history_path, self.load.header(self.plan), self.environment.now_ns)
-        recorder.listeners += [self.watcher.event, holders.event]
+        recorder.listeners += [observer.on_event for observer in self.observers]
+        recorder.listeners.append(holders.event)
         if isinstance(self.environment, Taped):
             recorder.listeners.append(self.environment.note)
         if self.watch is not None:
@@ -273,7 +253,7 @@ class Controller:
         slack_s = plan.op_timeout_s + 120.0
         try:
             async with _deadline("main", 2 * plan.time_limit_s + slack_s), triggers as watch:
-                await interpreter.run(_main_phase(plan, self.load, faults, self.steering), stop=stop)
+                await interpreter.run(_main_phase(plan, self.load, faults, find_steering(self.observers)), stop=stop)
         finally:
             self.watch = None
             if stop.is_set():
@@ -357,7 +337,8 @@ class Controller:
 
     def _enter(self, phase: str) -> None:
         self.run.log("phase", name=phase)
-        self.watcher.phase(phase)
+        for observer in self.observers:
+            observer.on_phase(phase)
 
     @contextmanager
     def _handle_interrupts(

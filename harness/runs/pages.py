@@ -15,8 +15,7 @@ import msgspec
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import commands, registry
 from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError, StoreError
-from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.environments.simulation.recording import MESSAGES, Recording
+from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.history import History
 from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.history.result import Result
@@ -62,12 +61,6 @@ def render_run_page(run: Run, result: Result, story: Story, stored: Stored) -> b
         wall_ns=stored.origin.wall_ns if stored.origin and not is_simulated else None,
     )
     return render_html(content).encode()
-
-
-def record_messages(environment: Any) -> None:
-    """Make a simulation record its messages, which the page shows if the run finds a violation."""
-    if isinstance(environment, SimEnvironment):
-        environment.record = MESSAGES
 
 
 def store_messages(run: Run, recording: Recording) -> None:

@@ -6,53 +6,26 @@ Options override the plan file, which overrides the defaults. SPLITBRAIN_SEED ap
 from __future__ import annotations
 
 import argparse
-import copy
 import os
 import secrets
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-import msgspec
-
 from splitbrain.harness.archive.pruning import parse_limit
 from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError, UsageError, nearest
+from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.faults import targets
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.options import named_apart
-from splitbrain.harness.interfaces.protocols import Counted, Option, Simulated
-from splitbrain.harness.plan import Plan, Setting, read_plan
-from splitbrain.harness.products.client_programs import CLIENT, with_client_programs
+from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.plan import Fields, merge_fields, read_fields
 from splitbrain.harness.products.own_server import OwnServer
-from splitbrain.harness.products.product import Product
-from splitbrain.harness.runs.command import FLAGS, THRESHOLDS, environment_options, format_value
+from splitbrain.harness.runs.command import FLAGS, THRESHOLDS, format_value
+from splitbrain.harness.runs.resolve import Test, find_environments_with, resolve, select
 
-MOST: Final = {"nodes": 100, "concurrency": 1_000, "rate": 100_000, "time_limit_s": 7 * 86_400}
-"""The largest numbers that a plan may have. With more, one process cannot keep up, and the run seems to hang."""
 PLAN_SUFFIXES: Final = (".toml", ".json")
-
-
-@dataclass(frozen=True)
-class Parts:
-    """A plan with the system and the workload that it names."""
-
-    plan: Plan
-    system: Any
-    workload: Any
-
-    @classmethod
-    def of(cls, plan: Plan) -> Parts:
-        """Load the plan's system and workload."""
-        system, workload = registry.load("systems", plan.system), registry.load("workloads", plan.workload)
-        return cls(plan, _apply_commands(system, plan, workload), workload)
-
-    def default_options(self) -> dict[str, Setting]:
-        """The default of every option of the system and the workload."""
-        return {option.name: option.default for part in (self.system, self.workload) for option in part.options}
 
 
 def build_parser(
@@ -126,7 +99,7 @@ def build_parser(
 def _advise_on_option(flag: str) -> str:
     """Say what to add for an option of another environment, or of the user's own server; "" for any other."""
     name = flag.removeprefix("--").replace("-", "_")
-    if flag == arguments.flag(name) and (names := _environments_with(name)):
+    if flag == arguments.flag(name) and (names := find_environments_with(name)):
         return f"{flag} needs --on {' or --on '.join(names)}."
     if any(flag == arguments.flag(option.name) for option in OwnServer.options):
         return f"{flag} is for your own server: use it with --client CMD and without --system."
@@ -168,12 +141,21 @@ def _add_faults(parser: arguments.Parser, defaults: Plan) -> None:
         bounds(flag, type=kind, metavar=metavar, dest=f"threshold:{name}", help=f"{meaning} (default: any)")
 
 
-def parse(argv: Sequence[str], default: Plan | None = None) -> tuple[argparse.Namespace, Parts]:
+def parse(argv: Sequence[str], base: Fields | None = None) -> tuple[argparse.Namespace, Test]:
+    """Like `parse_fields`, and resolve the plan."""
+    given, fields = parse_fields(argv, base)
+    return given, resolve(fields, base_image=given.base_image)
+
+
+def parse_fields(argv: Sequence[str], base: Fields | None = None) -> tuple[argparse.Namespace, dict[str, Any]]:
     """Parse in two steps: first which system, workload and environment, then everything with their options.
 
     Args:
         argv: The arguments after the command's name.
-        default: The plan that options change if there is no plan file.
+        base: The fields that the plan file and the options change.
+
+    Returns:
+        The arguments, and the fields of the plan that are set, for `resolve`. The seed is always set.
 
     Raises:
         UsageError, PlanError: An argument or the plan file is wrong.
@@ -186,104 +168,37 @@ def parse(argv: Sequence[str], default: Plan | None = None) -> tuple[argparse.Na
         first.add_argument(flag)
     first.add_argument("--service", action="append")
     early, _ = first.parse_known_args([word for word in argv if word not in ("-h", "--help")])
+    fields = dict(base or {})
     # The first word without a dash may also be the value of an option that this parser doesn't know.
-    is_plan = early.plan is not None and early.plan.suffix in PLAN_SUFFIXES
-    base = read_plan(early.plan) if is_plan else default or Plan()
-    if not is_plan and (early.client or early.server or environment_traits(early.on).attaches):
-        base = msgspec.structs.replace(base, system=OwnServer.name)
-    system = registry.load("systems", early.system or base.system)
-    if isinstance(system, Product):
-        on = system.on if environment_traits(base.on).is_simulated and not isinstance(system, Simulated) else base.on
-        base = msgspec.structs.replace(base, on=on, nodes=base.nodes if is_plan else system.nodes)
-        unset = {name: value for name, value in system.defaults.items() if getattr(base, name) == getattr(Plan(), name)}
-        base = base if is_plan else msgspec.structs.replace(base, **unset)
-    workload = registry.load("workloads", early.workload or base.workload)
-    if isinstance(system, OwnServer) or (isinstance(system, Product) and (early.client or CLIENT.name in base.options)):
-        system = copy.copy(system)
-        system.options = (*system.options, CLIENT)
-        if any(option.name == "cas" for option in workload.options):  # few client programs support compare-and-set
-            base = msgspec.structs.replace(base, options={"cas": False, **base.options})
-    on = early.on or base.on
-    options = named_apart(system.options, system.name, workload.options)
-    environment = named_apart(environment_options(on), on, [*workload.options, *system.options])
-    given = build_parser(system, workload, environment, options).parse_args(argv)
+    if early.plan is not None and early.plan.suffix in PLAN_SUFFIXES:
+        fields = merge_fields(fields, read_fields(early.plan))
+    names = _find_typed(early, ("system", "workload", "on"))
+    commands = _find_typed(early, ("client", "server"))
+    selection = select(merge_fields(fields, {**names, "options": commands}))
+    parser = build_parser(selection.system, selection.workload, selection.environment_options, selection.system_options)
+    given = parser.parse_args(argv)
     if given.plan is not None and given.plan != early.plan:  # now it is known which word is the plan: begin with it
         position = next(position for position, word in enumerate(argv) if Path(word) == given.plan)
-        return parse([argv[position], *argv[:position], *argv[position + 1 :]], default)
+        return parse_fields([argv[position], *argv[:position], *argv[position + 1 :]], base)
     if given.plan is not None and given.plan.suffix not in PLAN_SUFFIXES:
         raise PlanError(f"{given.plan}: the name of a plan file ends in {' or '.join(PLAN_SUFFIXES)}.")
-    if early.service and any(option.name == "service" for option in environment):
+
+    typed = _find_typed(given, FLAGS)
+    typed["options"] = arguments.given_options(given)
+    if early.service and "service" in typed["options"]:
         # `--service a --service b` means both, not only the last.
-        setattr(given, "option:service", ",".join(early.service))
-    plan = _resolve(given, base, [*options, *workload.options, *environment])
-    return given, Parts(plan, _apply_commands(system, plan, workload), workload)
+        typed["options"]["service"] = ",".join(early.service)
+    bounds = _find_typed(given, [f"threshold:{name}" for name in THRESHOLDS])
+    typed["thresholds"] = {name.removeprefix("threshold:"): bound for name, bound in bounds.items()}
+    fields = merge_fields(fields, typed)
+    if "seed" not in fields:
+        fields["seed"] = _seed_from_environment()
+    return given, fields
 
 
-def _apply_commands(system: Any, plan: Plan, workload: Any) -> Any:
-    """Return the system with the plan's `--server` and `--client` commands, if the plan has any."""
-    if isinstance(system, OwnServer):
-        system = system.with_plan(plan)
-    return with_client_programs(system, plan, workload) if plan.options.get(CLIENT.name) else system
-
-
-def _resolve(given: argparse.Namespace, base: Plan, options: Sequence[Option]) -> Plan:
-    """The base plan with everything that was typed, all options filled in."""
-    chosen = {name: value for name in FLAGS if (value := getattr(given, name, None)) is not None}
-    if "seed" not in chosen and base.seed == 0:
-        chosen["seed"] = _seed_from_environment()
-    bounds = {name: bound for name in THRESHOLDS if (bound := getattr(given, f"threshold:{name}", None)) is not None}
-    chosen["thresholds"] = msgspec.structs.replace(base.thresholds, **bounds)
-    known = {option.name: option for option in options}
-    settings: dict[str, Setting] = {option.name: option.default for option in options}
-    for name, value in base.options.items():
-        if name in known or not _environments_with(name):  # one plan file may have options for several environments
-            settings[name] = _validate_option(name, value, known)
-    settings |= arguments.given_options(given)
-    for name, option in known.items():
-        if isinstance(value := settings[name], int | float) and value > option.most:
-            raise PlanError(f"{arguments.flag(name)} can be at most {option.most:,}, not {value:,.12g}.")
-        if isinstance(value, int | float) and value < option.least:
-            raise PlanError(f"{arguments.flag(name)} must be at least {option.least:,}, not {value:,.12g}.")
-    plan = msgspec.structs.replace(base, **chosen, options=settings)
-    environment = registry.load("environments", plan.on)(plan.seed, None)
-    if given.nodes is None and isinstance(environment, Counted):  # every machine that was named is a node
-        plan = msgspec.structs.replace(plan, nodes=environment.count(plan.options) or plan.nodes)
-    if environment_traits(plan.on).attaches and (count := environment.count(plan.options)) not in (0, plan.nodes):
-        raise PlanError(f"--nodes is {plan.nodes}, but the cluster has {count}: leave out --nodes.")
-    _check_numbers(plan)
-    return plan
-
-
-def _environments_with(option: str) -> list[str]:
-    names = registry.names("environments")
-    return [name for name in names if any(option == each.name for each in environment_options(name))]
-
-
-def _validate_option(name: str, value: Setting, known: dict[str, Option]) -> Setting:
-    """Check the name, type and value of an option from a plan file, and return the value."""
-    option = known.get(name)
-    if option is None:
-        raise PlanError(f"The plan's option {name!r} is unknown.{nearest(name, known)}")
-    if type(option.default) is float and type(value) is int:
-        value = float(value)
-    if type(value) is not type(option.default):
-        raise PlanError(f"The plan's option {name!r} must be of type {type(option.default).__name__}, not {value!r}.")
-    if option.choices and value not in option.choices:
-        raise PlanError(f"The plan's option {name!r} cannot be {value!r}.{nearest(str(value), option.choices)}")
-    return value
-
-
-def _check_numbers(plan: Plan) -> None:
-    for name in ("nodes", "concurrency", "rate", "time_limit_s", "op_timeout_s", "interval_s", "duration_s"):
-        if not getattr(plan, name) > 0:
-            raise PlanError(f"The plan's {name} must be above zero, not {getattr(plan, name)!r}.")
-    for name, most in MOST.items():
-        if (value := getattr(plan, name)) > most:
-            raise PlanError(f"{FLAGS[name]} can be at most {most:,}, not {value:,.12g}.")
-    for name in THRESHOLDS:
-        bound = getattr(plan.thresholds, name)
-        if bound is not None and not 0 < bound <= (1 if name == "success_share_min" else 1e9):
-            raise PlanError(f"The plan's threshold {name} cannot be {bound!r}.")
+def _find_typed(given: argparse.Namespace, names: Iterable[str]) -> dict[str, Any]:
+    """The values of those arguments that the user typed."""
+    return {name: getattr(given, name) for name in names if getattr(given, name) is not None}
 
 
 def _seed_from_environment() -> int:

@@ -18,7 +18,8 @@ from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.matrix import Promising
 from splitbrain.harness.interfaces.options import named_apart, own_options
 from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.runs import judging
+from splitbrain.harness.runs import judge
+from splitbrain.harness.runs.resolve import find_system
 
 if TYPE_CHECKING:
     from splitbrain.reports.story import Story
@@ -165,10 +166,10 @@ def is_promised(
     """
     from splitbrain.reports.story.why import why, why_lost
 
-    system = judging.system_of(plan.system)
+    system = find_system(plan.system)
     if not isinstance(system, Promising):
         return None
-    promises = judging.promises_of(system, plan.workload)
+    promises = judge.promises_of(system, plan.workload)
     options = own_options(plan.options, plan.system.partition("@")[0])
     if lost_from_set:
         reason = why_lost(promises, options, faults)

@@ -18,10 +18,9 @@ from splitbrain.harness.history.recorder import Recorder
 from splitbrain.harness.history.verdict import flat
 from splitbrain.harness.interfaces.protocols import Environment
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import judging
+from splitbrain.harness.runs import judge, keep
 from splitbrain.harness.runs.command import environment_options
-from splitbrain.harness.runs.planning import Parts
-from splitbrain.harness.runs.preflight import preflight
+from splitbrain.harness.runs.resolve import Test, require_available, resolve
 from splitbrain.harness.runs.scenario.language import Scenario, Step, names, typed
 from splitbrain.harness.runs.scenario.play import KINDS, Player
 
@@ -54,7 +53,7 @@ def play_scenario(path: Path, scenario: Scenario, system: str, on: str, store: P
         nemesis=(),
         op_timeout_s=scenario.timeout_s,
     )
-    parts = Parts.of(plan)
+    parts = resolve(plan)
     known = [*parts.system.options, *parts.workload.options, *environment_options(on)]
     defaults, choices = ({option.name: getattr(option, of) for option in known} for of in ("default", "choices"))
     plan = msgspec.structs.replace(plan, options=typed(scenario.options, defaults, str(path), choices))
@@ -66,7 +65,7 @@ def play_scenario(path: Path, scenario: Scenario, system: str, on: str, store: P
     history, budget = read_history(run.history_path), Budget(plan.check_budget_s)
     checkers = parts.workload.checkers(plan)
     result = judge_run(history, plan, checkers, budget, f"splitbrain scenario {path}")
-    result, _ = judging.keep(run, judging.verified(history, result, checkers, budget))
+    result, _ = keep.write_result(run, judge.verified(history, result, checkers, budget))
     run.pack_history()
     anomalies = [
         anomaly for verdict in flat(result.verdicts) if verdict.answer == "invalid" for anomaly in verdict.anomalies
@@ -98,7 +97,7 @@ def _compare_verdict(steps: Sequence[Step], broken: set[str]) -> list[str]:
     return surprises
 
 
-def _preflight(parts: Parts, scenario: Scenario, path: Path) -> Environment:
+def _preflight(parts: Test, scenario: Scenario, path: Path) -> Environment:
     """Return the environment, after checking that it supports every step.
 
     Raises:
@@ -107,13 +106,14 @@ def _preflight(parts: Parts, scenario: Scenario, path: Path) -> Environment:
     steps = {KINDS[step.kind][0]: step for step in scenario.steps if step.kind in KINDS}
     for kind, step in steps.items():
         try:
-            preflight(replace(parts, plan=msgspec.structs.replace(parts.plan, nemesis=(kind,))), None)
+            resolve(msgspec.structs.replace(parts.plan, nemesis=(kind,)))
         except PlanError as error:
             raise PlanError(f"{path}, line {step.line}: {step.text!r} cannot be played: {error}") from error
-    return preflight(parts, None)
+    require_available(parts)
+    return parts.build_environment()
 
 
-def _play(run: Run, parts: Parts, scenario: Scenario, environment: Environment) -> Player:
+def _play(run: Run, parts: Test, scenario: Scenario, environment: Environment) -> Player:
     """Play the scenario into the run's history; Ctrl-C removes the cluster first."""
     plan, system, options = parts.plan, parts.system, dict(parts.plan.options)
 

@@ -14,8 +14,8 @@ from splitbrain.harness.base.output import one_line
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan, read_plan
-from splitbrain.harness.runs import judging, pages
-from splitbrain.harness.runs.planning import Parts
+from splitbrain.harness.runs import keep, pages
+from splitbrain.harness.runs.resolve import Test, select
 from splitbrain.harness.runs.simulated import Judged, run_judged
 from splitbrain.harness.shrink.candidates import Wanted
 from splitbrain.harness.shrink.story import tell
@@ -81,7 +81,7 @@ def keep_shrunk(store: Path, plan: Plan, wanted: Wanted) -> tuple[Run, str, Anom
     run, judged = _keep(store, plan)
     assert judged.history is not None, "the plan failed a moment ago"
     anomaly = next(each for each in judged.anomalies() if (each.guarantee, each.name) in wanted)
-    events = getattr(Parts.of(plan).system, "events", {})
+    events = getattr(select(plan).system, "events", {})
     story = tell(judged.history.events, anomaly, judged.logs, events, judged.started_ns)
     run.write("story.txt", story.encode())
     run.write(f"test_no_{anomaly.name.replace('-', '_')}.py", test_source(plan, anomaly).encode())
@@ -94,14 +94,14 @@ def _keep(store: Path, plan: Plan) -> tuple[Run, Judged]:
     if judged.result is not None and judged.exact is not None:
         if judged.recording is not None:
             pages.store_messages(run, judged.recording)
-        judging.keep(run, judged.result)
+        keep.write_result(run, judged.result)
         run.write("exact.json", judged.exact.to_json())
         run.log("digest", digest=judged.digest)
     run.pack_history()
     return run, judged
 
 
-def test_source(plan: Plan, anomaly: Anomaly, parts: Parts | None = None) -> str:
+def test_source(plan: Plan, anomaly: Anomaly, parts: Test | None = None) -> str:
     """A Python test that fails as long as this plan shows this anomaly.
 
     Args:
@@ -118,9 +118,9 @@ def test_source(plan: Plan, anomaly: Anomaly, parts: Parts | None = None) -> str
     )
 
 
-def plan_data(plan: Plan, parts: Parts | None = None) -> dict[str, Any]:
+def plan_data(plan: Plan, parts: Test | None = None) -> dict[str, Any]:  # noqa: ARG001
     """A plan as `testing.plan_from` reads it: only what differs from the defaults."""
-    options = (parts or Parts.of(plan)).default_options()
+    options = {option.name: option.default for option in select(plan).options}
     data: dict[str, Any] = msgspec.to_builtins(plan)
     data["options"] = {name: value for name, value in plan.options.items() if value != options.get(name)}
     defaults = msgspec.to_builtins(Plan())

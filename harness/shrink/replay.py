@@ -13,8 +13,8 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.environments.ledger import temporary_folder
 from splitbrain.harness.history.files import digest_of, read_content
-from splitbrain.harness.runs import judging
-from splitbrain.harness.runs.planning import Parts
+from splitbrain.harness.runs import keep
+from splitbrain.harness.runs.resolve import select
 from splitbrain.harness.runs.simulated import Judged, run_judged
 from splitbrain.harness.shrink.keeping import require_simulated
 from splitbrain.harness.shrink.story import tell
@@ -40,7 +40,7 @@ def replay(run: Run, *, record: bool = False) -> tuple[dict[str, Any], Judged]:
         judged = run_judged(plan, keep=again, record=record)
         if judged.result is None:
             raise SplitbrainError(f"{run.path}: the replay failed: {judged.failure}")
-        verdict = judging.without_certificates(judged.result).to_json()
+        verdict = keep.without_certificates(judged.result).to_json()
         digests = {
             "history": (_history_digest(run), _history_digest(again)),
             "verdict": (_digest(run.file("verdict.json")), hashlib.sha256(verdict).hexdigest()[:32]),
@@ -100,7 +100,7 @@ def _format_text_trace(judged: Judged) -> Iterator[str]:
     from splitbrain.reports.traces.full_trace import lines
 
     assert judged.history is not None and judged.recording is not None
-    patterns = getattr(Parts.of(judged.plan).system, "events", {})
+    patterns = getattr(select(judged.plan).system, "events", {})
     anomaly = next(iter(judged.anomalies()), None)
     yield tell(judged.history.events, anomaly, judged.logs, patterns, judged.started_ns, everything=True)
     yield f"\nEverything, on the nodes' clock, which showed {judged.started_ns / 1e9:.6f} s when the history began:\n\n"

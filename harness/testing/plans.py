@@ -5,12 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-import msgspec
-
-from splitbrain.harness.base import registry
-from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.planning import Parts
+from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.runs.simulated import Judged, run_judged
 
 
@@ -24,17 +20,7 @@ def plan_from(data: Mapping[str, Any], *, system: Any = None, workload: Any = No
     Raises:
         PlanError: A field or an option is unknown, or has a wrong type.
     """
-    try:
-        plan = msgspec.convert(dict(data), Plan)
-    except msgspec.ValidationError as error:
-        raise PlanError(f"This is not a plan: {error}.") from error
-    system = system or registry.load("systems", plan.system)
-    workload = workload or registry.load("workloads", plan.workload)
-    options = Parts(plan, system, workload).default_options()
-    for name in plan.options:
-        if name not in options:
-            raise PlanError(f"The plan's option {name!r} is unknown.")
-    return msgspec.structs.replace(plan, options=options | plan.options)
+    return resolve(data, system=system, workload=workload).plan
 
 
 def run_plan(data: Mapping[str, Any], *, system: Any = None, workload: Any = None) -> Judged:

@@ -21,7 +21,8 @@ import pytest
 from splitbrain.harness.base import output, registry
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness import set_order
-from splitbrain.harness.runs.simulated import Judged, discard_quietly, run_judged
+from splitbrain.harness.runs.processor_limit import discard_quietly
+from splitbrain.harness.runs.simulated import Judged, run_judged
 from splitbrain.harness.testing.plans import plan_from
 from splitbrain.harness.testing.seeds import MARK, Simulation
 

@@ -34,7 +34,7 @@ from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.cost import limit_s
-from splitbrain.harness.runs.simulated import Judged, in_memory
+from splitbrain.harness.runs.simulated import Judged
 
 POINTS_MAX: Final = 3
 """The maximum number of moments at which a run is forked."""
@@ -105,7 +105,7 @@ class Branches:
         salts = [f"b{first + number}" for number in range(self._children)]
         with ExitStack() as cleanup:
             # Each child writes to its own folder, since its parent still writes to the run's history.
-            folder = cleanup.enter_context(temporary_folder(in_memory()))
+            folder = cleanup.enter_context(temporary_folder())
             outcome = fork_each(loop, salts, PATIENCE * limit_s(controller.plan))
             if isinstance(outcome, Child):
                 self._child, self._parent_contexts = outcome, cleanup.pop_all()

@@ -1,0 +1,217 @@
+"""Runs a test and judges what it recorded. Every command, campaign and Python test makes its runs here.
+
+    with scratch_folder() as folder:
+        finished = execute(resolve(plan), folder)
+        if finished.result.outcome == "violation":
+            keep(finished, store)
+
+`execute` prints nothing and writes no reports: observers show a run, and `keep.py` stores it.
+
+Limits: only in the main thread of a process, since it handles Ctrl-C.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import replace
+from pathlib import Path
+from typing import Final, Literal
+
+import msgspec
+
+from splitbrain.checkers.protocol import Budget
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base import shutdown
+from splitbrain.harness.base.errors import BudgetError, HistoryError, SplitbrainError
+from splitbrain.harness.environments.ledger import temporary_folder
+from splitbrain.harness.environments.simulation.environment import SimEnvironment
+from splitbrain.harness.environments.simulation.recording import MESSAGES
+from splitbrain.harness.history.files import digest_of
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import Preflighted
+from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
+from splitbrain.harness.runs import cost
+from splitbrain.harness.runs.client_logs import logged_to
+from splitbrain.harness.runs.controller import Controller
+from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
+from splitbrain.harness.runs.judge import Failure, read_and_judge, result_of_failure
+from splitbrain.harness.runs.observer import Observer
+from splitbrain.harness.runs.processor_limit import discard_quietly, limit_processor_time
+from splitbrain.harness.runs.resolve import Test
+
+Detail = Literal["nothing", "messages", "everything"]
+"""What a simulation records besides the history: messages for the report's page, or everything for a trace."""
+
+INTERRUPTED_BUDGET_S: Final = 2.0
+"""Budget of the checkers after Ctrl-C: what was recorded may show a violation."""
+
+
+def execute(
+    test: Test,
+    folder: Path,
+    observers: Sequence[Observer] = (),
+    *,
+    record: Detail = "nothing",
+    processor_limit_s: float | None = None,
+) -> FinishedRun:
+    """Run a test, and judge it. If the run itself fails, the result says so.
+
+    Args:
+        test: What to run.
+        folder: Gets the history and the logs: from `scratch_folder`, or from `keep.begin_run`.
+        observers: Follow the run.
+        record: For a simulated run: what `FinishedRun.recording` lists.
+        processor_limit_s: For a simulated run: the processor seconds after which it fails (`processor_limit.py`).
+
+    Raises:
+        RunInterrupted: The user ended the run. It is a KeyboardInterrupt.
+        PlanError: The plan has a mistake that shows only while it runs.
+    """
+    folder.mkdir(parents=True, exist_ok=True)
+    run = Run(folder)
+    environment = test.build_environment()
+    if isinstance(environment, SimEnvironment):
+        environment.record = MESSAGES if record == "messages" else record == "everything"
+    else:
+        processor_limit_s = None  # stopping the loop would leave a real cluster behind
+    for observer in observers:
+        observer.on_start(environment)
+
+    controller = Controller(
+        run, test.plan, environment, test.system, test.workload, observers, watch=_build_watch(test)
+    )
+    failure = _drive(controller, processor_limit_s)
+    interrupted = controller.interrupted > 0
+    if interrupted and not run.history_path.exists():
+        raise KeyboardInterrupt
+
+    if controller.overdue:
+        assert failure is not None
+        finished = FinishedRun(test, run, result_of_failure(test.plan, failure))
+    else:
+        finished = _judge(test, run, failure, observers)
+        finished = replace(finished, exact=controller.exact, started_ns=controller.started_ns)
+        if isinstance(environment, SimEnvironment) and finished.history is not None:
+            finished = _add_simulation(finished, environment)
+    if failure is not None and test.environment.is_simulated:
+        with discard_quietly():
+            del controller, environment
+
+    if interrupted or finished.result.interrupted:
+        result = msgspec.structs.replace(finished.result, interrupted=True)
+        raise RunInterrupted(replace(finished, result=result))
+    return finished
+
+
+def execute_in_scratch(test: Test, observers: Sequence[Observer] = (), *, record: Detail = "nothing") -> FinishedRun:
+    """Like `execute`, for a run that leaves no files. A simulated run gets the usual limit of `cost.py`."""
+    with scratch_folder(in_memory=test.environment.is_simulated) as folder:
+        return execute(test, folder, observers, record=record, processor_limit_s=cost.limit_s(test.plan))
+
+
+def scratch_folder(*, in_memory: bool = True) -> AbstractContextManager[Path]:
+    """A folder for one run, which is removed afterwards. In memory, if that is possible and TMPDIR names no other."""
+    shared = Path("/dev/shm")  # noqa: S108 - only for new folders with random names
+    if in_memory and os.access(shared, os.W_OK) and not os.environ.get("TMPDIR"):
+        return temporary_folder(shared)
+    return temporary_folder()
+
+
+def _build_watch(test: Test) -> Callable[[Op], str | None] | None:
+    """The function that looks for a violation in every event, if the plan stops at the first one."""
+    if not test.plan.stop_on_violation:
+        return None
+    from splitbrain.checkers.streaming import Watch
+    from splitbrain.workloads.protocol import Streamed
+
+    assert isinstance(test.workload, Streamed), "resolve refuses other workloads"
+    return Watch(test.workload.streaming(test.plan)).event
+
+
+def _drive(controller: Controller, processor_limit_s: float | None) -> Failure | None:
+    """Run the controller. Return a failure instead of raising it, so that the recorded history is still judged."""
+
+    def warn(text: str) -> None:
+        for observer in controller.observers:
+            observer.on_warning(text)
+
+    failure = None
+    error: Exception | None = None
+    with logged_to(controller.run.path / "clients.log", warn), limit_processor_time(processor_limit_s) as limit:
+        try:
+            if isinstance(controller.environment, Preflighted):
+                controller.environment.preflight()
+            controller.execute()
+        except UnsupportedWorkloadError as mistake:
+            controller.run.log("failed", reason=str(mistake))
+            raise
+        except Exception as raised:  # even after a bug of ours, the recorded history is judged
+            error = raised
+    if error is None:
+        return None
+    if limit.is_over:
+        controller.overdue = True
+        failure = Failure("harness", f"The run was not over after {processor_limit_s:g} processor seconds.")
+    elif isinstance(error, SplitbrainError):
+        failure = Failure("infrastructure", str(error))
+    else:
+        failure = Failure("harness", f"The harness itself failed: {type(error).__name__}: {error}")
+    controller.run.log("failed", reason=failure.reason)
+    with discard_quietly():  # its frames hold what was running
+        error.__traceback__ = None
+        error.__context__ = None
+        error.__cause__ = None
+    return failure
+
+
+def _judge(test: Test, run: Run, failure: Failure | None, observers: Sequence[Observer]) -> FinishedRun:
+    """Judge what was recorded. Ctrl-C ends that early."""
+
+    def begin_checker(name: str) -> None:
+        run.log("checker", name=name)
+        for observer in observers:
+            observer.on_checker(name)
+
+    def show_progress(text: str) -> None:
+        for observer in observers:
+            observer.on_progress(text)
+
+    for observer in observers:
+        observer.on_phase("judge")
+    seconds = min(test.plan.check_budget_s, shutdown.left_s() / 3)
+    try:
+        return _judge_within(test, run, failure, Budget(seconds, listener=show_progress, on_checker=begin_checker))
+    except KeyboardInterrupt:
+        finished = _judge_within(test, run, failure, Budget(INTERRUPTED_BUDGET_S))
+        return replace(finished, result=msgspec.structs.replace(finished.result, interrupted=True))
+
+
+def _judge_within(test: Test, run: Run, failure: Failure | None, budget: Budget) -> FinishedRun:
+    try:
+        history, result = read_and_judge(test, run.path, budget, failure=failure)
+    except BudgetError as error:
+        result = result_of_failure(test.plan, failure or Failure("inconclusive", str(error)))
+        return FinishedRun(
+            test, run, msgspec.structs.replace(result, headline="The history could not be read in time.")
+        )
+    except HistoryError as error:
+        result = result_of_failure(test.plan, failure or Failure("harness", str(error)))
+        return FinishedRun(test, run, msgspec.structs.replace(result, headline="The history could not be read."))
+    return FinishedRun(test, run, result, history)
+
+
+def _add_simulation(finished: FinishedRun, environment: SimEnvironment) -> FinishedRun:
+    """Add what only a simulated run has."""
+    logs = {}
+    for path in sorted(finished.run.file("nodes").glob("*/server.log")):
+        logs[path.parent.name] = path.read_text(encoding="utf-8").splitlines()
+    return replace(
+        finished,
+        digest=environment.digest(),
+        history_digest=digest_of(finished.run.history_path),
+        logs=logs,
+        recording=environment.recording() if environment.record else None,
+        memory=environment.streams().memory(),
+    )

@@ -1,0 +1,100 @@
+"""What every run returns, whoever started it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from splitbrain.harness.base import output
+from splitbrain.harness.history.verdict import Anomaly, flat
+
+if TYPE_CHECKING:
+    from splitbrain.harness.archive.store import Run
+    from splitbrain.harness.environments.simulation.recording import Recording
+    from splitbrain.harness.history import History
+    from splitbrain.harness.history.result import Result
+    from splitbrain.harness.plan import Plan
+    from splitbrain.harness.randomness.moments import Memory
+    from splitbrain.harness.runs.resolve import Test
+
+
+@dataclass(frozen=True, repr=False)
+class FinishedRun:
+    """A run and its verdict. Everything but `run` is in memory, and stays valid when the directory is removed.
+
+    Attributes:
+        test: What was run.
+        run: The directory that it wrote to.
+        result: The verdict. If the run itself failed, its outcome is "infrastructure" or "harness".
+        history: What was recorded; None if nothing was, or if the run exceeded its processor time.
+        exact: The plan with all faults and operations listed; None unless the run reached its end.
+        started_ns: The environment's clock when the history began.
+
+    Only a simulated run has these:
+        digest: A hash of everything that happened on the event loop.
+        history_digest: A hash of the history's bytes.
+        logs: The lines of each node's log.
+        recording: What `execute` was asked to record.
+        memory: Which random numbers were drawn when, if the plan's world notes them (`randomness/moments.py`).
+    """
+
+    test: Test
+    run: Run
+    result: Result
+    history: History | None = None
+    exact: Plan | None = None
+    started_ns: int = 0
+    digest: str = ""
+    history_digest: str = ""
+    logs: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    recording: Recording | None = None
+    memory: Memory = field(default_factory=dict)
+
+    def __repr__(self) -> str:
+        return f"<run of {self.result.title} with seed {self.plan.seed}: {self.result.outcome}>"
+
+    @property
+    def plan(self) -> Plan:
+        return self.test.plan
+
+    def anomalies(self) -> list[Anomaly]:
+        """All anomalies, those with the fewest operations first. A run that proves nothing has none either."""
+        anomalies: list[Anomaly] = []
+        for verdict in flat(self.result.verdicts):
+            if verdict.answer == "invalid":
+                anomalies += verdict.anomalies
+        return sorted(anomalies, key=lambda each: (len(each.ops), len(each.sentence), each.guarantee, each.name))
+
+    def assert_valid(self) -> None:
+        """Raise AssertionError unless the run is valid: it tested something, and every guarantee held."""
+        __tracebackhide__ = True  # pytest shows the caller instead
+        result = self.result
+        if result.outcome == "valid" and not result.interrupted:
+            return
+        outcome = "interrupted" if result.outcome == "valid" else result.outcome
+        lines = [f"{outcome}: {result.headline}"]
+        if result.reason:
+            lines.append(result.reason)
+        first_of_each_kind: dict[str, str] = {}
+        for anomaly in self.anomalies():
+            first_of_each_kind.setdefault(anomaly.name, anomaly.sentence)
+        lines += [f"{name}: {sentence}" for name, sentence in first_of_each_kind.items()]
+        lines.append(f"({result.title}, seed {self.plan.seed})")
+        raise AssertionError(output.lines("\n".join(lines)))
+
+
+class RunInterrupted(KeyboardInterrupt):
+    """Ctrl-C or SIGTERM ended a run early. The cluster is removed, and what was recorded is judged.
+
+    Attributes:
+        finished: The run, for a caller that wants to keep it before it stops.
+    """
+
+    def __init__(self, finished: FinishedRun) -> None:
+        super().__init__()
+        self.finished = finished
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Reach another process as a plain KeyboardInterrupt: a run cannot be pickled."""
+        return KeyboardInterrupt, ()

@@ -1,0 +1,240 @@
+"""Judges what a run recorded, from the disk: `execute` and `splitbrain check` share this, so they agree."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, ParamSpec, TypeVar
+
+import msgspec
+
+from splitbrain.harness.archive.store import MISSING_LOG, Run
+from splitbrain.harness.base.deadline import TimeIsUp, call_within
+from splitbrain.harness.base.errors import BudgetError, PlanError, UsageError
+from splitbrain.harness.history import History
+from splitbrain.harness.history.result import Result
+from splitbrain.harness.history.verdict import Outcome, flat
+from splitbrain.harness.interfaces.matrix.promise import Promises, Promising
+from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
+from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.interfaces.product_protocol import LogsAlarms, LogsCrashes
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs import suites
+from splitbrain.harness.runs.command import repeat_command
+
+if TYPE_CHECKING:
+    from splitbrain.checkers.protocol import Budget
+    from splitbrain.harness.interfaces.protocols import System
+    from splitbrain.harness.runs.resolve import Test
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+QUICK_S: Final = 1.0
+"""Quick verification may take as long as reading and judging did, plus this."""
+REFUTED: Final = (
+    "A checker's proof failed verification. This is a bug in splitbrain: please report it and attach the history."
+)
+
+
+class Failure(NamedTuple):
+    """How a run itself failed: usually "infrastructure" or "harness", and the reason."""
+
+    outcome: Outcome
+    reason: str
+
+
+# ── judging ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def judge(
+    test: Test, folder: Path, budget: Budget | None = None, *, failure: Failure | None = None, extent: str = "quick"
+) -> Result:
+    """Judge the history and the logs in a run directory, and write nothing.
+
+    Args:
+        test: What was run.
+        folder: The directory.
+        budget: For reading, judging and re-checking; None for what the plan says.
+        failure: How the run itself failed, if it did. See `with_failure`.
+        extent: How many certificates to verify. See `verified`.
+    """
+    return read_and_judge(test, folder, budget, failure=failure, extent=extent)[1]
+
+
+def read_and_judge(
+    test: Test, folder: Path, budget: Budget | None = None, *, failure: Failure | None = None, extent: str = "quick"
+) -> tuple[History | None, Result]:
+    """Like `judge`, and also return the history; None if the run recorded none."""
+    from splitbrain.checkers.judge import judge_run
+    from splitbrain.checkers.protocol import Budget
+    from splitbrain.harness.history.reader import read_history
+
+    run = Run(folder)
+    plan = test.plan
+    if not run.history_path.exists():
+        return None, result_of_failure(plan, failure or Failure("harness", "The run recorded no history."))
+    budget = budget or Budget(plan.check_budget_s)
+    history = read_within(budget, run.history_path, read_history, run.history_path)
+    logs, unread = logs_of(run, plan, test.system)
+    checkers = [*test.checkers, *logs]
+    unchecked = find_unchecked(test)
+    result = judge_run(history, plan, checkers, budget, repeat_command(plan), unchecked=unchecked, unread_logs=unread)
+    result = verified(history, result, checkers, budget, extent)
+    return history, with_promises(with_failure(result, failure), test)
+
+
+def result_of_failure(plan: Plan, failure: Failure) -> Result:
+    """The result of a run that left nothing to judge."""
+    from splitbrain.checkers.judge import failed_result
+
+    return failed_result(plan, failure.outcome, failure.reason, repeat_command(plan))
+
+
+def with_failure(result: Result, failure: Failure | None) -> Result:
+    """The result of a run that failed while it recorded the history.
+
+    The failure replaces the verdict. The exception is a violation before an infrastructure failure, which stands.
+    """
+    if failure is None:
+        return result
+    outcome, reason = failure
+    if outcome == "infrastructure" and result.outcome == "violation":
+        headline = f"{result.headline.removesuffix('.')}, before the run failed."
+        return msgspec.structs.replace(result, headline=headline, reason=reason)
+    return msgspec.structs.replace(result, outcome=outcome, headline="The run failed.", reason=reason)
+
+
+def stored_failure(run: Run) -> Failure | None:
+    """How a stored run failed, by its verdict."""
+    try:
+        result = run.result()
+    except UsageError:
+        return None
+    if result.outcome == "violation" and result.reason:
+        return Failure("infrastructure", result.reason)
+    return Failure(result.outcome, result.reason) if result.outcome in ("infrastructure", "harness") else None
+
+
+def verified(
+    history: History, result: Result, checkers: Sequence[Any], budget: Budget, extent: str = "quick"
+) -> Result:
+    """Verify certificates with the verifiers of the checkers, which are independent of them.
+
+    If a certificate is wrong, its checker has a bug, and the verdict becomes unknown. If only a part could be verified,
+    the verdict stays, and says so.
+
+    Args:
+        history: The raw events.
+        result: What the checkers say about them.
+        checkers: The checkers that gave the verdicts. A certificate whose checker is missing is not verified.
+        budget: The time for everything, reading included.
+        extent: How many certificates: "quick" takes no longer than everything before it plus QUICK_S, "all" as long as
+            the budget allows, "none" no time.
+    """
+    from splitbrain.checkers.certificates.recheck import recheck, skip_recheck
+    from splitbrain.checkers.protocol import RECHECK_ENDS
+
+    by_name = {checker.name: checker for checker in checkers}
+    left_s = budget.limit_s(RECHECK_ENDS)
+    began_ns = budget.now_ns()
+    if extent == "quick":
+        left_s = min(left_s, (began_ns - budget.started_ns) / 1e9 + QUICK_S)
+    verdicts, refuted = [], False
+    for verdict in result.verdicts:
+        spent_s = (budget.now_ns() - began_ns) / 1e9
+        checker = by_name.get(verdict.checker)
+        if extent == "none":
+            problem, missing = skip_recheck(verdict, checker, "--verify none was given")
+        else:
+            problem, missing = recheck(history, verdict, checker, left_s - spent_s)
+        if problem:
+            refuted = True
+            reason = f"its certificate was refuted: {problem}"
+            verdict = msgspec.structs.replace(verdict, answer="unknown", reason=reason)
+        verdicts.append(msgspec.structs.replace(verdict, not_rechecked=missing))
+    result = msgspec.structs.replace(result, verdicts=tuple(verdicts))
+    if refuted and all(verdict.answer != "invalid" for verdict in verdicts):
+        result = msgspec.structs.replace(result, outcome="inconclusive", headline=REFUTED, reason=REFUTED)
+    return result
+
+
+def read_within(budget: Budget, path: Path, read: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    """Call `read` within the remaining `budget`; `path` names the file in the error message.
+
+    Raises:
+        BudgetError: It takes longer than the budget allows.
+    """
+    try:
+        return call_within(budget.left_s(), read, *args, **kwargs)
+    except TimeIsUp:
+        raise BudgetError(
+            f"{path}: reading it takes longer than the budget of {budget.seconds:g} s allows. Give it a larger one."
+        ) from None
+
+
+# ── what a run is judged by ──────────────────────────────────────────────────────────────────────────────────────────
+
+
+def promises_of(system: Promising, workload: str) -> Promises:
+    """What a system promises to a workload, with the consistency models that it doesn't name itself."""
+    from splitbrain.reports.promised import RunPromises
+
+    try:
+        judged = suites.judged_guarantees(workload, system.promises)
+    except PlanError:  # the workload is not installed here
+        judged = ()
+    return RunPromises.of(system.promises, judged)
+
+
+def with_promises(result: Result, test: Test) -> Result:
+    """The result, whose headline says which broken guarantees the system doesn't promise with these options."""
+    plan = test.plan
+    system = test.system
+    if result.outcome != "violation" or not isinstance(system, Promising):
+        return result
+    name = plan.system.partition("@")[0]
+    promises = promises_of(system, plan.workload)
+    chosen = {option.name: option.default for option in system.options} | own_options(plan.options, name)
+    faults = frozenset(fault.kind for fault in result.faults)
+    broken = dict.fromkeys(verdict.checker for verdict in flat(result.verdicts) if verdict.answer == "invalid")
+    sentences = [describe_unpromised(name, promises, chosen, faults, guarantee) for guarantee in broken]
+    return msgspec.structs.replace(result, headline=" ".join([result.headline, *filter(None, sentences)]))
+
+
+def find_unchecked(test: Test) -> list[str]:
+    """The guarantees of the workload that the plan's own list of checkers leaves out."""
+    from splitbrain.checkers.advisory import Extra
+
+    def guarantees(checker: Any) -> tuple[str, ...]:  # one checker may judge several session guarantees
+        names: tuple[str, ...] = getattr(checker, "guarantees", (checker.name,))
+        return names
+
+    if not test.plan.checkers:
+        return []
+    judged = {name for checker in test.checkers for name in guarantees(checker)}
+    unchecked = []
+    for checker in test.workload.checkers(test.plan):
+        if not isinstance(checker, Extra):
+            unchecked += [name for name in guarantees(checker) if name not in judged]
+    return unchecked
+
+
+def logs_of(run: Run, plan: Plan, system: System) -> tuple[list[Any], list[str]]:
+    """The checker of the nodes' logs, if there are any, and the nodes whose log is missing.
+
+    Raises:
+        UsageError: One of the logs is a symbolic link, which could point outside the run directory.
+    """
+    from splitbrain.checkers.log_pattern import PATTERN, LogPattern
+
+    folder = run.file("nodes")
+    for path in folder.rglob("*"):
+        run.file(str(path.relative_to(run.path)))  # raises for a link
+    files = {node: {path.name for path in (folder / node).glob("*")} for node in plan.node_names()}
+    unread = [node for node, names in files.items() if not names or MISSING_LOG in names]
+    if len(unread) == len(files):
+        return [], unread
+    pattern = f"{PATTERN}|{system.crash_log}" if isinstance(system, LogsCrashes) else PATTERN
+    healthy = system.healthy_log if isinstance(system, LogsAlarms) else ""
+    return [LogPattern(folder=folder, pattern=pattern, healthy=healthy)], unread

@@ -1,0 +1,239 @@
+"""Keeps a finished run in a store: verdict, certificates, reports, the compressed history, and a line in the index.
+
+    folder = begin_run(test, store)                 # a run that is kept whatever happens, even if the harness is killed
+    kept = keep(execute(test, folder), store)
+
+A run that was made in a scratch folder is moved into the store.
+"""
+
+from __future__ import annotations
+
+import shutil
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, ParamSpec, TypeVar
+
+import msgspec
+
+from splitbrain.harness.archive.store import Run, create_run
+from splitbrain.harness.base.deadline import TimeIsUp, call_within
+from splitbrain.harness.base.errors import StoreError
+from splitbrain.harness.history import History
+from splitbrain.harness.history.result import Result
+from splitbrain.harness.interfaces.arguments import print_json
+from splitbrain.harness.interfaces.matrix.promise import Promising
+from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.runs.command import repeat_command
+from splitbrain.harness.runs.judge import promises_of
+
+if TYPE_CHECKING:
+    from splitbrain.harness.archive.record import Record
+    from splitbrain.harness.runs.finished import FinishedRun
+    from splitbrain.harness.runs.resolve import Test
+    from splitbrain.reports.story import Story
+    from splitbrain.reports.story.stored import Stored
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class KeptRun:
+    """A run in a store.
+
+    Attributes:
+        run: Its directory.
+        result: What `verdict.json` holds: the result without certificates.
+        story: The explanation of the result.
+        record: What the index remembers of it.
+    """
+
+    run: Run
+    result: Result
+    story: Story
+    record: Record
+
+
+def begin_run(test: Test, store: Path) -> Path:
+    """Make the directory of a run in a store, with the plan and the versions of what is tested.
+
+    Raises:
+        StoreError: The directory cannot be made.
+    """
+    from splitbrain.harness.runs.pages import current_versions
+
+    run = create_run(store, test.plan)
+    run.log("run", repeat=repeat_command(test.plan), versions=current_versions(test.system))
+    return run.path
+
+
+def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = True) -> KeptRun:
+    """Write everything that a stored run has. What cannot be written costs a warning, not the verdict.
+
+    Args:
+        finished: A run in a folder from `begin_run`, or in a scratch folder that still exists.
+        store: The folder of run directories.
+        night: The date of the batch that the run belongs to.
+        index: Whether to add the record to the store's index. A campaign does that itself, in one process.
+
+    Raises:
+        StoreError: A run cannot be moved from its scratch folder into the store.
+    """
+    from splitbrain.harness.runs import records
+
+    run = finished.run
+    if not run.path.resolve().is_relative_to(store.resolve()) or not run.file("plan.json").is_file():
+        run = _move_into_store(finished, store)
+    run.log("phase", name="report")
+    try:
+        _write_simulation(run, finished)
+    except StoreError as error:
+        sys.stderr.write(f"A part of the run was not stored. {error}\n")
+    result, story = write_result(run, finished.result)
+    run.log("end")
+    run.pack_history()
+    record = records.make_record(run, finished.plan, result, story, night=night)
+    if index:
+        records.add_to_index(run, [record])
+    return KeptRun(run=run, result=result, story=story, record=record)
+
+
+def _move_into_store(finished: FinishedRun, store: Path) -> Run:
+    run = Run(begin_run(finished.test, store))
+    try:
+        for path in finished.run.path.iterdir():
+            if path.name == "log.jsonl":  # `begin_run` has written the first line
+                with run.file(path.name).open("ab") as log:
+                    log.write(path.read_bytes())
+            else:
+                shutil.move(path, run.path / path.name)
+    except OSError as error:
+        raise StoreError(f"{run.path}: the run cannot be moved there: {error.strerror}.") from error
+    return run
+
+
+def _write_simulation(run: Run, finished: FinishedRun) -> None:
+    """Write what `shrink` starts from, and the messages that the page of a violation shows."""
+    from splitbrain.harness.runs.pages import store_messages
+
+    if finished.exact is not None and finished.test.environment.is_simulated:
+        run.write("exact.json", finished.exact.to_json())
+    if finished.recording is not None and finished.result.outcome == "violation" and not finished.result.interrupted:
+        store_messages(run, finished.recording)
+
+
+# ── verdicts and reports of a run directory ──────────────────────────────────────────────────────────────────────────
+
+
+def without_certificates(result: Result) -> Result:
+    """What `verdict.json` holds. A certificate can be as long as the history, so each has a file of its own."""
+    slim = tuple(msgspec.structs.replace(verdict, certificate={}) for verdict in result.verdicts)
+    return msgspec.structs.replace(result, verdicts=slim)
+
+
+def write_result(run: Run, result: Result, limit_s: float | None = None) -> tuple[Result, Story]:
+    """Write the verdict, certificates and reports of `result` to the directory of `run`.
+
+    If they cannot be written, or the reports take longer than `limit_s`, standard error says so, and the run keeps its
+    verdict.
+
+    Returns:
+        The result without certificates, and its story; a short one if the time was too short.
+    """
+    slim = without_certificates(result)
+    try:
+        try:
+            for verdict in result.verdicts:
+                if verdict.certificate:
+                    run.write(f"certificates/{verdict.checker}.json", msgspec.json.encode(verdict.certificate))
+            run.write("verdict.json", slim.to_json())
+            return slim, _call_with_limit(limit_s, write_reports, run, slim)
+        except StoreError as error:
+            sys.stderr.write(f"The result was not stored. {error}\n")
+            return slim, _call_with_limit(limit_s, story_of, run, slim)
+    except TimeIsUp:
+        sys.stderr.write(f"No time was left to write the reports; splitbrain report {run.path} does it.\n")
+        return slim, story_within(None, slim, None)
+
+
+def _call_with_limit(limit_s: float | None, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    return function(*args, **kwargs) if limit_s is None else call_within(limit_s, function, *args, **kwargs)
+
+
+def write_reports(run: Run, result: Result) -> Story:
+    """Write story.json, report.html and junit.xml; returns the story."""
+    from splitbrain.reports.ci.junit import render_junit
+
+    story, page = render_run(run, result)
+    run.write("story.json", story.to_json())
+    run.write(run.report_path.name, page)
+    run.write("junit.xml", render_junit(result, story))
+    return story
+
+
+def render_run(run: Run, result: Result) -> tuple[Story, bytes]:
+    """The story of a stored run, and its HTML page."""
+    from splitbrain.harness.runs.pages import render_run_page
+    from splitbrain.reports.story import tell
+
+    stored = load_stored(run, result)
+    story = tell(result, stored.known)
+    return story, render_run_page(run, result, story, stored)
+
+
+def story_of(run: Run, result: Result) -> Story:
+    """What happened in a stored run, by its history, its logs and the promises of its system."""
+    from splitbrain.reports.story import tell
+
+    return tell(result, load_stored(run, result).known)
+
+
+def load_stored(run: Run, result: Result) -> Stored:
+    """Read the history and the logs of a run, with the log patterns and promises of its system."""
+    from splitbrain.harness.faults.catalogue import summarize_own_faults
+    from splitbrain.harness.runs.resolve import find_system
+    from splitbrain.reports.story.stored import read_stored
+
+    name = str(result.plan.get("system", ""))
+    system = find_system(name)
+    options = own_options(result.plan.get("options", {}), name.partition("@")[0])
+    promises = promises_of(system, str(result.plan.get("workload", ""))) if isinstance(system, Promising) else None
+    summaries = summarize_own_faults({fault.kind for fault in result.faults})
+    return read_stored(run, result, getattr(system, "events", {}), promises, options, summaries)
+
+
+def story_within(limit_s: float | None, result: Result, history: History | None) -> Story:
+    """The story of a history that has no run directory; without an example if the time is too short.
+
+    Args:
+        limit_s: The time for finding an example; None for no limit.
+        result: The verdicts of all checkers.
+        history: None if it was streamed or cannot be read.
+    """
+    from splitbrain.reports.story import Known, tell
+
+    try:
+        return _call_with_limit(limit_s, tell, result, Known(history))
+    except TimeIsUp:
+        return tell(result, Known())
+
+
+def show(run: Run | None, result: Result, story: Story, *, as_json: bool, details: bool = False) -> None:
+    """Print the verdict with its story, or everything as JSON.
+
+    Args:
+        run: None for a history file.
+        result: The verdicts of all checkers.
+        story: The explanation of the result.
+        as_json: Whether to print one JSON document instead of text.
+        details: Whether the text includes every checker's summary.
+    """
+    if as_json:
+        data = msgspec.json.decode(result.to_json())
+        print_json({**data, "run": str(run.path) if run else None, "story": msgspec.to_builtins(story)})
+        return
+    from splitbrain.reports.terminal.report import print_verdict
+
+    print_verdict(result, story, run, details=details)

@@ -1,0 +1,50 @@
+"""What follows a run while it happens: the live panel, the tails of the logs, a sampler of states, a test of yours."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from splitbrain.harness.generator.steering import Steering
+    from splitbrain.harness.history.op import Op
+    from splitbrain.harness.interfaces.protocols import Cluster, Environment
+
+
+class Observer:
+    """Follows a run. Every method does nothing by default. Most are called on the event loop, so they must be quick.
+
+    Attributes:
+        steering: Lets the observer pause the clients and hurry the faults; None if it only looks.
+    """
+
+    steering: Steering | None = None
+
+    def on_start(self, environment: Environment) -> None:
+        """The run begins. Nothing has been started yet."""
+
+    def on_phase(self, name: str) -> None:
+        """A phase begins, from "provision" to "judge"."""
+
+    def on_cluster(self, cluster: Cluster) -> None:
+        """The cluster is ready, and no client has used it yet."""
+
+    def on_event(self, op: Op) -> None:
+        """An event was recorded in the history."""
+
+    def on_checker(self, name: str) -> None:
+        """A checker begins."""
+
+    def on_progress(self, text: str) -> None:
+        """The current checker says how far it is."""
+
+    def on_warning(self, text: str) -> None:
+        """A client library logged a warning. May be called from any thread."""
+
+
+def find_steering(observers: Sequence[Observer]) -> Steering | None:
+    """The controls of the first observer that has any."""
+    for observer in observers:
+        if observer.steering is not None:
+            return observer.steering
+    return None

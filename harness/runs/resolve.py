@@ -1,0 +1,424 @@
+"""Turns a plan into a test: looks up its names, fills in what it leaves out, and refuses it if it cannot run.
+
+    test = resolve({"system": "etcd", "options": {"read": "serializable"}})
+    test.plan.on, test.plan.nodes       # "docker", 3: the defaults of etcd
+
+A plan file, a night's configuration, the command line and Python all give `resolve` the fields that the user has set.
+The others get the system's defaults. A `Plan` has all its fields set, so only its options are filled in.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import InfrastructureError, PlanError, SplitbrainError, nearest
+from splitbrain.harness.faults.catalogue import system_faults, validate_faults, validate_names
+from splitbrain.harness.faults.schedule.checking import check_lists, check_targets
+from splitbrain.harness.interfaces.arguments import flag
+from splitbrain.harness.interfaces.environment_kind import (
+    EnvironmentKind,
+    all_environments,
+    environment_traits,
+    find_environment,
+)
+from splitbrain.harness.interfaces.options import named_apart
+from splitbrain.harness.interfaces.protocols import (
+    ConfiguresWorld,
+    Counted,
+    EntersNamespace,
+    Environment,
+    Option,
+    Preflighted,
+    Simulated,
+    System,
+    Tunable,
+)
+from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.plan.plan import Fields, build_plan
+from splitbrain.harness.products.client_programs import CLIENT, with_client_programs
+from splitbrain.harness.products.own_server import OwnServer
+from splitbrain.harness.products.product import Product
+from splitbrain.harness.runs import suites
+from splitbrain.harness.runs.command import FLAGS, THRESHOLDS
+
+if TYPE_CHECKING:
+    from splitbrain.checkers.protocol import Checker
+    from splitbrain.workloads.protocol import Workload
+
+MOST: Final = {"nodes": 100, "concurrency": 1_000, "rate": 100_000, "time_limit_s": 7 * 86_400}
+"""The largest numbers that a plan may have. With more, one process cannot keep up, and the run seems to hang."""
+ABOVE_ZERO: Final = (
+    "nodes", "concurrency", "rate", "time_limit_s", "op_timeout_s", "interval_s", "duration_s", "check_budget_s",
+)  # fmt: skip
+LONGEST_S: Final = 1e9
+
+
+@dataclass(frozen=True)
+class Test:
+    """A plan whose names are resolved and checked.
+
+    Attributes:
+        plan: With every option filled in.
+        system, workload, environment: What the plan names.
+        checkers: The checkers of the guarantees.
+        base_image: For docker: the image that node images are built from.
+    """
+
+    __test__ = False  # pytest must not collect this class
+
+    plan: Plan
+    system: System
+    workload: Workload
+    environment: EnvironmentKind
+    checkers: tuple[Checker, ...]
+    base_image: str | None = None
+
+    def build_environment(self) -> Environment:
+        """Return a new environment with the plan's seed and world. It has not started anything."""
+        environment = self.environment(self.plan.seed, self.base_image)
+        if isinstance(environment, ConfiguresWorld):
+            environment.configure(self.plan.world)
+        return environment
+
+
+@dataclass(frozen=True)
+class Selection:
+    """The system, workload and environment that a plan selects. They decide which options it may have.
+
+    Attributes:
+        plan: The plan, with the system's defaults for the fields that were not set. Its options are not filled in.
+        system_options, environment_options: Renamed where they clash with the workload's (`interfaces/options.py`).
+    """
+
+    plan: Plan
+    system: System
+    workload: Workload
+    environment: EnvironmentKind
+    system_options: tuple[Option, ...]
+    environment_options: tuple[Option, ...]
+
+    @property
+    def options(self) -> tuple[Option, ...]:
+        return (*self.system_options, *self.workload.options, *self.environment_options)
+
+
+def resolve(
+    plan: Plan | Fields,
+    *,
+    system: System | None = None,
+    workload: Workload | None = None,
+    base_image: str | None = None,
+) -> Test:
+    """Return the test that a plan describes. Resolving that test's plan gives the same test.
+
+    Args:
+        plan: A whole plan, or the fields that the user has set.
+        system, workload: Objects of your own, instead of those that the plan names.
+        base_image: For docker: the image that node images are built from.
+
+    Raises:
+        PlanError: A name or a value is wrong, or the system or the environment lacks something that the plan needs.
+        InfrastructureError: The environment's options don't work on this machine.
+    """
+    selection = select(plan, system=system, workload=workload)
+    filled = msgspec.structs.replace(selection.plan, options=_fill_in_options(selection))
+    nodes_are_set = isinstance(plan, Plan) or "nodes" in plan
+    filled = _count_machines(filled, selection.environment, nodes_are_set=nodes_are_set)
+    _check_numbers(filled)
+    test = Test(
+        plan=filled,
+        system=_apply_commands(selection.system, filled, selection.workload),
+        workload=selection.workload,
+        environment=selection.environment,
+        checkers=_choose_checkers(filled, selection.workload),
+        base_image=base_image,
+    )
+    _check_fit(test)
+    try:
+        _check_environment(test)
+    except (PlanError, InfrastructureError) as error:
+        error.args = (f"{error}{_suggest_options(test)}",)
+        raise
+    return test
+
+
+def resolve_stored(plan: Plan) -> Test:
+    """Return the test of a stored run, to judge it again. It may not be able to run here, so that is not checked.
+
+    Raises:
+        PlanError: Its workload or one of its checkers is not installed.
+    """
+    workload = registry.load("workloads", plan.workload)
+    return Test(
+        plan=plan,
+        system=find_system(plan.system),
+        workload=workload,
+        environment=environment_traits(plan.on),
+        checkers=_choose_checkers(plan, workload),
+    )
+
+
+def find_system(name: str) -> System:
+    """Look up the system of a stored run. One that is not installed here promises nothing and has no log patterns."""
+    try:
+        system: System = registry.load("systems", name)
+    except PlanError:
+        return Product()
+    return system
+
+
+def require_available(test: Test) -> None:
+    """Ask the environment whether it can start anything now: whether a Docker engine answers, for one.
+
+    This is no part of `resolve`, because a plan may be resolved on one machine and run on another.
+
+    Raises:
+        InfrastructureError: It cannot. The message says which environment would work.
+    """
+    try:
+        _preflight(test)
+    except InfrastructureError as error:
+        error.args = (f"{error}{_suggest_options(test)}",)
+        raise
+
+
+def enter_namespace(on: str) -> None:
+    """Start this whole program again as root of a user namespace, if the environment gains faults by that.
+
+    Only a command may call this, and before it resolves a plan or starts a worker.
+    """
+    environment = find_environment(on)(0, None)
+    if isinstance(environment, EntersNamespace):
+        environment.enter_namespace()
+
+
+# ── names and defaults ───────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def select(plan: Plan | Fields, *, system: System | None = None, workload: Workload | None = None) -> Selection:
+    """The first step of `resolve`, with the same arguments. The command line needs it to know which options exist.
+
+    Raises:
+        PlanError: A field or a name is unknown, or a field has the wrong type.
+    """
+    if isinstance(plan, Plan):
+        system = system or registry.load("systems", plan.system)
+    else:
+        name = system.name if system is not None else _choose_system(plan)
+        system = system or registry.load("systems", name)
+        names = {"system": name} if workload is None else {"system": name, "workload": workload.name}
+        plan = build_plan({**_find_defaults(system), **names, **plan})
+    assert system is not None
+    workload = workload or registry.load("workloads", plan.workload)
+    assert workload is not None
+    environment = find_environment(plan.on)
+
+    system_options = tuple(system.options)
+    if isinstance(system, OwnServer) or (isinstance(system, Product) and CLIENT.name in plan.options):
+        system_options = (*system_options, CLIENT)
+        if any(option.name == "cas" for option in workload.options):
+            # Few client programs support compare-and-set.
+            plan = msgspec.structs.replace(plan, options={"cas": False, **plan.options})
+    return Selection(
+        plan=plan,
+        system=system,
+        workload=workload,
+        environment=environment,
+        system_options=named_apart(system_options, system.name, workload.options),
+        environment_options=named_apart(environment.options, plan.on, [*workload.options, *system_options]),
+    )
+
+
+def _choose_system(fields: Fields) -> str:
+    """The system that the fields name. Commands or running servers without a name mean the user's own system."""
+    plan = build_plan(fields)
+    has_commands = CLIENT.name in plan.options or "server" in plan.options
+    if "system" not in fields and (has_commands or environment_traits(plan.on).attaches):
+        return OwnServer.name
+    return plan.system
+
+
+def _find_defaults(system: System) -> dict[str, Any]:
+    """The fields of a plan for which a system has defaults of its own."""
+    if not isinstance(system, Product):
+        return {}
+    defaults = {"nodes": system.nodes, **system.defaults}
+    if not isinstance(system, Simulated):
+        defaults["on"] = system.on
+    return defaults
+
+
+def _fill_in_options(selection: Selection) -> dict[str, Setting]:
+    known = {option.name: option for option in selection.options}
+    settings = {name: option.default for name, option in known.items()}
+    for name, value in selection.plan.options.items():
+        if name in known:
+            settings[name] = _check_option(known[name], value)
+        elif not find_environments_with(name):  # one plan file may have options for several environments
+            raise PlanError(f"The plan's option {name!r} is unknown.{nearest(name, known)}")
+    return settings
+
+
+def find_environments_with(option: str) -> list[str]:
+    """The names of the environments that have an option of this name."""
+    names = []
+    for name, kind in all_environments().items():
+        if any(each.name == option for each in kind.options):
+            names.append(name)
+    return sorted(names)
+
+
+def _count_machines(plan: Plan, kind: EnvironmentKind, *, nodes_are_set: bool) -> Plan:
+    """Make every machine that the options name a node, unless the plan says how many nodes it wants."""
+    environment = kind(plan.seed, None)
+    count = environment.count(plan.options) if isinstance(environment, Counted) else 0
+    if count and not nodes_are_set:
+        return msgspec.structs.replace(plan, nodes=count)
+    if count and kind.attaches and count != plan.nodes:
+        raise PlanError(f"--nodes is {plan.nodes}, but the cluster has {count}: leave out --nodes.")
+    return plan
+
+
+def _apply_commands(system: System, plan: Plan, workload: Workload) -> System:
+    """Return the system with the plan's `--server` and `--client` commands, if the plan has any."""
+    if isinstance(system, OwnServer):
+        system = system.with_plan(plan)
+    if isinstance(system, Product) and plan.options.get(CLIENT.name):
+        system = copy.copy(system)
+        system.options = (*system.options, CLIENT)
+        return with_client_programs(system, plan, workload)
+    return system
+
+
+def _choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
+    """The checkers that the plan names, else the workload's. A checker of both keeps the workload's settings."""
+    own = {checker.name: checker for checker in workload.checkers(plan)}
+    if not plan.checkers:
+        return tuple(own.values())
+    chosen = []
+    for checker in suites.named(plan.checkers):
+        # The checker of several session guarantees judges those that the plan names, not the workload's.
+        chosen.append(checker if hasattr(checker, "guarantees") else own.get(checker.name, checker))
+    return tuple(chosen)
+
+
+# ── refusals ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _check_option(option: Option, value: Setting) -> Setting:
+    """Return the value in the option's type, if the option can have it."""
+    name = option.name
+    if type(option.default) is float and type(value) is int:
+        value = float(value)
+    if type(value) is not type(option.default):
+        raise PlanError(f"The plan's option {name!r} must be of type {type(option.default).__name__}, not {value!r}.")
+    if option.choices and value not in option.choices:
+        raise PlanError(f"The plan's option {name!r} cannot be {value!r}.{nearest(str(value), option.choices)}")
+    if isinstance(value, int | float) and value > option.most:
+        raise PlanError(f"{flag(name)} can be at most {option.most:,}, not {value:,.12g}.")
+    if isinstance(value, int | float) and not value >= option.least:
+        raise PlanError(f"{flag(name)} must be at least {option.least:,}, not {value:,.12g}.")
+    return value
+
+
+def _check_numbers(plan: Plan) -> None:
+    # The comparisons are negated, so that they refuse NaN too.
+    for name in ABOVE_ZERO:
+        if not getattr(plan, name) > 0:
+            raise PlanError(f"The plan's {name} must be above zero, not {getattr(plan, name)!r}.")
+    if not plan.quiet_s >= 0:
+        raise PlanError(f"The plan's quiet_s must not be below zero, found {plan.quiet_s!r}.")
+    for name in (*ABOVE_ZERO, "quiet_s"):
+        most = MOST.get(name, int(LONGEST_S))
+        if (value := getattr(plan, name)) > most:
+            raise PlanError(f"{FLAGS[name]} can be at most {most:,}, not {value:,.12g}.")
+    for name in THRESHOLDS:
+        bound = getattr(plan.thresholds, name)
+        most_bound = 1 if name == "success_share_min" else LONGEST_S
+        if bound is not None and not 0 < bound <= most_bound:
+            raise PlanError(f"The plan's threshold {name} cannot be {bound!r}.")
+
+
+def _check_fit(test: Test) -> None:
+    """Refuse a test whose system, workload, checkers and faults don't go together."""
+    from splitbrain.workloads.protocol import Streamed
+
+    plan = test.plan
+    workload = test.workload
+    missing = sorted(workload.operations - test.system.operations)
+    if missing:
+        raise PlanError(
+            f"The {plan.workload} workload needs the operation {missing[0]}, which {plan.system} doesn't support."
+        )
+    if getattr(workload, "reads_ranges", False) and not getattr(test.system, "reads_ranges", False):
+        raise PlanError(f"The {plan.workload} workload needs range reads, which {plan.system} doesn't support.")
+    if plan.stop_on_violation and not isinstance(workload, Streamed):
+        raise PlanError(f"The {plan.workload} workload is only judged after the run: leave out --stop-on-violation.")
+    if plan.stop_on_violation and plan.checkers:
+        raise PlanError("--stop-on-violation watches the workload's own guarantees: leave out --checkers.")
+    if plan.checkers:
+        suites.require_fit(plan.checkers, workload.header(plan).model, workload.operations)
+    if isinstance(test.system, Product):
+        test.system.check_plan(plan)
+    validate_names(plan)
+    check_targets(plan, workload.operations)
+
+
+def _check_environment(test: Test) -> None:
+    """Refuse a test whose environment cannot run its system or inject its faults."""
+    plan = test.plan
+    if not test.environment.can_run(test.system):
+        raise PlanError(f"{plan.system} {test.environment.unsuitable}.")
+    environment = test.build_environment()
+    if plan.world and not isinstance(environment, ConfiguresWorld):
+        raise PlanError(f"A world can be chosen on sim only, and the plan is for {plan.on}.")
+    lacking: Mapping[str, str] = {}
+    if isinstance(environment, Tunable):
+        if (reason := environment.refused(plan.options)) is not None:
+            raise InfrastructureError(f"Cannot start the {plan.on} environment: {reason}.")
+        if plan.nemesis:
+            lacking = environment.lacking(plan.options)
+    validate_faults(plan, environment.faults | system_faults(test.system), lacking)
+    check_lists(plan, test.system, observed=test.environment.is_simulated)
+
+
+def _preflight(test: Test) -> None:
+    environment = test.build_environment()
+    if isinstance(environment, Preflighted):
+        environment.preflight()
+
+
+def _suggest_options(test: Test) -> str:
+    """A sentence with the options that would let this test run on this machine; "" if there are none."""
+    current = test.plan.on
+    kinds = test.plan.nemesis
+    others = [on for on, kind in all_environments().items() if on != current and not kind.attaches]
+    suggestions = []
+    elsewhere = next((on for on in others if _works(test, on, kinds)), None)
+    if elsewhere is not None:
+        suggestions.append(f"--on {elsewhere}")
+    if test.plan.faults is None:
+        # Fewer faults: here, or elsewhere if no environment has them all.
+        for on in [current] if elsewhere else [current, *others]:
+            if _works(test, on, ()):
+                fewer = ",".join(kind for kind in kinds if _works(test, on, (kind,))) or "none"
+                suggestions.append(f"--nemesis {fewer}" if on == current else f"--on {on} --nemesis {fewer}")
+                break
+    return f" This works here: {', or '.join(suggestions)}." if suggestions else ""
+
+
+def _works(test: Test, on: str, nemesis: Sequence[str]) -> bool:
+    plan = msgspec.structs.replace(test.plan, on=on, nemesis=tuple(nemesis))
+    changed = replace(test, plan=plan, environment=find_environment(on))
+    try:
+        _check_environment(changed)
+        _preflight(changed)
+    except SplitbrainError:
+        return False
+    return True

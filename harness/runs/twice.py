@@ -1,0 +1,35 @@
+"""Checks that a simulated run can be repeated. Without equal runs, nothing can be replayed or shrunk.
+
+Two runs of one plan differ if the system under test reads the real time or real randomness, or if the simulation has a
+bug.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from splitbrain.harness.environments.simulation.compare import compare
+from splitbrain.harness.runs.execute import execute, scratch_folder
+from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.judge import Failure, with_failure
+
+
+def run_again(first: FinishedRun) -> FinishedRun:
+    """Repeat a run that recorded everything. Return the first run; if the two differ, as a failed one."""
+    if first.recording is None or first.exact is None:  # it has failed already
+        return first
+    with scratch_folder() as folder:
+        second = execute(first.test, folder, record="everything")
+    if second.recording is None:
+        difference = f"The second one failed: {second.result.reason}"
+    elif (event := compare(first.recording, second.recording)) is not None:
+        difference = str(event)
+    elif first.digest != second.digest or first.history_digest != second.history_digest:
+        difference = "The events are equal, but not their content."
+    else:
+        difference = ""
+    first.run.log("run-twice", equal=not difference)
+    if not difference:
+        return first
+    failure = Failure("harness", f"Two runs of the same plan differ. {difference}")
+    return replace(first, result=with_failure(first.result, failure))
