@@ -45,12 +45,8 @@ demo: setup ## make two simulated runs: one is valid, one finds a violation
 	@echo "Both came out as they should: the first kept its promises, the second broke them and was caught."
 	@echo "The page of the second run: $$(cd store/latest && pwd -P)/report.html"
 
-test: lint type ## all checks that this machine can run; the end names each skipped test and why
-ifeq ($(ARGS),)
-	PYTHONHASHSEED=0 $(BIN)/python tests/everything.py
-else
-	$(PYTEST) $(ARGS)
-endif
+test: develop ## the fast tests
+	$(PYTEST) tests/fast -n auto $(ARGS)
 
 lint: develop ## ruff: rules and layout
 	$(BIN)/ruff check .

@@ -14,7 +14,7 @@ failure with the place where it hung, not a job that somebody has to end.
 
 In this process the budgets of checkers count processor time, unless the test is marked `real_time`.
 Property tests draw the same cases every time, and no clock decides whether they pass: a busy machine is no failure.
-With `make torture` the cases are fresh ones, as many as its time allows (torture.py).
+With `make torture` the cases are fresh ones, as many as its time allows (support/torture.py).
 """
 
 from __future__ import annotations
@@ -33,11 +33,10 @@ from pathlib import Path
 
 import hypothesis
 import pytest
-import torture
 
 from splitbrain.harness.base import clock, deadline
+from tests.support import ROOT, torture
 
-ROOT = Path(__file__).resolve().parents[1]
 PACKAGES = ("harness", "system_under_test", "checkers", "workloads", "reports")
 ENGINE_ANSWER_S = 10
 ENGINE_SOCKET = Path("/var/run/docker.sock")
@@ -266,3 +265,15 @@ def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
 def corpus() -> Path:
     """The folder of histories recorded by others; use it with the mark `corpus`."""
     return corpus_directory()
+
+
+@pytest.fixture(scope="session")
+def tickets(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A folder that installs the plug-in of examples/tickets, with its metadata, when it is on PYTHONPATH."""
+    folder = tmp_path_factory.mktemp("tickets")
+    source = folder / "source"
+    shutil.copytree(ROOT / "examples" / "tickets", source, ignore=shutil.ignore_patterns("__pycache__"))
+    code = "import sys, setuptools.build_meta as b; b.prepare_metadata_for_build_wheel(sys.argv[1])"
+    subprocess.run([sys.executable, "-c", code, str(folder)], cwd=source, check=True, capture_output=True, timeout=300)
+    shutil.copy(source / "tickets.py", folder / "tickets.py")
+    return folder

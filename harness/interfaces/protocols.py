@@ -7,7 +7,7 @@ Nothing here is subclassed: code asks for a capability (`Installable`, `Simulate
     Workload ─makes──▶ generator + checkers                                    (pure)
     Nemesis ──acts on fault interfaces, never on an environment
 
-Each interface has a real and a simulated implementation; tests/conformance runs the same tests on both.
+Each interface has a real and a simulated implementation; the same tests run on both.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The filter grammars of the pages, for the terminal. All words must match; `|` is or, `!` is not, quotes keep spaces.
 
-`assets/filter.js` and `assets/index.js` do the same in the browser; tests/ui/test_timeline.py compares the results.
+`assets/filter.js` and `assets/index.js` do the same in the browser; test_timeline.py compares the results.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ changes survive:
 - prefix: the first few changes survive, and the last of them may be torn.
 - ext4: like prefix, but the file may also have the size of a later change, padded with zeros. Real ext4 with
   `data=ordered` does this: a journal commit can record the new size before the bytes in the last block are written.
-  tests/conformance/test_power_loss.py compares the two.
+  tests/system/harness/environments/simulation/test_power_loss.py compares the two.
 - subset: each piece of each change survives independently. Gaps read as zeros.
 
 The world's `torn` says whether a write tears at a 512-byte sector boundary or at any byte. The pieces of `subset` are

@@ -1,0 +1,153 @@
+"""The verifier refuses certificates that are wrong in any one way."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+import pytest
+
+from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.protocol import Budget
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.randomness.streams import Random
+from tests.support.oracle.rechecked import verify
+from tests.support.oracle.registers import interleaved, random_events, random_shape
+
+
+def history(lines: list[tuple[int, str, str, Any]], **header: Any) -> History:
+    events = [Op(index, None, *line[:3], None, line[3]) for index, line in enumerate(lines)]
+    return History(Header(splitbrain=1, **{"model": "cas-register", "fail_cas": "mismatch", **header}), events)
+
+
+VALID = history(
+    [
+        (0, "invoke", "write", 1),
+        (1, "invoke", "read", None),
+        (0, "ok", "write", 1),
+        (1, "ok", "read", None),
+        (2, "invoke", "write", 2),
+        (2, "info", "write", 2),
+        (0, "invoke", "write", 3),
+        (0, "fail", "write", 3),
+        (0, "invoke", "read", None),
+        (0, "ok", "read", 1),
+    ]
+)
+
+
+def verify_order(order: Any, answer: Any = "valid") -> list[str]:
+    certificate = {"keys": [{"key": None, "order": order}]} if order is not None else {}
+    return verify(VALID, Verdict("linearizability", answer, certificate=certificate))
+
+
+@pytest.mark.parametrize("order", [[1, 0, 8], [1, 0, 8, 4]])
+def test_a_legal_order_is_confirmed_with_or_without_indeterminate_operations(order: list[int]) -> None:
+    assert verify_order(order) == []
+
+
+@pytest.mark.parametrize(
+    ("order", "problem"),
+    [
+        ([0, 1, 8], "cannot have found the state 1"),
+        ([1, 0], "leaves out event 8"),
+        (None, "leaves out event 0"),
+        ([1, 0, 4, 8], "cannot have found the state 2"),
+        ([1, 0, 8, 8], "twice"),
+        ([1, 0, 6, 8], "may have happened"),
+        ([1, 0, 2, 8], "may have happened"),
+        ([1, 4, 0, 8, 99], "may have happened"),
+    ],
+)
+def test_an_order_that_is_wrong_is_refused(order: list[int] | None, problem: str) -> None:
+    [message] = verify_order(order)
+    assert problem in message
+
+
+def test_an_order_against_real_time_is_refused() -> None:
+    recorded = history(
+        [(0, "invoke", "write", 1), (0, "ok", "write", 1), (1, "invoke", "write", 2), (1, "ok", "write", 2)]
+    )
+    entry = {"key": None, "order": [2, 0]}
+    [message] = verify(recorded, Verdict("linearizability", "valid", certificate={"keys": [entry]}))
+    assert message.endswith("puts event 2 before an operation that had ended at event 1.")
+
+
+def test_an_order_of_a_key_that_is_not_there_is_refused() -> None:
+    entries = [{"key": None, "order": [1, 0, 8]}, {"key": "x", "order": []}]
+    [message] = verify(VALID, Verdict("linearizability", "valid", certificate={"keys": entries}))
+    assert "the history has no key" in message
+
+
+def test_an_unknown_verdict_needs_no_certificate() -> None:
+    assert verify_order(None, "unknown") == []
+
+
+def test_an_invalid_verdict_without_an_anomaly_is_refused() -> None:
+    assert verify_order(None, "invalid") == ["it shows no anomaly."]
+
+
+@pytest.mark.parametrize(
+    ("rule", "ops"),
+    [
+        ("unwritten-value", [8]),
+        ("double-cas", [8, 1]),
+        ("cas-cycle", [8]),
+        ("chain-order", [0, 8]),
+        ("chain-order", [1, 8]),
+        ("blocks", [None, 0, 0, 8]),
+        ("blocks", [0, 8, 0, 8]),
+        ("no-such-rule", [8]),
+        ("unwritten-value", [4]),
+        ("unwritten-value", [6]),
+    ],
+)
+def test_an_anomaly_in_a_valid_history_is_refused(rule: str, ops: list[int | None]) -> None:
+    shown = tuple(index for index in ops if index is not None)
+    anomaly = Anomaly("x", "linearizability", "x", None, shown, shown[-1], rule=rule, certificate={"ops": ops})
+    assert len(verify(VALID, Verdict("linearizability", "invalid", anomalies=(anomaly,)))) == 1
+
+
+@pytest.mark.parametrize(("since", "until"), [(0, 9), (1, 9), (8, 9), (0, 3)])
+def test_a_search_witness_in_a_valid_history_is_refused(since: int, until: int) -> None:
+    certificate = {"ops": [8], "since": since, "until": until}
+    anomaly = Anomaly("x", "linearizability", "x", None, (8,), 8, rule="search", certificate=certificate)
+    assert len(verify(VALID, Verdict("linearizability", "invalid", anomalies=(anomaly,)))) == 1
+
+
+def test_a_verdict_that_claims_nothing_is_left_alone() -> None:
+    assert verify(VALID, Verdict("statistics", "valid")) == []
+
+
+def broken_history(seed: int) -> tuple[History, Verdict]:
+    random = Random(seed)
+    parts = [random_events(random, random_shape(random, True, "mismatch"), None) for _ in range(40)]
+    recorded = History(Header(splitbrain=1, model="cas-register", fail_cas="mismatch"), interleaved(random, parts))
+    return recorded, Linearizability().check(recorded, Budget())
+
+
+def test_no_proof_holds_once_its_operations_are_indeterminate() -> None:
+    """Without responses there is no evidence, so the verifier must refuse the proof."""
+    weakened = 0
+    for seed in range(20):
+        recorded, verdict = broken_history(seed)
+        for anomaly in verdict.anomalies:
+            alone = msgspec.structs.replace(verdict, anomalies=(anomaly,))
+            assert verify(recorded, alone) == []
+            assert len(verify(without_answers(recorded, anomaly), alone)) == 1
+            weakened += 1
+    assert weakened > 100
+
+
+def without_answers(recorded: History, anomaly: Anomaly) -> History:
+    """Make every operation on the anomaly's key indeterminate."""
+    processes = {op.process for op in recorded.events if op.key == anomaly.key}
+    return History(
+        recorded.header,
+        [
+            msgspec.structs.replace(op, type="info") if op.process in processes and op.type != "invoke" else op
+            for op in recorded.events
+        ],
+    )

@@ -1,0 +1,279 @@
+"""The verdict, anomaly, explanation and certificate for small hand-written register histories."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.protocol import Budget
+from splitbrain.harness.base.errors import HistoryError
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.verdict import Anomaly, Verdict
+from tests.support.oracle.rechecked import verify
+
+Line = tuple[Any, ...]
+
+
+def history(lines: list[Line], **header: Any) -> History:
+    """Lines are (process, type, f, value[, error]), with the key before the process where there are several."""
+    events = []
+    for index, line in enumerate(lines):
+        key, line = (line[0], line[1:]) if isinstance(line[0], str) else (None, line)
+        process, kind, f, value, *error = line
+        events.append(Op(index, None, process, kind, f, key, value, error=error[0] if error else None))
+    return History(Header(splitbrain=1, **{"model": "cas-register", "fail_cas": "returned", **header}), events)
+
+
+def judge(lines: list[Line], **header: Any) -> Verdict:
+    recorded = history(lines, **header)
+    verdict = Linearizability().check(recorded, Budget())
+    assert verify(recorded, verdict) == []
+    return verdict
+
+
+def only_anomaly(lines: list[Line], **header: Any) -> Anomaly:
+    verdict = judge(lines, **header)
+    assert verdict.answer == "invalid"
+    [anomaly] = verdict.anomalies
+    assert anomaly.guarantee == "linearizability"
+    assert anomaly.culprit in anomaly.ops
+    return anomaly
+
+
+def operation(process: int, f: str, value: Any, kind: str = "ok") -> list[Line]:
+    """Both events of an operation that overlaps no other."""
+    return [(process, "invoke", f, None if f == "read" else value), (process, kind, f, value)]
+
+
+# ── valid histories ──────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def test_an_empty_history_is_valid() -> None:
+    assert judge([]).answer == "valid"
+
+
+def test_a_read_of_the_initial_value_is_right() -> None:
+    assert judge(operation(0, "read", None)).answer == "valid"
+    assert judge(operation(0, "read", 7), initial=7).answer == "valid"
+    assert judge(operation(0, "read", None), initial=7).answer == "invalid"
+
+
+def test_operations_that_overlap_may_take_effect_in_any_order() -> None:
+    lines = [(0, "invoke", "write", 1), (1, "invoke", "write", 2), (0, "ok", "write", 1), (1, "ok", "write", 2)]
+    assert judge(lines + operation(2, "read", 1)).answer == "valid"
+    assert judge(lines + operation(2, "read", 2)).answer == "valid"
+
+
+def test_an_indeterminate_write_may_take_effect_much_later() -> None:
+    lines = operation(0, "write", 1) + operation(1, "write", 2, "info") + operation(2, "read", 1)
+    assert judge(lines + operation(2, "read", 2)).answer == "valid"
+    assert judge(lines).answer == "valid"
+
+
+def test_an_unfinished_operation_counts_as_indeterminate() -> None:
+    lines = [(0, "invoke", "write", 1), *operation(1, "read", None), *operation(1, "read", 1)]
+    assert judge(lines).answer == "valid"
+
+
+def test_an_unanswered_read_is_ignored() -> None:
+    assert (
+        judge(operation(0, "write", 1) + operation(1, "read", 5, "info") + operation(2, "read", 6, "fail")).answer
+        == "valid"
+    )
+
+
+def test_the_certificate_orders_every_key_by_invocations() -> None:
+    lines = [("x", *line) for line in operation(0, "write", 1) + operation(0, "read", 1)] + [
+        ("y", 1, "invoke", "write", 1)
+    ]
+    verdict = judge(lines)
+    assert verdict.certificate == {"keys": [{"key": "x", "order": [0, 2]}, {"key": "y", "order": []}]}
+    assert verdict.summary == "All 2 keys are linearizable."
+    assert (verdict.counts["keys"], verdict.counts["keys_decided"], verdict.counts["operations"]) == (2, 2, 3)
+
+
+def test_values_are_told_apart_as_json_tells_them_apart() -> None:
+    assert judge(operation(0, "write", 1) + operation(1, "read", 1.0)).answer == "invalid"
+    assert judge(operation(0, "write", True) + operation(1, "read", 1)).answer == "invalid"
+    assert judge(operation(0, "write", [1, {"a": 2}]) + operation(1, "read", [1, {"a": 2}])).answer == "valid"
+
+
+# ── violations and their explanations ────────────────────────────────────────────────────────────────────────────────
+
+
+def test_a_stale_read_is_named_with_the_write_that_it_missed() -> None:
+    anomaly = only_anomaly(operation(0, "write", 1) + operation(1, "write", 2) + operation(2, "read", 1))
+    assert anomaly.name == "stale-read"
+    assert anomaly.ops == (0, 2, 4)
+    assert anomaly.culprit == 4
+    assert anomaly.before == "null"
+    sentence = "p2 read 1 after p1 had written 2, but p0 had written 1 before that, and each value was written once."
+    assert anomaly.sentence.startswith(sentence)
+
+
+def test_a_write_that_reappears_may_be_the_retry_of_a_client() -> None:
+    """If somebody sees the newer value afterwards, the write was not applied again: then the read was stale."""
+    retried = "Either that read was stale, or the write of 1 was applied again, as when a client retries by itself."
+    story = operation(0, "write", 1) + operation(1, "write", 2) + operation(2, "read", 2)
+    assert only_anomaly(story + operation(2, "read", 1)).sentence.endswith(retried)
+    assert retried not in only_anomaly(story + operation(2, "read", 1) + operation(2, "read", 2)).sentence
+    assert retried not in only_anomaly(operation(1, "write", 2) + operation(2, "read", None)).sentence
+
+
+def test_a_stale_read_of_the_initial_value() -> None:
+    anomaly = only_anomaly(operation(0, "write", 1) + operation(1, "read", 1) + operation(2, "read", None))
+    assert (anomaly.name, anomaly.rule, anomaly.culprit) == ("stale-read", "blocks", 4)
+    assert "p2 read null after p0 had written 1" in anomaly.sentence
+
+
+def test_two_readers_that_see_two_writes_in_different_orders() -> None:
+    lines = [(0, "invoke", "write", 1), (1, "invoke", "write", 2)]
+    lines += operation(2, "read", 1) + operation(2, "read", 2) + operation(3, "read", 1)
+    assert only_anomaly(lines).ops == (0, 1, 2, 4, 6)
+
+
+def test_a_read_from_the_future() -> None:
+    anomaly = only_anomaly(operation(0, "read", 1) + operation(1, "write", 1))
+    assert (anomaly.name, anomaly.culprit) == ("future-read", 0)
+    assert anomaly.sentence == "p0 read 1 before p1 began to write 1."
+
+
+def test_a_value_from_nowhere_and_one_that_failed() -> None:
+    assert only_anomaly(operation(0, "read", 9)).sentence == "p0 read 9, but 9 was never written."
+    aborted = only_anomaly(operation(0, "write", 9, "fail") + operation(1, "read", 9))
+    assert aborted.name == "aborted-read"
+    assert aborted.sentence == "p1 read 9, although p0's write of 9 had failed."
+    changed = only_anomaly(operation(0, "cas", [3, 9], "fail") + operation(1, "read", 9))
+    assert (changed.name, changed.rule, changed.ops) == ("aborted-read", "unwritten-value", (0, 2))
+    assert changed.sentence == "p1 read 9, although p0's change to 9 had failed."
+
+
+def test_a_lost_update_is_two_changes_of_the_same_value() -> None:
+    anomaly = only_anomaly(operation(0, "write", 1) + operation(1, "cas", [1, 2]) + operation(2, "cas", [1, 3]))
+    assert (anomaly.name, anomaly.rule) == ("lost-update", "double-cas")
+    assert anomaly.ops == (0, 2, 4)
+    assert anomaly.sentence.startswith("p1 changed 1 to 2 and p2 changed 1 to 3. The value was 1 only once")
+
+
+def test_changes_that_need_each_other() -> None:
+    lines = [(0, "invoke", "cas", [1, 2]), (1, "invoke", "cas", [2, 1]), (0, "ok", "cas", [1, 2])]
+    assert only_anomaly([*lines, (1, "ok", "cas", [2, 1])]).rule == "cas-cycle"
+
+
+def test_a_read_of_a_value_that_was_changed_before() -> None:
+    anomaly = only_anomaly(operation(0, "write", 1) + operation(1, "cas", [1, 2]) + operation(2, "read", 1))
+    assert (anomaly.name, anomaly.rule, anomaly.culprit) == ("stale-read", "chain-order", 4)
+    assert anomaly.sentence == "p2 still read 1 after p1 had changed 1 to 2."
+
+
+def test_an_indeterminate_write_that_was_seen_cannot_vanish() -> None:
+    lines = operation(0, "write", 1, "info") + operation(1, "read", 1) + operation(2, "read", None)
+    assert only_anomaly(lines).name == "stale-read"
+
+
+def test_repeated_values_are_judged_by_search() -> None:
+    lines = (
+        operation(0, "write", 1)
+        + operation(0, "write", 2)
+        + operation(0, "write", 1)
+        + operation(0, "write", 2)
+        + operation(1, "read", 1)
+    )
+    anomaly = only_anomaly(lines)
+    assert (anomaly.rule, anomaly.ops, anomaly.before) == ("search", (6, 8), "1")
+    assert anomaly.sentence.startswith("p1 read 1 after p0 had written 2, and nothing made it 1 in between. Either ")
+
+
+def test_a_proof_by_search_holds_only_what_it_needs() -> None:
+    busy = [line for value in (3, 4, 3, 4) for line in operation(0, "write", value) + operation(0, "read", value)]
+    lines = [*busy, (0, "invoke", "write", 1), (1, "invoke", "write", 2)]
+    lines += operation(2, "read", 1) + operation(2, "read", 2) + operation(2, "read", 1)
+    anomaly = only_anomaly(lines)
+    assert anomaly.ops == (18, 20, 22)
+    assert anomaly.before == "4 or 1 or 2"
+
+
+# ── refused changes ──────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def refused(value: list[Any], error: str = "mismatch") -> list[Line]:
+    return [(5, "invoke", "cas", value[:2]), (5, "fail", "cas", value, error)]
+
+
+def test_the_header_defines_the_meaning_of_a_refusal() -> None:
+    lines = operation(0, "write", 1) + refused([1, 2])
+    assert judge(lines, fail_cas="drop").answer == "valid"
+    assert judge(lines, fail_cas="mismatch").answer == "invalid"
+    assert judge(lines, fail_cas="returned").answer == "invalid"
+
+
+def test_a_refusal_for_another_reason_is_ignored() -> None:
+    assert judge(operation(0, "write", 1) + refused([1, 2], "not-leader: n2"), fail_cas="mismatch").answer == "valid"
+
+
+def test_a_refusal_that_returns_the_state_is_a_read() -> None:
+    assert judge(operation(0, "write", 1) + refused([7, 2, 1])).answer == "valid"
+    anomaly = only_anomaly(operation(0, "write", 1) + operation(0, "write", 3) + refused([7, 2, 1]))
+    assert anomaly.name == "stale-read"
+    assert anomaly.sentence.startswith("p5 found 1 after p0 had written 3")
+
+
+def test_a_refusal_that_returns_the_expected_state_is_a_violation() -> None:
+    anomaly = only_anomaly(operation(0, "write", 1) + refused([1, 2, 1]))
+    assert anomaly.sentence == "p5 was refused a change from 1, but the answer was 1."
+
+
+# ── other models, and what is not a register ─────────────────────────────────────────────────────────────────────────
+
+
+def test_a_mutex_is_held_by_one_at_a_time() -> None:
+    right = operation(0, "acquire", None) + operation(0, "release", None) + operation(1, "acquire", None)
+    assert judge(right, model="mutex").answer == "valid"
+    anomaly = only_anomaly(operation(0, "acquire", None) + operation(1, "acquire", None), model="mutex")
+    assert anomaly.sentence.startswith("p1 acquired the mutex after p0 had acquired the mutex")
+
+
+def test_an_operation_that_the_model_lacks_is_refused() -> None:
+    with pytest.raises(HistoryError, match="Event 0 asks for 'append'; the model register has read, write, cas"):
+        judge(operation(0, "append", 1), model="register")
+    with pytest.raises(HistoryError, match=r"Event 0: a cas wants \[old, new\], found 3"):
+        judge(operation(0, "cas", 3))
+
+
+def test_a_model_that_is_not_known_leaves_the_verdict_open() -> None:
+    verdict = Linearizability().check(history(operation(0, "fly", 1), model="bird"), Budget())
+    assert verdict.answer == "unknown"
+    assert verdict.reason.startswith("This checker knows the models cas-register, counter, fenced-lock, grow-set, kv,")
+    assert verdict.reason.endswith("; the history is of a bird.")
+
+
+def test_the_model_given_wins_over_the_header() -> None:
+    recorded = history(operation(0, "acquire", None), model="")
+    assert Linearizability("mutex").check(recorded, Budget()).answer == "valid"
+
+
+# ── budget ───────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def test_past_its_budget_the_checker_says_what_it_did_not_decide() -> None:
+    ticks = iter(range(0, 10**15, 10**9))
+    lines = [(key, *line) for key in "abcdef" for line in operation(0, "write", 1) + operation(0, "write", 1)]
+    verdict = Linearizability().check(history(lines), Budget(seconds=8.5, now_ns=lambda: next(ticks)))
+    assert verdict.answer == "unknown"
+    assert verdict.certificate == {}
+    assert verdict.counts["keys_decided"] < 6
+    assert verdict.reason.startswith("The budget of 8.5 s was spent: ")
+    assert "(2 operations, 0 of them indeterminate)" in verdict.reason
+
+
+def test_a_violation_counts_even_if_the_budget_ends_elsewhere() -> None:
+    ticks = iter([0, *[1] * 4, *[10**15] * 100])
+    lines = [("bad", *line) for line in operation(0, "read", 9)]
+    lines += [(key, *line) for key in "abc" for line in operation(0, "write", 1) + operation(0, "write", 1)]
+    verdict = Linearizability().check(history(lines), Budget(seconds=1, now_ns=lambda: next(ticks)))
+    assert verdict.answer == "invalid"
+    assert verdict.counts["keys_decided"] == 1
+    assert "1 of 4 keys were decided" in verdict.reason

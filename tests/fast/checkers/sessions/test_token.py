@@ -1,0 +1,128 @@
+"""Nodes that ignore a token or overstate their progress are found, explained and verified."""
+
+from random import Random
+
+import msgspec
+
+from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.sessions import Token
+from splitbrain.harness.history.verdict import Anomaly, Verdict
+from tests.support.made_histories import Story
+from tests.support.oracle.rechecked import verify
+
+
+def judge(story):
+    history = story.history()
+    verdict = Token().check(history, Budget(10))
+    assert verify(history, verdict) == []
+    return verdict
+
+
+def read(story, value, version, applied, token=None):
+    begin = story.event(2, "invoke", "read")
+    story.event(2, "ok", "read", value, version=version, applied=applied, token=token, node="n3")
+    return begin
+
+
+def test_a_node_that_answers_before_it_has_reached_the_token_ignores_it():
+    story = Story()
+    story.write(1, 5, (1, 4))
+    culprit = read(story, 5, (1, 4), (1, 8), token=(1, 9))
+    (anomaly,) = judge(story).anomalies
+    assert (anomaly.name, anomaly.culprit) == ("token-ignored", culprit)
+    assert anomaly.sentence == "At k, n3 answered a read that carried the token 1.9 when it was only at 1.8."
+
+
+def test_a_node_that_returns_less_than_it_says_it_has_is_dishonest():
+    story = Story()
+    story.write(1, 5, (1, 4))
+    newer = story.write(1, 6, (1, 7))
+    culprit = read(story, 5, (1, 4), (1, 9), token=(1, 7))
+    (anomaly,) = judge(story).anomalies
+    assert (anomaly.name, anomaly.ops) == ("token-dishonest", (newer, culprit))
+    assert anomaly.sentence == (
+        "At k, n3 said that it was at 1.9, but returned 5 (1.4), although the key was written at 1.7."
+    )
+
+
+def test_a_lagging_node_that_says_so_is_honest():
+    story = Story()
+    story.write(1, 5, (1, 4))
+    story.write(1, 6, (1, 7))
+    read(story, 5, (1, 4), (1, 6), token=(1, 5))
+    read(story, None, (0, 0), (1, 3))
+    verdict = judge(story)
+    assert (verdict.answer, verdict.counts["reads_with_token"], verdict.counts["reads_with_applied"]) == ("valid", 1, 2)
+
+
+def test_reads_without_a_token_are_not_judged():
+    story = Story()
+    story.write(1, 5, (1, 4))
+    story.read(1, 5, (1, 4))
+    read(story, None, (0, 0), (1, 9))
+    assert judge(story).answer == "unknown"
+
+
+def test_an_indeterminate_write_counts_once_it_has_been_read():
+    story = Story()
+    story.write(1, 6, end="info")
+    read(story, 6, (1, 7), (1, 7))
+    read(story, None, (0, 0), (1, 9), token=(1, 7))
+    assert judge(story).anomalies[0].name == "token-dishonest"
+
+
+def test_many_random_reads_are_judged_as_the_definition_says():
+    random = Random(5)
+    violations = 0
+    for _ in range(3000):
+        story, versions = Story(), {}
+        for index in range(1, 2 + int(random.random() * 4)):
+            versions[index] = (1 + index // 3, index)
+            story.write(1, index, versions[index])
+        bad = set()
+        for _ in range(2):
+            value = int(random.random() * (len(versions) + 1)) or None
+            applied, token = ((1 + n // 3, n) for n in (2 + int(random.random() * 4), int(random.random() * 4)))
+            begin = read(story, value, versions.get(value, (0, 0)), applied, token)
+            newest = max((v for v in versions.values() if v <= applied), default=(0, 0))
+            if applied < token or newest > versions.get(value, (0, 0)):
+                bad.add(begin)
+        assert {anomaly.culprit for anomaly in judge(story).anomalies} == bad
+        violations += bool(bad)
+    assert 500 < violations < 2990
+
+
+def test_the_verifier_refuses_false_claims():
+    story = Story()
+    write = story.write(1, 5, (1, 4))
+    honest = read(story, 5, (1, 4), (1, 9), token=(1, 9))
+    history = story.history()
+
+    def problems(rule, **certificate):
+        anomaly = Anomaly(rule, "token", "", rule=rule, certificate=certificate)
+        return verify(history, Verdict("token", "invalid", anomalies=(anomaly,)))
+
+    assert "is not token-ignored" in problems("token-ignored", read=honest)[0]
+    assert "is not token-dishonest" in problems("token-dishonest", read=honest, write=write)[0]
+    assert "is not token-ignored" in problems("token-ignored", read=write)[0]
+    assert "is not guess" in problems("guess", read=honest)[0]
+    assert "cannot be read" in problems("token-ignored")[0]
+    assert verify(history, Verdict("token", "invalid")) == ["it shows no anomaly."]
+    valid = Token().check(history, Budget(10))
+    assert "not 7" in verify(history, msgspec.structs.replace(valid, certificate={"reads": 7}))[0]
+    story.write(1, 6, (1, 6))
+    assert "older than its node had" in verify(story.history(), valid)[0]
+    read(story, 6, (1, 6), (1, 8), token=(1, 9))
+    both = msgspec.structs.replace(valid, certificate={"reads": 2})
+    assert "before its token" in verify(story.history(), both)[0]
+
+
+def test_a_read_of_true_is_no_read_of_the_initial_value_1():
+    story = Story()
+    read(story, True, (1, 7), (1, 7))
+    read(story, 1, (0, 0), (1, 9), token=(1, 7))
+    story.header = msgspec.structs.replace(story.header, initial=1)
+    history = story.history()
+    verdict = Token().check(history, Budget(10))
+    assert [anomaly.name for anomaly in verdict.anomalies] == ["token-dishonest"]
+    assert verify(history, verdict) == []

@@ -1,0 +1,331 @@
+"""Hand-written and larger histories whose values repeat: levels, witnesses, the budget and the streaming checker."""
+
+import re
+from itertools import count
+from random import Random
+
+import pytest
+from msgspec.structs import replace
+
+from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.transactions import Transactions, registers, stream
+from splitbrain.checkers.transactions.facts import Facts
+from splitbrain.checkers.transactions.table import table_of
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.levels import BY_NAME, LEVELS
+from splitbrain.harness.history.op import Op
+from splitbrain.reports.story.examples import choose
+from splitbrain.reports.story.kinds import kind_of
+from splitbrain.reports.story.links import transaction_names
+from tests.support.oracle.rechecked import verify
+
+HEADER = Header(1, "transactions")
+CASES = {
+    "the same value twice": ("0 ok wx1; 0 ok wx1; 1 ok rx1", ""),
+    "overwritten twice": ("0 ok wx1; 0 ok wx2; 1 ok wx2; 2 ok rx1", "strong-snapshot-isolation"),
+    "an own write hides others": ("0 ok wx1; 1 ok wx1 rx1; 2 ok wx2 rx1", "read-committed snapshot-isolation"),
+    "indeterminate and late": ("0 info wx1 wy1; 1 ok wx2; 2 ok rx1; 2 ok ry1", ""),
+    "indeterminate and seen in part": ("0 info wx1 wy1; 2 ok rx1; 2 ok ry", "causal"),
+    "failed, but another wrote the same": ("0 fail wx1; 1 ok wx1; 2 ok rx1", ""),
+    "write skew": ("0 ok rx wy1 | 1 ok ry wx1", "serializable"),
+    "lost update": ("0 ok rx wx1 | 1 ok rx wx1", "parallel-snapshot-isolation snapshot-isolation"),
+    "fractured read": ("0 ok wx1 wy1; 1 ok wx2 wy2; 2 ok rx2 ry1", "read-atomic snapshot-isolation"),
+    "fractured read, healed by a third": ("0 ok wx1 wy1; 1 ok wx2 wy2; 3 ok wy1; 2 ok rx2 ry1", ""),
+    "long fork": ("0 ok wx1 | 1 ok wy1 | 2 ok rx1 ry | 3 ok rx ry1", "snapshot-isolation"),
+}
+"""A history, and the weakest levels that it breaks."""
+
+
+def parse(text):
+    """Parse "0 ok wx1; 1 ok rx1 | 2 ok rx": process, outcome, steps. Transactions joined by | overlap."""
+    events = []
+    for group in text.split(";"):
+        txns = [txn.split() for txn in group.split("|")]
+        for is_invocation in (True, False):
+            for process, outcome, *words in txns:
+                steps = [[word[0], word[1], int(word[2:]) if word[2:] else None] for word in words]
+                events.append(
+                    Op(len(events), None, int(process), "invoke" if is_invocation else outcome, "txn", None, steps)
+                )
+    return events
+
+
+def simulate(seed, length, indeterminate):
+    """Return the history of four clients of a correct store; a share of the answers is lost."""
+    random, state, running, events, processes = Random(seed), {}, {}, [], [0, 1, 2, 3]
+    while length or running:
+        client = random.randrange(4)
+        steps, results = running.pop(client, (None, None))
+        if results:
+            outcome, value = ("ok", results) if random.random() > indeterminate else ("info", steps)
+            events.append(Op(len(events), None, processes[client], outcome, "txn", None, value))
+            processes[client] += 4 * (outcome == "info")
+        elif steps:
+            running[client] = steps, []
+            for f, key, value in steps:
+                state |= {key: value} if f == "w" else {}
+                running[client][1].append([f, key, state.get(key)])
+        elif length:
+            length -= 1
+            fs = random.choices("rw", k=random.randint(1, 3))
+            steps = [[f, random.choice("xyz"), random.randint(1, 4) if f == "w" else None] for f in fs]
+            running[client] = steps, None
+            events.append(Op(len(events), None, processes[client], "invoke", "txn", None, steps))
+    return events
+
+
+def judge(events, level="", initial=None):
+    history = History(replace(HEADER, initial=initial), events)
+    verdict = Transactions(level).check(history, Budget(60))
+    assert verify(history, verdict) == []
+    return verdict
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_a_case_breaks_exactly_its_levels(name):
+    text, weakest = CASES[name]
+    for level in LEVELS:
+        is_broken = any(level.implies(BY_NAME[other]) for other in weakest.split())
+        assert judge(parse(text), level.name).answer == ("invalid" if is_broken else "valid"), level
+
+
+@pytest.mark.parametrize("seed", [267, 336, 589])
+def test_the_order_respects_paths_between_two_indeterminate_transactions(seed):
+    assert judge(simulate(seed, 25, 0.4)).answer == "valid"
+
+
+def test_a_witness_keeps_a_write_conflict_on_a_key_that_nobody_reads():
+    events = parse("0 ok wa1; 0 ok wa1; 0 ok ra1; 1 ok rx wy1 wz1 | 2 ok ry wx1 wz1")
+    (anomaly,) = judge(events, "snapshot-isolation").anomalies
+    assert anomaly.ops == (6, 7)
+    assert anomaly.sentence.count("wrote z = 1") == 2
+
+
+def test_unique_values_are_decided_where_there_are_too_many_pairs_of_versions():
+    writes = "".join(f"0 ok wx{value};" for value in range(1, 2_100))
+    assert judge(parse(writes + "1 ok rx2099")).answer == "valid"
+    (anomaly,) = judge(parse(writes + "1 ok rx2098")).anomalies
+    assert anomaly.sentence.startswith("T3 read x = 2098. Only T1 wrote 2098, and T2 overwrote it with 2099")
+
+
+@pytest.mark.parametrize("level", ["causal", "parallel-snapshot-isolation"])
+def test_an_indeterminate_transaction_does_not_see_later_ones_of_its_session(level):
+    write_skew = "2 ok ra wb1 | 3 ok rb wa1"  # so that no serial order answers the question
+    events = parse(f"1 ok rz; 1 ok rz; 1 ok wx1; 1 ok rx; 0 info wx; 0 ok wy1 | 1 ok ry; {write_skew}")
+    assert judge(events, level).answer == "valid"
+
+
+def test_read_atomic_follows_the_session_through_a_transaction_that_was_also_read():
+    session = "0 ok wz1; 0 ok wz1; 0 ok wx2; 0 ok wy1; 0 ok ry1 rx1"
+    events = parse(f"1 ok wx1; 2 ok wx1; {session}; 3 ok ra wb1 | 4 ok rb wa1")
+    assert judge(events, "read-atomic").answer == "valid"
+
+
+REPEATS = "9 ok wq1; 9 ok wq1; 9 ok rq1;"
+"""Harmless transactions with a repeated value."""
+
+
+@pytest.mark.parametrize(
+    ("text", "level", "name"),
+    [
+        ("0 ok rx1 wx1", "", "future-read"),
+        ("0 ok wx1 wx2; 1 ok rx1", "serializable", "G1b"),
+        ("0 ok wx1 ry1 | 1 ok wy1 rx1", "serializable", "G1c"),
+        ("0 ok wx1 wy1 | 1 ok rx1 ry", "", "non-monotonic-read"),
+        ("0 ok wx1 wy1 | 1 ok rx1 ry", "serializable", "G-single"),
+        ("0 ok rx wx1 | 1 ok rx wx2", "serializable", "lost-update"),
+        ("0 ok rx wx1 | 1 ok rx wx2", "", "lost-update"),
+        (CASES["long fork"][0], "serializable", "G-nonadjacent"),
+    ],
+)
+def test_a_repeated_value_elsewhere_does_not_rename_an_anomaly(text, level, name):
+    assert [judge(parse(before + text), level).anomalies[0].name for before in ("", REPEATS)] == [name, name]
+
+
+def test_a_witness_lists_reads_in_the_order_in_which_they_ran():
+    (anomaly,) = judge(parse(REPEATS + "0 ok wx1 wy1 | 1 ok ry1 rx"), "read-committed").anomalies
+    assert "T2 read y = 1 and read x = null." in anomaly.sentence
+
+
+def test_a_repeated_value_beside_a_list_says_why_it_is_not_judged():
+    verdict = judge(in_turn(["append", "y", 1], ["w", "x", 1], ["w", "x", 1], ["r", "x", 1]))
+    assert verdict.reason.endswith("values may repeat only in a history without lists.")
+
+
+def test_write_skew_is_named():
+    (anomaly,) = judge(parse("0 ok wx1 wy1; 0 ok wx1 wy1; 1 ok rx1 wy2 | 2 ok ry1 wx2")).anomalies[:1]
+    assert "This is write skew" in anomaly.sentence
+
+
+def test_a_stale_read_with_many_writers_names_only_the_one_that_overwrote_them():
+    (anomaly,) = judge(parse("0 ok wx1; 0 ok wx1; 0 ok wx1; 0 ok wx2; 1 ok rx1")).anomalies
+    assert anomaly.sentence.startswith("T2 read x = 1. Every write of 1 ended before T1 or began after this read")
+
+
+@pytest.mark.parametrize(
+    ("f", "query", "asked"), [("rp", [">", 5], "with a value > 5"), ("rr", ["a", "b"], "from a to b")]
+)
+def test_a_row_that_a_scan_did_not_ask_for_breaks_every_level(f, query, asked):
+    verdict = judge(in_turn(["w", "x", 1], [f, query, {"x": 1}]))
+    (anomaly,) = verdict.anomalies
+    assert (anomaly.name, anomaly.guarantee) == ("stray-row", "read-uncommitted")
+    assert anomaly.sentence.endswith(f"read x = 1, but it had asked only for keys {asked}.")
+    assert verify(History(HEADER, in_turn(["w", "x", 1], ["rp", ["<", 5], {"x": 1}])), verdict)
+
+
+@pytest.mark.parametrize(
+    ("initial", "steps", "wrong"),
+    [
+        ({"x": 1, "y": "b"}, [["r", "x", 1], ["r", "z", None], ["r", "y", "b"]], 1),
+        ({"7": 1}, [["r", 7, 1]], None),
+        ({"x": {"a": 1}}, [["r", "x", {"a": 1}]], 1),
+        ({"x": 1, "y": 9}, [["rp", [">", 5], {"y": 9}]], {}),
+        ({"x": [1], "y": [2, 3]}, [["r", "x", [1]], ["append", "y", 4], ["r", "y", [2, 3, 4]]], [1, 3, 4]),
+    ],
+)
+def test_each_key_starts_with_its_own_value(initial, steps, wrong):
+    assert judge(in_turn(*steps), initial=initial).answer == "valid"
+    assert judge(in_turn(*steps[:-1], [*steps[-1][:2], wrong]), initial=initial).answer == "invalid"
+
+
+@pytest.mark.parametrize("values", [(1, 2), (1, 1, 2)])
+def test_a_key_may_look_like_the_companion_of_a_predicate(values):
+    key = {"key": "x", "is": []}
+    assert judge(in_turn(*(["w", key, value] for value in values), ["r", key, 1])).anomalies[0].key == key
+
+
+def test_the_smaller_of_two_violations_is_the_witness():
+    skew, ring = "0 ok rx wy1 | 1 ok ry wx1", "2 ok ra wb1 | 3 ok rb wc1 | 4 ok rc wa1"
+    (anomaly,) = judge(parse(f"{skew}; {ring}; 0 ok wz1; 0 ok wz1; 0 ok rz1")).anomalies
+    assert anomaly.ops == (0, 1)
+
+
+def test_a_large_witness_is_confirmed_without_trying_all_orders():
+    """Each of 26 overlapping transactions misses the write of the next one."""
+    keys = "abcdefghijklmnopqrstuvwxyz"
+    ring = "|".join(f"{number} ok r{keys[number - 1]} w{key}1" for number, key in enumerate(keys))
+    (anomaly,) = judge(parse(f"{ring}; 0 ok wA1; 0 ok wA1; 0 ok rA1"), "serializable").anomalies
+    assert (anomaly.rule, len(anomaly.ops)) == ("txn-witness", 26)
+
+
+def test_the_story_numbers_transactions_as_the_checker_does():
+    keys = "abcdefg"  # more transactions than a story shows
+    events = parse("|".join(f"{number} ok r{keys[number - 1]} w{key}1" for number, key in enumerate(keys)))
+    (anomaly,) = judge(events).anomalies
+    names = transaction_names(choose(History(HEADER, events), anomaly.name, [anomaly]))
+    assert 1 < len(names) < len(keys)
+    assert all(f"{name}: event {index} " in anomaly.sentence for index, name in names.items())
+
+
+def in_turn(*steps):
+    """Return a history with one transaction for each step, one after the other."""
+    return [replace(op, value=[steps[op.index // 2]]) for op in parse(";".join(["0 ok"] * len(steps)))]
+
+
+@pytest.mark.parametrize(
+    ("f", "query", "answer"),
+    [
+        ("rp", [">", 3], "valid"),
+        ("rp", ["<", 3], "invalid"),
+        ("rr", ["a", "b"], "valid"),
+        ("rr", ["a", "z"], "invalid"),
+    ],
+)
+def test_a_null_row_means_the_same_as_no_row(f, query, answer):
+    assert judge(in_turn(["w", "x", 1], [f, query, {"x": None}])).answer == answer
+
+
+@pytest.mark.parametrize("rows", [{}, {"1": 5}])
+def test_a_scan_is_not_judged_if_its_result_cannot_name_a_key(rows):
+    verdict = judge(in_turn(["w", 1, 5], ["rp", [">", 3], rows]))
+    assert verdict.answer == "unknown"
+    assert "all keys are strings, and 1 is not" in verdict.reason
+
+
+@pytest.mark.parametrize("obstacle", [["w", 1, 5], ["append", "y", 1]])
+def test_a_scan_that_cannot_be_judged_does_not_hide_a_garbage_read(obstacle):
+    (anomaly,) = judge(in_turn(["w", "x", 1], obstacle, ["rr", ["a", "b"], {}], ["r", "x", 7])).anomalies
+    assert anomaly.name == "garbage-read"
+
+
+def test_a_read_before_all_its_writers_says_so():
+    (anomaly,) = judge(parse("0 ok rx1; 1 ok wx1; 2 ok wx1")).anomalies
+    assert anomaly.sentence.startswith("T1 read x = 1. Every transaction that left it like that began after T1 had")
+
+
+def test_an_intermediate_read_is_not_called_a_cycle():
+    anomaly = judge(parse("0 ok wx1 wx2; 1 ok rx1")).anomalies[0]
+    assert "intermediate value" in repr(kind_of(anomaly.name))
+
+
+def test_the_headline_names_write_skew():
+    assert "write skew" in kind_of("G2-item-realtime").headline
+    assert "write skew" not in kind_of("G-single").headline
+
+
+def test_an_inconclusive_verdict_has_figures_and_advice():
+    ticks = count(step=20 * 10**9)  # the budget is spent at the first look at the clock within the search
+    verdict = Transactions().check(History(HEADER, simulate(1, 200, 0.1)), Budget(60, ticks.__next__))
+    figures = r"[\d,]+ conditions about \d+ reads stay open; \d+ reads have up to \d+ possible writers"
+    assert re.fullmatch(rf"{figures}\. More different values, or fewer clients, would help\.", verdict.reason)
+
+
+def test_weaker_levels_do_not_get_the_whole_budget_once_a_violation_is_known(monkeypatch):
+    granted_s, find_order = [], registers.find_order
+
+    def record_time(problem, level, seconds_left):
+        granted_s.append(seconds_left())
+        return find_order(problem, level, seconds_left)
+
+    monkeypatch.setattr(registers, "find_order", record_time)
+    history = History(HEADER, parse(REPEATS + "0 ok wx1; 1 ok rx"))
+    assert Transactions().check(history, Budget(600, lambda: 0)).answer == "invalid"
+    assert granted_s[0] == 600
+    assert max(granted_s[1:]) <= 5
+
+
+def test_the_search_looks_at_the_clock_after_each_read_that_it_constrains():
+    facts = Facts(table_of(History(HEADER, simulate(1, 60, 0))))
+    outcome = registers.Registers(facts, False, lambda: 0).judge(BY_NAME["serializable"])
+    assert " about 1 read" in outcome.why_not
+
+
+@pytest.fixture
+def watch(monkeypatch):
+    """Return a function that streams events through a window of 20 transactions, and returns the anomalies."""
+    for name, value in {"WINDOW": 20, "EVERY": 5, "CHECK_S": 60}.items():
+        monkeypatch.setattr(stream, name, value)
+
+    def run(events):
+        checker = stream.StreamingTransactions(HEADER)
+        anomalies = [anomaly for op in events for anomaly in checker.event(op)]
+        assert checker.held() <= 40
+        return anomalies
+
+    return run
+
+
+@pytest.mark.parametrize(("seen", "is_violation"), [(1, False), (None, True)])
+def test_a_single_write_counts_as_a_transaction_during_a_run(watch, seen, is_violation):
+    events = [Op(0, None, 0, "invoke", "write", "x", 1), Op(1, None, 0, "ok", "write", "x")]
+    for kind in ("invoke", "ok") * 4:
+        events.append(Op(len(events), None, 0, kind, "txn", None, [["r", "x", seen if kind == "ok" else None]]))
+    assert bool(watch(events)) is is_violation
+
+
+@pytest.mark.parametrize("indeterminate", [0, 0.05, 0.3])
+def test_streaming_accepts_a_correct_store_whose_keys_outlive_the_window(watch, indeterminate):
+    assert watch(simulate(1, 150, indeterminate)) == []
+
+
+def test_streaming_accepts_an_indeterminate_write_that_takes_effect_after_the_window(watch):
+    assert watch(parse("1 info wx9;" + "0 ok wx1;" * 48 + "0 ok rx9")) == []
+
+
+@pytest.mark.parametrize("read", [["r", "x", None], ["rr", ["a", "z"], {}], ["rp", [">", 0], {}]])
+def test_streaming_finds_a_stale_read_of_a_key_that_outlives_the_window(watch, read):
+    events = parse("0 ok wx1; 0 ok rx1;" * 24 + "0 ok wx2; 1 ok rx")
+    events[-2:] = [replace(op, value=[read]) for op in events[-2:]]
+    (early,), (late,) = watch(events), judge(events).anomalies
+    assert (early.name, early.guarantee, early.culprit) == (late.name, late.guarantee, 98)
+    assert "event 98 of process 1" in early.sentence

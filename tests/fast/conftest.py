@@ -1,0 +1,76 @@
+"""A fast test stays in this process: it fails if it starts a process or binds a socket.
+
+Such tests need tools, free ports and real time, so they belong in tests/slow. The one exception is `git`, which every
+stored run asks for its commit: here it is simply not installed.
+"""
+
+from __future__ import annotations
+
+import multiprocessing.process
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+import urllib3  # noqa: F401 - it binds a socket when it is first imported, to see whether IPv6 works
+
+STARTS_A_PROCESS = {"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.system", "os.exec"}
+"""Python's audit events."""
+
+
+class Guard:
+    """Refuses processes and sockets while a fast test runs.
+
+    It also remembers what it refused, because the code under test may catch the exception.
+    """
+
+    def __init__(self) -> None:
+        self.is_active = False
+        self.refused: list[str] = []
+
+    def audit(self, event: str, arguments: tuple[Any, ...]) -> None:
+        if not self.is_active:
+            return
+        if event == "subprocess.Popen" and arguments[0] == "git":
+            raise FileNotFoundError(2, "No such file or directory", "git")
+        if event in STARTS_A_PROCESS:
+            self.refuse(f"starts a process ({event} {arguments[:2]})")
+        if event == "socket.bind":
+            self.refuse(f"binds a socket to {arguments[1]}")
+
+    def refuse(self, what: str) -> None:
+        self.refused.append(what)
+        raise PermissionError(f"a fast test {what}")
+
+    def watch(self) -> Iterator[None]:
+        """Guard one phase of a test."""
+        self.refused.clear()
+        self.is_active = True
+        try:
+            with pytest.MonkeyPatch.context() as patch:
+                # A spawned process raises no audit event.
+                patch.setattr(multiprocessing.process.BaseProcess, "start", lambda _: self.refuse("starts a process"))
+                return (yield)
+        finally:
+            self.is_active = False
+            if self.refused:
+                pytest.fail(f"This test {self.refused[0]}; move it to tests/slow.")
+
+
+GUARD = Guard()
+sys.addaudithook(GUARD.audit)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_setup() -> Iterator[None]:
+    return (yield from GUARD.watch())
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call() -> Iterator[None]:
+    return (yield from GUARD.watch())
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown() -> Iterator[None]:
+    return (yield from GUARD.watch())

@@ -1,0 +1,58 @@
+"""Every run leaves a record that says what was tested, and with which versions."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from splitbrain.harness.archive.record import Configuration
+from splitbrain.harness.plan import Plan, Thresholds
+from splitbrain.harness.runs.records import configuration_of, is_promised, versions_of
+from splitbrain.reports.story.logs import read_origin
+
+
+def test_seed_version_and_load_are_no_part_of_a_configuration() -> None:
+    plan = Plan(system="etcd", on="docker")
+    other = msgspec.structs.replace(plan, system="etcd@3.5", seed=7, rate=10.0, time_limit_s=1.0)
+    assert configuration_of(other) == configuration_of(plan)
+
+
+def test_the_image_of_a_product_is_named_by_its_digest() -> None:
+    product = {"product": "etcd", "version": "3.5.9", "image": "etcd:3.5", "digest": "sha256:1f"}
+    assert versions_of({"versions": {"Python": "3.11"}}, product) == {
+        "Python": "3.11",
+        "etcd": "3.5.9",
+        "image": "sha256:1f",
+    }
+
+
+@pytest.mark.parametrize(("replication", "promised"), [("async", False), ("quorum", True)])
+def test_the_system_says_whether_it_promises_what_broke(replication: str, promised: bool) -> None:
+    from splitbrain.harness.runs import planning
+
+    plan = planning.parse(["--replication", replication, "--seed", "1"])[1].plan
+    assert is_promised(plan, ["partition"], ("durability",)) is promised
+    assert is_promised(plan, ["partition"], ("no-such-guarantee",)) is None
+
+
+def test_plans_that_can_find_different_things_are_different_configurations() -> None:
+    plans = [Plan(), Plan(nodes=3), Plan(target="leader"), Plan(partition="bridge"), Plan(combine=True)]
+    plans += [Plan(checkers=("durability",)), Plan(thresholds=Thresholds(recovery_s_max=1.0))]
+    assert len({configuration_of(plan).key for plan in plans}) == len(plans)
+
+
+def test_a_configuration_has_the_same_key_after_it_was_stored() -> None:
+    configuration = configuration_of(Plan(target="all", options={"replication": "async"}, world={"delay": "lognormal"}))
+    assert (
+        msgspec.json.decode(msgspec.json.encode(configuration, order="deterministic"), type=Configuration).key
+        == configuration.key
+    )
+
+
+def test_a_damaged_log_gives_no_versions_and_a_pipe_is_not_read(tmp_path: Path) -> None:
+    assert versions_of({"versions": [1]}, {}) == {}
+    os.mkfifo(tmp_path / "log.jsonl")
+    assert read_origin(tmp_path / "log.jsonl") is None

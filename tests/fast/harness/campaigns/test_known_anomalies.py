@@ -1,0 +1,47 @@
+"""The entries of the known anomalies can be run, have fair controls, and agree with docs/known-anomalies.md."""
+
+from __future__ import annotations
+
+import re
+import shlex
+
+import pytest
+
+from splitbrain.harness.campaigns.known_anomalies.document import render_document
+from splitbrain.harness.campaigns.known_anomalies.entries import Entry, read_entries
+from splitbrain.harness.campaigns.known_anomalies.results import Results
+from splitbrain.harness.faults.catalogue import validate_names
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs import planning
+from tests.support import ROOT
+
+ENTRIES = read_entries()
+
+
+def plan_of(arguments: str) -> Plan:
+    given, parts = planning.parse(shlex.split(arguments))
+    validate_names(parts.plan)
+    assert given.seed is None
+    assert parts.plan.on == "docker"
+    assert parts.workload.operations <= parts.system.operations
+    return parts.plan
+
+
+@pytest.mark.parametrize("entry", ENTRIES, ids=lambda entry: entry.name)
+def test_a_control_is_another_configuration_under_the_same_workload_and_faults(entry: Entry) -> None:
+    run, control = plan_of(entry.run), plan_of(entry.control)
+    assert (run.system, run.options) != (control.system, control.options)
+    for setting in ("workload", "nemesis", "target", "duration_s"):
+        assert getattr(run, setting) == getattr(control, setting), setting
+
+
+def test_every_product_has_one_entry_for_ci() -> None:
+    assert [entry.product for entry in ENTRIES if entry.ci] == sorted({entry.product for entry in ENTRIES})
+
+
+def test_the_document_agrees_with_the_entries() -> None:
+    results = re.compile(r"^\*\*Seen:\*\* .*$", re.MULTILINE)
+    page = (ROOT / "docs" / "known-anomalies.md").read_text(encoding="utf-8")
+    expected = render_document([Results(entry) for entry in ENTRIES])
+    advice = "run the anomalies, then: splitbrain known-anomalies --markdown > docs/known-anomalies.md"
+    assert results.sub("", page) == results.sub("", expected), advice

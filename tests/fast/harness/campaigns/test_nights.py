@@ -1,0 +1,59 @@
+"""The description of a night becomes one plan for each configuration, fault and seed."""
+
+from __future__ import annotations
+
+from datetime import date
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.base.errors import PlanError, UsageError
+from splitbrain.harness.campaigns.nightly import SEEDS_A_NIGHT, first_seed, plans_of, read_night
+from tests.support import ROOT
+
+
+def test_a_night_has_every_configuration_under_every_fault_with_seeds_of_its_own(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.delenv("SPLITBRAIN_SEED", raising=False)
+    night = read_night(ROOT / "examples" / "nightly.toml")
+    plans = plans_of(night, ["--bug", "no-fencing"], first_seed(date(2026, 12, 18)))
+    assert len(plans) == (2 * 2 + 2) * 2 and {plan.options["bug"] for plan in plans} == {"no-fencing"}
+    assert {(plan.workload, plan.nemesis, plan.options["replication"]) for plan in plans} == {
+        (workload, (fault,), "quorum") for workload in ("register", "session") for fault in ("partition", "kill")
+    } | {("register", ("power",), "quorum"), ("session", ("partition",), "async")}
+    assert {plan.nodes for plan in plans} == {3}
+    assert {plan.nodes for plan in plans_of(night, ["--nodes", "7"], 1)} == {7}
+    later = plans_of(night, [], first_seed(date(2026, 12, 19)))
+    assert {plan.seed for plan in later} == {plan.seed + SEEDS_A_NIGHT for plan in plans}
+
+
+def test_a_plan_is_a_night_of_one_run() -> None:
+    [plan] = plans_of(read_night(ROOT / "examples" / "all-faults.toml"), ["--on", "sim", "--seed", "7"], 1)
+    assert (plan.on, plan.seed, plan.combine) == ("sim", 7, True)
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("[[configurations]]\n[more]\n", "unknown field `more`"),
+        ("[[configurations]]\nnodse = 3\n", "unknown field `nodse`"),
+        ("nodse = 3\n", "there is no field 'nodse'"),
+        ("runs = 0\n[[configurations]]\n", ">= 1"),
+        ("configurations = []\n", "length >= 1"),
+        ("[[configurations]]\noptions = 3\n", "must be a table"),
+        ("[[configurations]]\nnemesis = ['kil']\n", "'kil'"),
+        ("= 3", "does not describe a night"),
+    ],
+)
+def test_an_invalid_file_is_refused_with_the_reason(text: str, message: str, tmp_path: Path) -> None:
+    path = tmp_path / "night.toml"
+    path.write_text(text, encoding="utf-8")
+    with pytest.raises(PlanError, match=message):
+        plans_of(read_night(path), [], 1)
+
+
+@pytest.mark.parametrize("word", ["--dry", "--twice", "--base-image=x", str(ROOT / "examples" / "all-faults.toml")])
+def test_an_argument_that_a_night_cannot_honour_is_refused(word: str) -> None:
+    with pytest.raises(UsageError, match="does not take"):
+        plans_of(read_night(ROOT / "examples" / "nightly.toml"), [word], 1)

@@ -1,0 +1,402 @@
+"""The command line: exit codes, one sentence per mistake, results on standard output."""
+
+import dataclasses
+import json
+import os
+import stat
+
+import pytest
+
+from splitbrain.harness.base import registry
+from splitbrain.harness.cli import main
+from splitbrain.harness.cli.listing import THINGS
+from splitbrain.harness.history.validate import MODELS
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs import suites
+
+GOOD = """{"splitbrain":1,"model":"register"}
+{"index":0,"time":0,"process":0,"type":"invoke","f":"write","value":1}
+{"index":1,"time":10,"process":0,"type":"ok","f":"write","value":1}
+{"index":2,"time":20,"process":1,"type":"invoke","f":"read"}
+{"index":3,"time":30,"process":1,"type":"ok","f":"read","value":1}
+"""
+STALE = GOOD.replace('"f":"read","value":1', '"f":"read","value":null')
+
+
+def save(tmp_path, text, name="history.jsonl"):
+    file = tmp_path / name
+    file.write_text(text)
+    return str(file)
+
+
+def test_a_good_history_exits_0(tmp_path, capsys):
+    assert main(["check", save(tmp_path, GOOD)]) == 0
+    assert "linearizability" in capsys.readouterr().out.lower()
+
+
+def test_a_stale_read_exits_1_and_shows_both_operations(tmp_path, capsys):
+    assert main(["check", save(tmp_path, STALE), "--json"]) == 1
+    result = json.loads(capsys.readouterr().out)
+    assert result["outcome"] == "violation"
+    assert result["exit_code"] == 1
+    (anomaly,) = result["verdicts"][0]["anomalies"]
+    assert anomaly["ops"] == [0, 2]
+    assert anomaly["culprit"] == 2
+
+
+def test_the_model_on_the_command_line_wins(tmp_path):
+    assert main(["check", save(tmp_path, GOOD), "--model", "cas-register"]) == 0
+
+
+def test_the_initial_value_can_be_given(tmp_path):
+    read_first = "\n".join([GOOD.splitlines()[0], *GOOD.splitlines()[3:]]) + "\n"
+    file = save(tmp_path, read_first)
+    assert main(["check", file]) == 1
+    assert main(["check", file, "--initial", "1"]) == 0
+
+
+@pytest.mark.parametrize(
+    ("argv", "complaint"),
+    [
+        (["chekc"], "check"),
+        (["check", "nowhere.jsonl"], "nowhere.jsonl"),
+        (["check"], "which history?"),
+        (["run", "--workload", "regster"], "Did you mean 'register'"),
+        (["report", "nowhere"], "not a run directory"),
+        (["list", "wokloads"], "workloads"),
+        (["explore", "--jobs", "257"], "can be at most 256 processes, not '257'"),
+    ],
+)
+def test_mistakes_exit_254_with_one_sentence(argv, complaint, capsys):
+    assert main(argv) == 254
+    output = capsys.readouterr()
+    assert output.out == ""
+    assert complaint in output.err
+    assert len(output.err.strip().splitlines()) == 1
+    assert "Traceback" not in output.err
+
+
+def test_a_broken_line_is_named_by_its_number(tmp_path, capsys):
+    lines = GOOD.splitlines()
+    lines[2] = lines[2][:25]
+    assert main(["check", save(tmp_path, "\n".join(lines) + "\n")]) == 254
+    error = capsys.readouterr().err
+    assert "3" in error
+    assert len(error.strip().splitlines()) == 1
+
+
+def test_a_missing_model_is_inferred_from_the_operations(tmp_path, capsys):
+    assert main(["check", save(tmp_path, GOOD.replace('"model":"register"', '"model":""'))]) == 0
+    assert "linearizability" in capsys.readouterr().out
+
+
+def test_a_model_that_cannot_be_inferred_is_asked_for(tmp_path, capsys):
+    ambiguous = GOOD.replace('"model":"register"', '"model":""').replace('"write"', '"dance"')
+    assert main(["check", save(tmp_path, ambiguous)]) == 254
+    assert "--model" in capsys.readouterr().err
+
+
+def test_a_history_that_was_cut_off_is_judged_and_says_so(tmp_path, capsys):
+    assert main(["check", save(tmp_path, GOOD[:-20]), "--json"]) == 0
+    assert json.loads(capsys.readouterr().out)["truncated"]
+
+
+@pytest.mark.parametrize("command", [[], ["run"], ["check"], ["report"], ["list"], ["doctor"], ["cleanup"]])
+def test_help_exits_0_and_goes_to_standard_output(command, capsys):
+    assert main([*command, "--help"]) == 0
+    assert "usage: splitbrain" in capsys.readouterr().out
+
+
+def test_a_dry_run_prints_the_plan_and_starts_nothing(tmp_path, capsys):
+    assert main(["run", "--dry", "--seed", "5", "--store", str(tmp_path / "store")]) == 0
+    assert json.loads(capsys.readouterr().out)["seed"] == 5
+    assert not (tmp_path / "store").exists()
+
+
+@pytest.mark.parametrize("group", [thing for thing in THINGS if thing != "runs"])
+def test_list_describes_everything_registered_in_a_line_of_words(group, capsys):
+    assert main(["list", group]) == 0
+    rows = [line.split(maxsplit=1) for line in capsys.readouterr().out.splitlines()]
+    assert [name for name, _ in rows] == registry.names(group)
+    for name, summary in rows:
+        assert len(summary.split()) > 1 and "`" not in summary and "(" not in summary[:1], name
+
+
+def test_list_shows_plugins_that_say_nothing_or_cannot_be_loaded(monkeypatch, capsys):
+    @dataclasses.dataclass
+    class Silent:
+        name: str = "silent"
+
+    class Broken:
+        value = "nowhere:THING"
+
+        def load(self):
+            raise ValueError("bad\x1b[2J")
+
+    class Entry:
+        def load(self):
+            return Silent()
+
+    monkeypatch.setattr(registry, "_entries", lambda group: {"broken": Broken(), "silent": Entry()})
+    assert main(["list", "systems"]) == 0
+    broken, silent = capsys.readouterr().out.splitlines()
+    assert broken.endswith("(nowhere:THING) cannot be loaded: ValueError: bad\\u001b[2J.")
+    assert silent == "silent"
+
+
+@pytest.mark.parametrize("read_value", ([], [1]))
+def test_a_long_history_of_transactions_is_judged_like_a_short_one(read_value, tmp_path, monkeypatch, capsys):
+    from splitbrain.harness.history import reader
+
+    path = tmp_path / "history.jsonl"
+    steps = [[["append", "x", 1]], [["r", "x", read_value]]]
+    events = [
+        f'{{"process":{p},"type":"{kind}","f":"txn","value":{value}}}\n'.replace("'", '"')
+        for p, value in enumerate(steps)
+        for kind in ("invoke", "ok")
+    ]
+    path.write_text('{"splitbrain":1}\n' + "".join(events), encoding="utf-8")
+    printed = []
+    for length in (reader.LONG, 0):
+        monkeypatch.setattr(reader, "LONG", length)
+        code = main(["check", str(path), "--level", "strict-serializable"])
+        printed.append((code, capsys.readouterr().out))
+    assert printed[0] == printed[1]
+    assert printed[0][0] == (0 if read_value else 1)
+
+
+def test_every_checker_and_model_has_a_bound_and_a_source():
+    rows = suites.described()
+    assert {row["name"] for row in rows["models"]} >= {*registry.names("models")}
+    for row in [*rows["checkers"], *rows["models"]]:
+        assert row["cost"] and row["source"], row["name"]
+
+
+def test_every_checker_and_model_is_described_in_words_of_its_own():
+    rows = suites.described()
+    for row in [*rows["checkers"], *rows["models"]]:
+        summary = row["summary"]
+        assert len(summary.split()) > 2 and summary.removesuffix(".") != row["name"], row["name"]
+        assert "docstring" not in summary and not summary.startswith("the same"), row["name"]
+
+
+@pytest.mark.parametrize("model", MODELS)
+def test_an_operation_that_the_model_lacks_is_refused(model, tmp_path, capsys):
+    operations = """{"process":0,"type":"invoke","f":"frobnicate","value":1}
+{"process":0,"type":"ok","f":"frobnicate","value":1}
+"""
+    assert main(["check", save(tmp_path, operations), "--model", model]) == 254
+    message = capsys.readouterr().err
+    assert f"line 1: the operation is called frobnicate, but a {model} has only {', '.join(MODELS[model])}." in message
+
+
+def test_every_workload_uses_only_operations_of_its_model():
+    for name in registry.names("workloads"):
+        workload = registry.load("workloads", name)
+        assert workload.operations <= {*MODELS[workload.header(Plan()).model]}, name
+
+
+def test_every_model_that_is_declared_has_the_functions_that_readers_know():
+    for name in registry.names("models"):
+        assert {*registry.load("models", name).fs} <= {*MODELS[name]}, name
+
+
+def test_transactions_without_a_name_are_judged(tmp_path, capsys):
+    dirty = """[{"index":0,"process":0,"type":"invoke","value":[["append","x",1]]},
+ {"index":1,"process":0,"type":"fail","value":[["append","x",1]]},
+ {"index":2,"process":1,"type":"invoke","value":[["r","x",null]]},
+ {"index":3,"process":1,"type":"ok","value":[["r","x",[1]]]}]"""
+    file = save(tmp_path, dirty, "history.json")
+    assert main(["check", file]) == 1
+    assert "had failed" in capsys.readouterr().out
+    assert main(["convert", file, str(tmp_path / "named.jsonl")]) == 0
+    assert '"f":"txn"' in (tmp_path / "named.jsonl").read_text()
+
+
+@pytest.mark.parametrize(
+    ("options", "code", "message"),
+    [
+        (("--model", "session"), 1, "one order of writes that respects real time"),
+        (("--model", "session", "--sessions", "convergent"), 1, "one order of writes, regardless of real time"),
+        (("--model", "session", "--sessions", "weak"), 0, "n order of writes for each session"),
+        (("--checkers", "monotonic-reads+writes-follow-reads", "--sessions", "weak,per-key"), 0, "each key by itself"),
+        (("--checkers", "monotonic-reads,writes-follow-reads", "--sessions", "weak,per-key"), 0, "each key by itself"),
+    ],
+)
+def test_the_definition_of_session_guarantees_is_an_option_and_appears_in_the_verdict(
+    options, code, message, tmp_path, capsys
+):
+    steps = [(0, "write", 1), (1, "write", 2), (2, "read", 1), (2, "read", 2), (3, "read", 2), (3, "read", 1)]
+    text = '{"splitbrain":1,"model":"session"}\n' + "".join(
+        f'{{"process":{process},"type":"{kind}","f":"{f}","value":{value}}}\n'
+        for process, f, value in steps
+        for kind in ("invoke", "ok")
+    )
+    assert main(["check", str(save(tmp_path, text)), *options, "--json"]) == code
+    verdicts = json.loads(capsys.readouterr().out)["verdicts"]
+    assert all(message in verdict["summary"] for verdict in verdicts if verdict["checker"] != "statistics")
+
+
+@pytest.mark.parametrize("options", ["odd", "weak,convergent", "per-key,real-time,weak"])
+def test_a_definition_of_session_guarantees_that_makes_no_sense_is_refused(options, tmp_path, capsys):
+    assert main(["check", str(save(tmp_path, GOOD)), "--sessions", options]) == 254
+    assert "--sessions must be one of real-time, convergent, weak, and per-key" in capsys.readouterr().err
+
+
+def test_a_history_without_real_time_is_judged_by_session_order(tmp_path, capsys):
+    """The read would be stale if the write before it in the file had ended before it."""
+    steps = [(0, "write", 1), (1, "read", None)]
+    for model, headline in (
+        ("register", "Sequential consistency held."),
+        ("cas-register", "Sequential consistency held."),
+        ("session", "Read-your-writes, monotonic reads, monotonic writes and writes follow reads held."),
+    ):
+        text = "".join(
+            json.dumps({"process": process, "type": kind, "f": f, "value": value}) + "\n"
+            for process, f, value in steps
+            for kind in ("invoke", "ok")
+        )
+        header = json.dumps({"splitbrain": 1, "model": model, "order": "session"}) + "\n"
+        assert main(["check", str(save(tmp_path, header + text)), "--json"]) == 0
+        assert json.loads(capsys.readouterr().out)["headline"] == headline
+        assert main(["check", str(tmp_path / "history.jsonl"), "--stream", "--json"]) in (0, 2)
+        streamed = json.loads(capsys.readouterr().out)
+        assert streamed["outcome"] == "inconclusive" or streamed["headline"] == headline
+
+
+@pytest.mark.parametrize("options", [("--stream",), ("--checkers", "linearizability"), ()])
+def test_real_time_checkers_are_inconclusive_without_real_time(options, tmp_path, capsys):
+    steps = [(0, "add", 1, 1), (1, "read", None, 0)]
+    text = "".join(
+        json.dumps({"process": process, "type": kind, "f": f, "value": value}) + "\n"
+        for process, f, *values in steps
+        for kind, value in zip(("invoke", "ok"), values, strict=True)
+    )
+    for order, code in (("", 1), ("session", 2)):
+        header = json.dumps({"splitbrain": 1, "model": "counter", "initial": 0, "order": order}) + "\n"
+        assert main(["check", str(save(tmp_path, header + text)), *options, "--json"]) == code
+        capsys.readouterr()
+
+
+@pytest.mark.parametrize(("total", "code"), [(1, 0), (2, 1)])
+def test_a_counter_to_which_any_amount_is_added_is_decided(total, code, tmp_path):
+    operations = (("add", 3, 3), ("add", -2, -2), ("read", None, total))
+    events = [
+        {"process": 0, "type": type_, "f": f, "value": value}
+        for f, argument, result in operations
+        for type_, value in (("invoke", argument), ("ok", result))
+    ]
+    assert main(["check", save(tmp_path, "\n".join(map(json.dumps, events)) + "\n"), "--model", "counter"]) == code
+
+
+@pytest.mark.parametrize(("model", "write", "read"), [("register", "write", "read"), ("queue", "enqueue", "dequeue")])
+def test_fields_of_a_value_have_no_order(model, write, read, tmp_path):
+    events = [
+        {"process": 0, "type": "invoke", "f": write, "value": {"a": 1, "b": 2}},
+        {"process": 0, "type": "ok", "f": write, "value": {"a": 1, "b": 2}},
+        {"process": 1, "type": "invoke", "f": read},
+        {"process": 1, "type": "ok", "f": read, "value": {"b": 2, "a": 1}},
+    ]
+    text = "\n".join(map(json.dumps, events)) + "\n"
+    assert main(["check", save(tmp_path, text), "--model", model]) == 0
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "message"),
+    [
+        ("deep.jsonl", '{"process":0,"f":"write","value":' + "[" * 9_999 + "]" * 9_999 + "}\n", "nested too deeply"),
+        ("deep.edn", "{:process 0 :f :write :value " + "[" * 999 + "]" * 999 + "}", "more than 400 brackets"),
+        ("late.jsonl", '{"process":0,"f":"write","time":' + "9" * 30 + "}\n", "fits in 64 bits"),
+        ("huge.jsonl", '{"process":0,"f":"write","value":1e999}\n', "number out of range"),
+        ("mac.jsonl", '{"process":0,"f":"write","value":1}\r{"process":0,"type":"ok"}\r', "not one whole operation"),
+        ("history.jsonl.gz", "\x1f\x8b\x08", "is damaged or cut off"),
+        (
+            "twice.jsonl",
+            '{"process":0,"f":"read"}\n' + '{"process":0,"type":"ok","f":"read","value":1}\n' * 2,
+            "line 3",
+        ),
+        ("table.csv", "process,type\n0,invoke\n", "line 1: found process,type 0,invoke"),
+    ],
+)
+def test_a_malformed_file_is_refused_in_one_sentence(name, text, message, tmp_path, capsys):
+    file = tmp_path / name
+    file.write_bytes(text.encode("latin-1"))
+    assert main(["check", str(file), "--model", "register"]) == 254
+    err = capsys.readouterr().err
+    assert message in err and err.count("\n") == 1
+
+
+def test_drains_count_for_delivery_and_are_refused_for_order(tmp_path, capsys):
+    lines = (("enqueue", 1, 1), ("enqueue", 2, 2), ("drain", None, [2, 1]))
+    events = [
+        {"process": 0, "type": type_, "f": f, "value": value}
+        for f, argument, result in lines
+        for type_, value in (("invoke", argument), ("ok", result))
+    ]
+    file = save(tmp_path, "\n".join(map(json.dumps, events)) + "\n")
+    assert main(["check", file]) == 0
+    assert "All of 2 acknowledged elements" in capsys.readouterr().out
+    assert main(["check", file, "--model", "queue"]) == 254
+    assert "--model total-queue" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "checker", ["append-only", "counter", "durability", "fenced-lock", "set-full", "total-queue", "transactions"]
+)
+def test_a_checker_that_has_nothing_to_judge_says_so(checker, tmp_path, capsys):
+    text = '{"process":0,"f":"ping"}\n{"process":0,"type":"ok","f":"ping"}\n'
+    assert main(["check", save(tmp_path, text), "--checkers", checker]) == 2
+    assert "no operation is a" in " ".join(capsys.readouterr().out.split())
+
+
+def test_a_value_that_is_nested_too_deeply_is_one_sentence(tmp_path, capsys):
+    value = '{"a":' * 940 + "1" + "}" * 940
+    text = "".join(f'{{"process":0,"type":"{type_}","f":"enqueue","value":{value}}}\n' for type_ in ("invoke", "ok"))
+    assert main(["check", save(tmp_path, text), "--model", "queue"]) in (2, 254)
+    out = capsys.readouterr()
+    assert "nested too deeply" in " ".join((out.out + out.err).split()) and "Recursion" not in out.out + out.err
+
+
+def test_convert_replaces_regular_files_only(tmp_path, capsys):
+    pipe = tmp_path / "pipe.edn"
+    os.mkfifo(pipe)
+    assert main(["convert", save(tmp_path, GOOD), str(pipe)]) == 254
+    assert "is not a regular file" in capsys.readouterr().err and stat.S_ISFIFO(pipe.stat().st_mode)
+
+
+def test_convert_writes_to_where_a_link_leads(tmp_path):
+    link, target = tmp_path / "link.edn", tmp_path / "target.edn"
+    link.symlink_to(target)
+    for _ in range(2):  # the first time, the link leads to nothing
+        assert main(["convert", save(tmp_path, GOOD), str(link)]) == 0
+        assert link.is_symlink() and target.read_text().startswith("{:index 0")
+
+
+@pytest.mark.parametrize("written", [r'"\ud800"', r'[:a "\ud800"]', r"\ud800"])
+def test_a_lone_surrogate_in_edn_is_refused_with_its_line(written, tmp_path, capsys):
+    text = (
+        "{:type :invoke, :f :read, :process 0}\n{:type :ok, :f :read, :value 1, :process 0, :error " + written + "}\n"
+    )
+    assert main(["check", save(tmp_path, text, "history.edn"), "--model", "register"]) == 254
+    assert "line 2: this is not EDN: found half of a surrogate pair" in capsys.readouterr().err
+
+
+def test_a_scenario_that_is_not_utf_8_is_refused_with_its_line(tmp_path, capsys):
+    file = tmp_path / "story.scenario"
+    file.write_bytes(b"\ncaf\xe9\n")
+    assert main(["scenario", str(file)]) == 254
+    assert "line 2: there is a byte that is not UTF-8" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (("--keys", "1000000"), "--keys can be at most 1,000, not 1,000,000"),
+        (("--workload", "queue", "--keys", "1001"), "--keys can be at most 1,000"),
+        (("--heartbeat-ms", "10000000000"), "--heartbeat-ms can be at most 1,000,000,000"),
+        (("--rate", "1e12"), "must be a number below 1,000,000,000"),
+    ],
+)
+def test_a_number_that_is_too_large_is_refused_with_its_limit(options, message, capsys):
+    assert main(["run", "--dry", *options]) == 254
+    assert message in capsys.readouterr().err

@@ -1,0 +1,111 @@
+"""`splitbrain known-anomalies`: what counts as found and as valid, and what the next call still has to run."""
+
+from __future__ import annotations
+
+import datetime
+import fcntl
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness import cli
+from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.campaigns.known_anomalies import entries, running
+from splitbrain.harness.campaigns.known_anomalies.results import Trial
+from tests.support.made_entries import write_entry
+
+FOUND, OTHER = "read-your-writes", "log-line"
+Play = Callable[..., tuple[int, list[str]]]
+
+
+@pytest.fixture(autouse=True)
+def one_entry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(entries, "FOLDER", tmp_path)
+    write_entry()
+
+
+@pytest.fixture
+def play(monkeypatch: pytest.MonkeyPatch) -> Play:
+    """Call the command with runs that end as scripted. Returns the exit code and the runs that were made."""
+
+    def call(script: list[str | BaseException], *options: str) -> tuple[int, list[str]]:
+        runs = []
+
+        def run_trial(arguments: str, seed: int, store: Path) -> Trial:
+            with (store / "known-anomalies" / ".own-writes.lock").open() as lock, pytest.raises(BlockingIOError):
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            runs.append(f"{arguments} {seed}")
+            step = script[len(runs) - 1]
+            if isinstance(step, BaseException):
+                raise step
+            outcome, findings = ("violation", {step: f"3 of {step}"}) if step in (FOUND, OTHER) else (step, {})
+            return Trial(arguments, seed, datetime.date(2026, 1, 2), 1, outcome, "", findings, "a/run")
+
+        monkeypatch.setattr(running, "run_trial", run_trial)
+        code = cli.main(["known-anomalies", *options])
+        assert len(runs) == len(script)
+        return code, runs
+
+    return call
+
+
+@pytest.mark.parametrize(
+    ("attempts", "controls", "code"),
+    [
+        ([FOUND], ["valid", "valid"], 0),
+        (["valid", "untested", FOUND], ["valid", "untested", "valid"], 0),
+        ([OTHER, OTHER, OTHER], ["valid", "valid"], 2),
+        ([FOUND], ["untested", "valid", "inconclusive", "untested"], 2),
+        ([FOUND], [OTHER], 1),
+        ([FOUND], ["valid", FOUND], 1),
+    ],
+)
+def test_the_outcomes_decide_the_exit_code_and_are_final(
+    play: Play, attempts: list[str], controls: list[str], code: int
+) -> None:
+    assert play(attempts + controls)[0] == code
+    assert play([]) == (code, [])
+
+
+def test_an_interrupted_or_failed_run_is_made_again(play: Play) -> None:
+    assert play(["valid", KeyboardInterrupt()]) == (130, ["unsafe 1", "unsafe 2"])
+    assert play([FOUND, "valid", InfrastructureError("No image.")]) == (255, ["unsafe 2", "safe 1", "safe 2"])
+    assert play(["valid"]) == (0, ["safe 2"])
+
+
+def test_the_results_of_a_changed_command_are_void(play: Play) -> None:
+    play([FOUND, "valid", "valid"])
+    write_entry(control="safer")
+    assert play(["valid", "valid"]) == (0, ["safer 1", "safer 2"])
+
+
+def test_a_broken_file_is_reported_and_fresh_replaces_it(play: Play, capsys: pytest.CaptureFixture[str]) -> None:
+    play([FOUND, "valid", "valid"])
+    Path("store/known-anomalies/own-writes.json").write_text("[{")
+    assert play([]) == (255, [])
+    assert "--fresh replaces it" in capsys.readouterr().err
+    assert play([FOUND, "valid", "valid"], "--fresh")[0] == 0
+
+
+@pytest.mark.parametrize("option", ["--list", "--markdown"])
+def test_results_are_shown_without_running(play: Play, option: str, capsys: pytest.CaptureFixture[str]) -> None:
+    play([OTHER, FOUND, "untested", KeyboardInterrupt()])
+    capsys.readouterr()
+    assert play([], "practice", option) == (0, [])
+    output = capsys.readouterr().out
+    assert "found on 2026-01-02 in attempt 2: 3 of read-your-writes" in output
+    assert "untested on 2026-01-02" in output
+    assert "Anomalies found: 1 of 1. Controls valid: 0 of 1." in output
+
+
+def test_a_misspelled_name_gets_a_suggestion(capsys: pytest.CaptureFixture[str]) -> None:
+    assert cli.main(["known-anomalies", "own-write"]) == 254
+    assert "Did you mean 'own-writes'?" in capsys.readouterr().err
+
+
+def test_fresh_is_not_advised_for_a_store_that_is_a_file(play: Play, capsys: pytest.CaptureFixture[str]) -> None:
+    Path("store").touch()
+    assert play([]) == (255, [])
+    assert capsys.readouterr().err.rstrip().endswith("Not a directory. Choose another folder with --store.")

@@ -1,0 +1,64 @@
+"""`splitbrain open`, shell completion, and times with units."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.cli import main
+from splitbrain.harness.cli.browse import has_browser
+from splitbrain.harness.interfaces import arguments
+
+
+@pytest.mark.parametrize(
+    ("environment", "platform", "expected"),
+    [
+        ({}, "linux", False),
+        ({"DISPLAY": ":0"}, "linux", True),
+        ({"WAYLAND_DISPLAY": "wayland-0"}, "linux", True),
+        ({}, "darwin", True),
+        ({"DISPLAY": ":0", "CI": "true"}, "linux", False),
+        ({"BROWSER": "firefox", "CI": "1"}, "darwin", False),
+        ({"BROWSER": "firefox", "CI": "false"}, "linux", True),
+    ],
+)
+def test_no_browser_is_started_in_ci_or_where_there_is_no_desktop(
+    environment: dict[str, str], platform: str, expected: bool
+) -> None:
+    assert has_browser(environment, platform) is expected
+
+
+def test_open_without_a_run_says_what_to_do(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("SPLITBRAIN_STORE", raising=False)
+    with pytest.raises(UsageError, match="There is no run in store yet"):
+        from splitbrain.harness.cli import browse
+
+        browse.main([])
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [("30", 30.0), ("0.5", 0.5), ("500ms", 0.5), ("30s", 30.0), ("5m", 300.0), ("2min", 120.0), ("1h30m", 5400.0)],
+)
+def test_a_time_may_have_a_unit(text: str, expected: float) -> None:
+    assert arguments.seconds(text) == pytest.approx(expected)
+
+
+def test_a_part_of_a_time_may_be_zero() -> None:
+    assert arguments.seconds("1h0m30s") == 3630
+
+
+@pytest.mark.parametrize("text", ["", "0m0s", "5x", "m", "5 m", "-3s", "0", "0s", "1m30", "1e999", "nan", "5m!"])
+def test_an_invalid_duration_is_refused_with_an_example(text: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["run", f"--time-limit={text}"]) == 254
+    complaint = capsys.readouterr().err
+    assert "--time-limit" in complaint and "5m" in complaint and complaint.count("\n") == 1
+
+
+def test_options_in_milliseconds_take_units_too(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["run", "--heartbeat-ms", "1s", "--wait-ms", "40", "--dry"]) == 0
+    plan = capsys.readouterr().out
+    assert '"heartbeat_ms": 1000' in plan and '"wait_ms": 40' in plan

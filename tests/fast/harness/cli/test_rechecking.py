@@ -1,0 +1,90 @@
+"""What a re-check of certificates may change, and that reading, judging and re-checking end in time."""
+
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.streaming.files import check_stream
+from splitbrain.harness.cli import main
+from splitbrain.harness.history import Header
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.runs import judging
+from tests.support.fake_verifiers import EMPTY_HISTORY, FakeChecker, confirms, endless, gives_up, recheck, verdict_of
+
+# ── the re-check ─────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def test_a_refuted_certificate_is_a_bug_and_no_violation():
+    result = recheck(verdict_of("one"), FakeChecker("one", lambda: "the events do not show it."))
+    assert (result.outcome, result.verdicts[0].answer) == ("inconclusive", "unknown")
+    assert "bug in splitbrain" in result.headline
+
+
+def test_a_confirmed_violation_survives_the_refutation_of_another():
+    result = recheck(verdict_of("one", "two"), FakeChecker("one", lambda: "no."), FakeChecker("two", confirms))
+    assert (result.outcome, [verdict.answer for verdict in result.verdicts]) == ("violation", ["unknown", "invalid"])
+
+
+def test_the_terminal_says_how_much_was_rechecked(capsys):
+    after = recheck(verdict_of("one"), FakeChecker("one", confirms, gives_up))
+    judging.show(None, after, judging.story_within(None, after, EMPTY_HISTORY), as_json=False)
+    assert "one: Re-checked 1 of 2 anomalies." in " ".join(capsys.readouterr().out.split())
+
+
+@pytest.mark.parametrize(("extent", "checked"), [("none", 0), ("quick", 1), ("all", 1)])
+def test_the_command_rechecks_as_much_as_it_is_asked_to(tmp_path, monkeypatch, capsys, extent, checked):
+    calls = []
+    monkeypatch.setattr(
+        "splitbrain.checkers.linearizability.Linearizability.verify", lambda *_: calls.append(1) or [confirms]
+    )
+    path = tmp_path / "history.jsonl"
+    path.write_text(
+        '{"process":0,"type":"invoke","f":"write","value":1}\n{"process":0,"type":"ok","f":"write","value":1}\n'
+    )
+    assert main(["check", str(path), "--model", "register", "--verify", extent]) == 0
+    assert len(calls) == checked
+    assert ("Not re-checked: --verify none" in " ".join(capsys.readouterr().out.split())) == (extent == "none")
+
+
+def test_a_history_is_not_streamed_if_all_of_it_is_to_be_rechecked(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr("splitbrain.harness.runs.checking.STREAM_BYTES", 0)
+    monkeypatch.setattr("splitbrain.checkers.streaming.files.check_stream", lambda *_: pytest.fail("it was streamed"))
+    path = tmp_path / "history.jsonl"
+    path.write_text('{"process":0,"f":"read"}\n{"process":0,"type":"ok","f":"read","value":7}\n')
+    command = ["check", str(path), "--model", "session", "--verify", "all"]
+    assert main(command) == 1
+    assert main([*command, "--stream"]) == 254
+    assert "leave out --verify, or --stream" in capsys.readouterr().err
+
+
+# ── reading ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def test_a_file_that_takes_too_long_to_read_is_inconclusive(tmp_path, monkeypatch, capsys):
+    path = tmp_path / "history.jsonl"
+    path.write_text("")
+    monkeypatch.setattr("splitbrain.harness.runs.checking.load", lambda path, given: endless(path))
+    assert main(["check", str(path), "--model", "register", "--budget", "0.1"]) == 2
+    assert "takes longer than the budget of 0.1 s" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("value", "answer"), [(1, "unknown"), (7, "invalid")])
+def test_a_stream_is_judged_as_far_as_the_budget_goes(monkeypatch, value, answer):
+    """A violation in the part that was read counts. Without one, the answer is unknown."""
+    write = Op(0, None, 0, "invoke", "write", None, 1)
+    read = Op(2, None, 0, "invoke", "read", None, None)
+    events = [write, write.ok(1), read, read.ok(value)]
+    events = [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)]
+
+    class Blocks(list[list[Op]]):
+        header, truncated = Header(1, "register"), ""
+
+    monkeypatch.setattr(
+        "splitbrain.checkers.streaming.files.EventStream", lambda path, changes: Blocks([events, events])
+    )
+    ticks = iter([0, 0, 10**12])
+    [verdict] = check_stream(Path("history.jsonl"), budget=Budget(1.0, now_ns=lambda: next(ticks))).verdicts
+    assert verdict.answer == answer
+    assert ("spent after 4 events" in verdict.reason) is (answer == "unknown")

@@ -1,0 +1,403 @@
+"""All general faults on fake machines: what they do, and that none is proven without evidence."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.faults.catalogue import find_fault, general_faults, system_faults, validate_faults
+from splitbrain.harness.faults.clock import DriftSample
+from splitbrain.harness.faults.disk import nodes_to_damage
+from splitbrain.harness.faults.fault import NotNow, end_repeated
+from splitbrain.harness.faults.links import is_calm, links_of, shows
+from splitbrain.harness.faults.membership import Membership
+from splitbrain.harness.faults.nemesis import lifting_order
+from splitbrain.harness.faults.targets import resolve
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import LinkShape
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.randomness.streams import Streams
+from splitbrain.system_under_test.leader_follower.system import SYSTEM
+from tests.support.fake_machines import NODES, FakeMachines, run_virtual
+from tests.support.oracle.single_faults import SingleFaults
+
+
+class FakeStore:
+    """A system whose members are a list."""
+
+    def __init__(self, answer: str | None = None) -> None:
+        self.current, self.answer = list(NODES), answer
+
+    async def members(self, cluster: Any) -> tuple[str, ...]:
+        return tuple(self.current)
+
+    async def remove_node(self, cluster: Any, node: str) -> str | None:
+        if self.answer is None:
+            self.current.remove(node)
+        return self.answer
+
+    async def add_node(self, cluster: Any, node: str) -> str | None:
+        self.current.append(node)
+        return None
+
+
+def run(
+    machines: FakeMachines, *fs: str, leaders: tuple[str | None, ...] = ("n2",), wait_s: float = 3.0, **plan: Any
+) -> Any:
+    """Run these fault operations, waiting after each. Returns their completions and the pending stop operations."""
+    next_leaders = list(leaders)
+
+    async def lead() -> str | None:
+        return next_leaders.pop(0) if len(next_leaders) > 1 else next_leaders[0]
+
+    kinds = tuple(dict.fromkeys(f.split("-", 1)[1] for f in fs))
+    nemesis = SingleFaults(Plan(nemesis=kinds, nodes=3, **{"target": "n2"} | plan), machines, lead)
+
+    async def main() -> list[Op]:
+        completions = []
+        for f in fs:
+            completions.append(await nemesis.do(f))
+            await asyncio.sleep(wait_s)
+        return completions
+
+    return run_virtual(main()), [op.f for op in nemesis.lifting_ops()]
+
+
+ALL_KINDS = [
+    (kind, target)
+    for kind in sorted(general_faults().keys() - {"membership"})
+    for target in ("n2", "all", "n1,n3")
+    if (kind, target)
+    not in {("partition", "all"), ("reset", "all"), ("port", "all")}  # all together, cut off from nobody
+]
+
+
+@pytest.mark.parametrize(("kind", "target"), ALL_KINDS)
+def test_a_fault_is_proven_when_it_holds_and_when_it_is_lifted(kind: str, target: str) -> None:
+    harmed = nodes_to_damage(NODES, 0)[0] if kind == "corrupt" else target
+    (start, stop), to_lift = run(FakeMachines(), f"start-{kind}", f"stop-{kind}", target=harmed)
+    assert start.type == stop.type == "ok"
+    assert (start.value["proven"], stop.value["proven"]) == (True, True), (start.value, stop.value)
+    assert start.value["fault"] == stop.value["fault"] == f"{kind}-1"
+    assert to_lift == []
+
+
+METHOD_OF_FAULT = {
+    "packet": "shape",
+    "latency": "shape",
+    "loss": "shape",
+    "bandwidth": "shape",
+    "packet-reorder": "shape",
+    "packet-duplicate": "shape",
+    "packet-corrupt": "shape",
+    "clog": "clog",
+    "swizzle": "clog",
+    "reset": "resets",
+    "port": "cut_port",
+    "kill": "kill",
+    "stop": "kill",
+    "restart": "kill",
+    "rolling-restart": "kill",
+    "crash-loop": "kill",
+    "cpu": "limit_cpu",
+    "memory": "limit_memory",
+    "freeze": "freeze",
+    "disk-full": "break_disk",
+    "clock-drift": "set_rate_ppm",
+    "clock-freeze": "set_rate_ppm",
+    "clock-strobe": "set_offset_ns",
+}
+
+
+@pytest.mark.parametrize("kind", METHOD_OF_FAULT)
+def test_a_fault_that_silently_does_nothing_is_not_proven(kind: str) -> None:
+    (start,), to_lift = run(FakeMachines(METHOD_OF_FAULT[kind]), f"start-{kind}")
+    assert start.type == "ok"
+    assert start.value["proven"] is False
+    assert to_lift == [f"stop-{kind}"]
+
+
+@pytest.mark.parametrize(("kind", "limit"), [("cpu", "cpu_share"), ("memory", "memory_mib")])
+def test_the_evidence_names_a_limit_that_is_still_in_force(kind: str, limit: str) -> None:
+    machines = FakeMachines(METHOD_OF_FAULT[kind])
+    machines.limited["n2"][limit] = 1
+    (_, stop), _ = run(machines, f"start-{kind}", f"stop-{kind}")
+    assert stop.value["proven"] is False
+    assert stop.value["evidence"].endswith("; the limit is still in force on n2")
+
+
+def test_a_fault_that_could_not_be_lifted_stays_active() -> None:
+    machines = FakeMachines("mend_disk")
+    (_, stop), to_lift = run(machines, "start-disk-hung", "stop-disk-hung")
+    assert (stop.type, stop.error) == ("info", "not-lifted: n2: its disk should be well again.")
+    assert to_lift == ["stop-disk-hung"]
+
+
+def test_no_fault_is_injected_or_lifted_while_a_node_is_frozen() -> None:
+    machines = FakeMachines()
+    (_, _, cut, lift, thaw, late), to_lift = run(
+        machines, "start-latency", "start-freeze", "start-kill", "stop-latency", "stop-freeze", "stop-latency"
+    )
+    assert cut.error == lift.error == "not-now: n2 stands still, so no fault can be changed"
+    assert (cut.type, lift.type) == ("fail", "fail")
+    assert thaw.value["proven"] and late.value["proven"]
+    assert to_lift == []
+
+
+def test_a_freeze_is_lifted_first_and_link_faults_late() -> None:
+    _, to_lift = run(FakeMachines(), "start-latency", "start-power", "start-freeze", target="n2")
+    assert to_lift == ["stop-power", "stop-latency"]  # the node that has no power is not frozen
+    _, to_lift = run(FakeMachines(), "start-latency", "start-freeze", target="n2")
+    assert to_lift == ["stop-freeze", "stop-latency"]
+    order = ["clock", "membership", "latency", "partition", "kill", "freeze"]
+    order.sort(key=lambda kind: lifting_order(find_fault(kind)))
+    assert order == [
+        "freeze",
+        "kill",
+        "partition",
+        "clock",
+        "latency",
+        "membership",
+    ]
+
+
+def test_a_crash_loop_strikes_until_it_is_lifted_and_a_rolling_restart_takes_turns() -> None:
+    machines = FakeMachines()
+    (_, stop), _ = run(machines, "start-crash-loop", "stop-crash-loop", wait_s=10.0)
+    assert 6 <= machines.kills <= 60
+    assert f"restarts: n2 {machines.kills}" in stop.value["evidence"]
+    machines = FakeMachines()
+    (_, stop), _ = run(machines, "start-rolling-restart", "stop-rolling-restart", wait_s=10.0, target="all")
+    counts = [int(word.split()[1]) for word in stop.value["evidence"].rpartition("restarts: ")[2].split(", ")]
+    assert max(counts) - min(counts) <= 1
+    assert sum(counts) == machines.kills
+
+
+def test_servers_that_did_not_survive_a_broken_disk_are_started() -> None:
+    machines = FakeMachines()
+    (_, stop), _ = run(machines, "start-disk-full", "stop-disk-full")
+    assert "server was stopped" in stop.value["evidence"]
+    assert machines.states["n2"] == "running"
+
+
+def test_nodes_are_clogged_one_after_another_and_released_in_another_order() -> None:
+    class Watched(FakeMachines):
+        def __init__(self) -> None:
+            super().__init__()
+            self.seen: list[frozenset[str]] = []
+
+        async def clog(self, links: Any) -> None:
+            await super().clog(links)
+            self.seen.append(frozenset(node for node in NODES if all((node, o) in links for o in NODES if o != node)))
+
+    machines = Watched()
+    (start, stop), _ = run(machines, "start-swizzle", "stop-swizzle", target="n1,n2")
+    assert (start.value["proven"], stop.value["proven"]) == (True, True)
+    assert [len(step & {"n1", "n2"}) for step in machines.seen] == [1, 2, 1, 0]
+    assert machines.seen[0] < machines.seen[1]
+    assert sorted(start.value["detail"].split(", ")) == ["n1", "n2"]
+    assert stop.value["evidence"].startswith("released n")
+    assert machines.clogged == set()
+
+
+def test_damage_never_falls_on_more_than_a_minority_of_a_run() -> None:
+    machines = FakeMachines()
+    run(machines, *["start-corrupt", "stop-corrupt"] * 20, target="random", seed=4)
+    assert machines.damaged
+    assert set(machines.damaged) == set(nodes_to_damage(NODES, 4))
+    assert {len(nodes_to_damage(tuple(f"n{i}" for i in range(count)), 1)) for count in (5, 6)} == {2}
+    (harmed,) = set(nodes_to_damage(NODES, 4))
+    intact = next(node for node in NODES if node != harmed)
+    (start, _), _ = run(machines, "start-corrupt", "stop-corrupt", seed=4, target=intact)
+    assert (start.type, start.error) == ("fail", f"no-target: this fault may only hit {harmed}")
+    (start, _), _ = run(machines, "start-corrupt", "stop-corrupt", seed=4, target="all")
+    assert start.value["nodes"] == [harmed]
+
+
+def test_a_server_that_refuses_its_damaged_files_does_not_void_the_fault() -> None:
+    class Refusing(FakeMachines):
+        async def start(self, node: str) -> None:
+            await super().start(node)
+            if node in self.damaged:
+                self.states[node] = "stopped"
+
+    (start, stop), _ = run(Refusing(), "start-corrupt", "stop-corrupt", target="all", seed=4)
+    assert (start.value["proven"], stop.value["proven"]) == (True, True)
+    assert "stopped; the damage stays" in stop.value["evidence"]
+
+
+def test_a_clock_that_drifts_with_all_others_is_not_proven() -> None:
+    class OneClock(FakeMachines):
+        async def set_rate_ppm(self, node: str, ppm: int) -> None:
+            for other in NODES:
+                await super().set_rate_ppm(other, ppm)
+
+    (start,), _ = run(OneClock(), "start-clock-drift")
+    assert start.value["proven"] is False
+    assert "all other clocks moved alike" in start.value["evidence"]
+
+
+def test_members_are_taken_out_and_added_again() -> None:
+    store = FakeStore()
+    fault = Membership(FakeMachines(), store)
+    gone = run_virtual(fault.inject(["n3"]))
+    assert (gone.proven, gone.text, store.current) == (True, "members: n1 n2", ["n1", "n2"])
+    back = run_virtual(fault.lift(["n3"]))
+    assert (back.proven, back.text) == (True, "members: n1 n2 n3")
+    with pytest.raises(NotNow, match="n1: busy; members: n1 n2 n3"):
+        run_virtual(Membership(FakeMachines(), FakeStore("n1: busy")).inject(["n3"]))
+
+
+def test_the_old_leader_is_the_leader_at_the_time_of_an_earlier_fault() -> None:
+    machines = FakeMachines()
+    fs = ("start-kill", "stop-kill") * 3
+    completions, _ = run(machines, *fs, target="old-leader", leaders=("n1", "n3", "n3", None))
+    assert [op.error or op.value["nodes"] for op in completions[::2]] == [
+        "no-target: the cluster has no old-leader",
+        ["n1"],
+        ["n1"],
+    ]
+    assert resolve("old-leader", NODES, "n1", Streams(0).stream("x"), {"old-leader": "n2"}) == ("n2",)
+
+
+@pytest.mark.parametrize(
+    ("shape", "during", "seen"),
+    [
+        (LinkShape(delay_ms=20), [40.0] * 9, True),
+        (LinkShape(delay_ms=20), [1.0] * 9, False),
+        (LinkShape(loss=0.2), [0.1] * 8 + [None], True),
+        (LinkShape(loss=0.2), [0.1] * 9, False),
+        (LinkShape(loss=0.2, delay_ms=20), [0.1] * 8 + [None], False),
+        (LinkShape(rate_kbit=64), [21.0] * 9, True),
+        (LinkShape(rate_kbit=64), [1.0] * 9, False),
+        (LinkShape(delay_ms=20, jitter_ms=10), [25.0] * 9, True),
+        (LinkShape(delay_ms=20, reorder=0.5), [0.1] * 6 + [40.0] * 3, True),
+        (LinkShape(delay_ms=260, reorder=0.43), [0.8] * 3 + [None] * 6, True),
+        (LinkShape(delay_ms=260, reorder=0.43), [0.8] * 9, False),
+        (LinkShape(delay_ms=20), [None] * 9, True),
+        (LinkShape(corrupt=1.0), [None] * 9, True),
+    ],
+)
+def test_a_link_shape_is_proven_only_if_round_trips_show_it(shape: LinkShape, during: Any, seen: bool) -> None:
+    assert shows(shape, [0.1] * 9, during) is seen
+
+
+def test_a_link_is_calm_when_nothing_is_lost_and_nothing_is_late() -> None:
+    assert is_calm([0.1] * 3, [0.2] * 3)
+    assert not is_calm([0.1] * 3, [20.0] * 3)
+    assert not is_calm([0.1] * 3, [0.1, None, 0.1])
+    assert links_of(["n1", "n2"], NODES)[:4] == [("n1", "n2"), ("n2", "n1"), ("n1", "n3"), ("n3", "n1")]
+
+
+@pytest.mark.parametrize(
+    ("kind", "offered", "lacking", "message"),
+    [
+        ("disk-full", {"disks", "processes"}, {}, "The docker environment cannot inject disk-full"),
+        ("membership", set(), {}, "leader-follower does not change its members, which the fault membership needs"),
+        (
+            "clock",
+            {"clocks"},
+            {"clock": "no compiler; get one"},
+            "The docker environment cannot inject clock: no compiler; get one",
+        ),
+        ("packet", set(), {}, "cannot inject packet, because it does not control net"),
+    ],
+)
+def test_an_unsupported_fault_is_refused_with_the_reason(
+    kind: str, offered: set[str], lacking: Any, message: str
+) -> None:
+    with pytest.raises(PlanError, match=message):
+        validate_faults(Plan(nemesis=(kind,), on="docker"), frozenset(offered), lacking)
+
+
+def test_the_store_supports_membership_changes() -> None:
+    assert "membership" in system_faults(SYSTEM)
+    assert system_faults(object()) == set()
+
+
+def test_a_registered_nemesis_must_be_a_fault(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("splitbrain.harness.base.registry.load", lambda group, name: 7)
+    with pytest.raises(PlanError, match="registered as 7"):
+        find_fault("strange")
+
+
+def test_faults_that_change_the_same_link_setting_exclude_each_other() -> None:
+    completions, to_lift = run(
+        FakeMachines(), "start-latency", "start-loss", "start-clog", "stop-clog", "stop-latency", "start-loss"
+    )
+    assert [op.error for op in completions] == [None, "in-force: latency-1 is not lifted yet", None, None, None, None]
+    assert to_lift == ["stop-loss"]
+    completions, to_lift = run(FakeMachines(), "start-partition", "start-clog", "start-reset", "start-port")
+    assert [op.error for op in completions] == [None, *["in-force: partition-1 is not lifted yet"] * 3]
+
+
+def test_latency_is_neither_injected_nor_lifted_on_cut_links() -> None:
+    completions, to_lift = run(FakeMachines(), "start-partition", "start-latency", "stop-partition", "start-latency")
+    assert completions[1].error == "no-target: nothing passes between n2 n1 n3 now"
+    assert (completions[3].type, to_lift) == ("ok", ["stop-latency"])
+    fs = ("start-latency", "start-partition", "stop-latency", "stop-partition", "stop-latency")
+    completions, to_lift = run(FakeMachines(), *fs)
+    assert (completions[2].type, completions[2].error) == ("fail", "not-now: nothing passes between n2 n1 n3 now")
+    assert completions[4].value["proven"]
+    _, to_lift = run(FakeMachines(), "start-latency", "start-partition")
+    assert to_lift == ["stop-partition", "stop-latency"]
+
+
+def test_a_partition_is_seen_to_be_lifted_although_the_links_lose_packets() -> None:
+    class Lossy(FakeMachines):
+        """Only every third probe of a link arrives."""
+
+        def __init__(self) -> None:
+            super().__init__()
+            self.probes: dict[Any, int] = {}
+
+        async def reaches(self, source: str, destination: str) -> bool:
+            self.probes[source, destination] = number = self.probes.get((source, destination), 0) + 1
+            return number % 3 == 0 and await super().reaches(source, destination)
+
+    (_, stop), _ = run(Lossy(), "start-partition", "stop-partition")
+    assert stop.value["proven"]
+
+
+def test_faults_on_the_same_clock_exclude_each_other() -> None:
+    completions, _ = run(FakeMachines(), "start-clock-drift", "start-clock", "start-clock-strobe", target="n1,n2")
+    assert [op.type for op in completions] == ["ok", "fail", "fail"]
+    assert completions[1].error == "no-target: another fault holds n1 n2"
+    assert completions[2].error == "no-target: another fault holds n1 n2"
+
+
+@pytest.mark.parametrize(
+    ("sample", "fits"),
+    [
+        (DriftSample(0, 60_000_000, 300.0, 340.0), True),
+        (DriftSample(0, 60_000_000, 200.0, 560.0), True),
+        (DriftSample(0, 20_000_000, 300.0, 340.0), False),
+        (DriftSample(0, 120_000_000, 300.0, 340.0), False),
+        (DriftSample(0, 5_000_000, 20.0, 40.0), False),
+    ],
+)
+def test_the_tolerance_of_a_drift_sample_depends_on_how_long_the_readings_took(sample: DriftSample, fits: bool) -> None:
+    assert sample.fits(200_000) is fits
+
+
+@pytest.mark.parametrize("kind", ["crash-loop", "clock-strobe"])
+def test_a_repeating_fault_ends_with_the_run_even_if_it_is_not_lifted(kind: str) -> None:
+    machines = FakeMachines()
+
+    async def leader() -> None:
+        return None
+
+    async def main() -> tuple[Any, Any]:
+        nemesis = SingleFaults(Plan(nemesis=(kind,), nodes=3, target="n2"), machines, leader)
+        await nemesis.do(f"start-{kind}")
+        await asyncio.sleep(5)
+        await end_repeated()
+        seen = machines.kills, dict(machines.offsets)
+        await asyncio.sleep(5)
+        return seen, (machines.kills, dict(machines.offsets))
+
+    before, after = run_virtual(main())
+    assert before == after

@@ -1,0 +1,87 @@
+"""Whether servers run into a fault: a cut of a port that they do not use between themselves does not count."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import Any
+
+import pytest
+
+from splitbrain.harness.environments.simulation.environment import SimEnvironment
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.plan import Plan
+from tests.support.oracle.single_faults import SingleFaults
+
+NODES = ("n1", "n2", "n3")
+PEER_PORT = 2380
+
+
+class TwoPorts:
+    """Accepts clients on one port, and sends to its peers on another."""
+
+    name, port = "two-ports", 2379
+    operations, options = frozenset[str](), ()
+
+    async def program(self, machine: Any, addresses: Any, options: Any) -> None:
+        async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            await reader.read()
+            writer.close()
+
+        for port in (self.port, PEER_PORT):
+            await asyncio.start_server(serve, machine.name, port)
+        while True:
+            for peer in NODES:
+                with contextlib.suppress(OSError):  # TimeoutError is one
+                    async with asyncio.timeout(0.5):
+                        _, writer = await asyncio.open_connection(peer, PEER_PORT)
+                    writer.write(b"hello")
+                    writer.close()
+            await asyncio.sleep(0.1)
+
+
+def inject_and_lift(kind: str, after_s: float = 3.0, meanwhile: str = "") -> dict[str, Any]:
+    """Inject a fault, lift it after `after_s`, and return the value of the stop operation."""
+    environment = SimEnvironment(1)
+    loop = environment.new_event_loop()
+
+    async def no_leader() -> None:
+        return None
+
+    async def main() -> Op:
+        async with environment.cluster(TwoPorts(), NODES, {}, "run") as cluster:
+            await asyncio.sleep(0.5)
+            plan = Plan(nemesis=(kind,), nodes=3, target="n1", partition="isolate", on="sim")
+            nemesis = SingleFaults(plan, cluster, no_leader)
+            assert (await nemesis.do(f"start-{kind}")).value["proven"]
+            if meanwhile:
+                await getattr(cluster.processes, meanwhile)("n1")
+            await asyncio.sleep(after_s)
+            return await nemesis.do(f"stop-{kind}")
+
+    value: dict[str, Any] = loop.run_until_complete(main()).value
+    loop.close()
+    return value
+
+
+@pytest.mark.parametrize("kind", ["partition", "reset", "latency", "clog"])
+def test_a_fault_of_the_links_that_servers_use_reaches_them(kind: str) -> None:
+    value = inject_and_lift(kind)
+    assert value["reached"] is True
+    assert value["evidence"][-1].startswith("messages from server to server that met it: ")
+
+
+def test_a_cut_of_a_port_that_servers_do_not_use_between_themselves_reaches_nobody() -> None:
+    value = inject_and_lift("port")
+    assert value["proven"] is True
+    assert value["reached"] is False
+    assert value["evidence"][-1].startswith("no message from server to server met it")
+
+
+def test_reached_is_omitted_if_the_fault_was_brief_or_the_server_is_down() -> None:
+    assert "reached" not in inject_and_lift("port", after_s=0.1)
+    assert "reached" not in inject_and_lift("port", meanwhile="kill")
+
+
+def test_reached_is_omitted_if_the_interface_counts_no_messages() -> None:
+    assert "reached" not in inject_and_lift("clock")

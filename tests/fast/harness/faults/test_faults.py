@@ -1,0 +1,287 @@
+"""Faults on a fake cluster: what they do, and that none is reported as proven unless it took effect."""
+
+import pytest
+
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.faults.catalogue import find_fault, validate_faults, validate_names
+from splitbrain.harness.faults.fault import FaultContext
+from splitbrain.harness.faults.nemesis import FaultNemesis, situation_of
+from splitbrain.harness.faults.runner import FaultRunner
+from splitbrain.harness.faults.targets import Scene
+from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.harness.products.own_server import OwnServer
+from splitbrain.harness.randomness.streams import Streams
+from tests.support import idle_time
+from tests.support.oracle.single_faults import SingleFaults
+
+
+class FakeNet:
+    def __init__(self, works=True, heals=True):
+        self.cuts, self.works, self.heals = set(), works, heals
+
+    async def cut(self, cuts):
+        self.cuts = set(cuts) if self.works else set()
+
+    async def heal(self):
+        if self.heals:
+            self.cuts = set()
+
+    async def reaches(self, source, destination):
+        return (source, destination) not in self.cuts
+
+
+class FakeProcesses:
+    def __init__(self, unkillable=()):
+        self.states, self.unkillable = {}, unkillable
+
+    async def kill(self, node):
+        if node not in self.unkillable:
+            self.states[node] = "stopped"
+
+    async def start(self, node):
+        self.states[node] = "running"
+
+    async def pause(self, node):
+        self.states[node] = "paused"
+
+    async def resume(self, node):
+        self.states[node] = "running"
+
+    async def state(self, node):
+        return self.states.get(node, "running")
+
+
+class FakeDisks:
+    def __init__(self, processes):
+        self.processes = processes
+
+    async def power_off(self, node):
+        await self.processes.kill(node)
+        return 17
+
+
+class FakeClocks:
+    def __init__(self, works=True, drift_ns=0):
+        self.offsets, self.works, self.drift_ns = {}, works, drift_ns
+
+    async def offset_ns(self, node):
+        return self.offsets.get(node, 0) + self.drift_ns
+
+    async def set_offset_ns(self, node, offset_ns):
+        if self.works:
+            self.offsets[node] = offset_ns
+
+
+class FakeCluster:
+    nodes = ("n1", "n2", "n3")
+
+    def __init__(self, net=None, processes=None, clocks=None):
+        self.net, self.processes, self.clocks = net or FakeNet(), processes or FakeProcesses(), clocks or FakeClocks()
+        self.disks = FakeDisks(self.processes)
+
+
+def run(cluster, *fs, leader="n2", **plan):
+    async def lead():
+        return leader
+
+    kinds = tuple(dict.fromkeys(f.split("-", 1)[1] for f in fs))
+    nemesis = SingleFaults(Plan(nemesis=kinds, nodes=3, **plan), cluster, lead)
+
+    async def main():
+        return [await nemesis.do(f) for f in fs]
+
+    return nemesis, idle_time.run(main())
+
+
+def test_a_partition_is_proven_when_it_holds_and_when_it_is_lifted():
+    cluster = FakeCluster()
+    _, (start, stop) = run(cluster, "start-partition", "stop-partition", target="leader")
+    assert start.type == stop.type == "ok"
+    assert start.value["nodes"] == ["n2"]
+    assert start.value["detail"] == "n2 | n1 n3"
+    assert start.value["proven"] and stop.value["proven"]
+    assert start.value["fault"] == stop.value["fault"] == "partition-1"
+    assert cluster.net.cuts == set()
+
+
+def test_a_partition_that_silently_does_nothing_is_not_proven():
+    _, (start,) = run(FakeCluster(net=FakeNet(works=False)), "start-partition", target="leader")
+    assert start.value["proven"] is False
+    assert "still passing" in start.value["evidence"]
+
+
+def test_a_heal_that_silently_does_nothing_is_not_proven():
+    _, (_, stop) = run(FakeCluster(net=FakeNet(heals=False)), "start-partition", "stop-partition", target="leader")
+    assert stop.value["proven"] is False
+
+
+@pytest.mark.parametrize(("kind", "state"), [("kill", "stopped"), ("pause", "paused"), ("power", "stopped")])
+def test_a_process_fault_is_proven_by_the_state_of_the_process(kind, state):
+    cluster = FakeCluster()
+    nemesis, (start,) = run(cluster, f"start-{kind}", target="n1,n3")
+    assert start.value["proven"] and start.value["nodes"] == ["n1", "n3"]
+    assert cluster.processes.states == {"n1": state, "n3": state}
+    assert [op.f for op in nemesis.lifting_ops()] == [f"stop-{kind}"]
+    idle_time.run(nemesis.heal())
+    assert set(cluster.processes.states.values()) == {"running"}
+    assert nemesis.lifting_ops() == []
+
+
+def test_a_kill_that_leaves_the_process_running_is_not_proven():
+    _, (start,) = run(FakeCluster(processes=FakeProcesses(unkillable=("n1",))), "start-kill", target="n1")
+    assert start.value["proven"] is False
+    assert "n1 running" in start.value["evidence"]
+
+
+def test_a_power_loss_reports_the_lost_bytes():
+    _, (start,) = run(FakeCluster(), "start-power", target="n1")
+    assert "bytes lost: 17" in start.value["evidence"]
+
+
+def test_a_clock_jump_is_read_back_and_reset():
+    cluster = FakeCluster()
+    _, (start, again, stop) = run(cluster, "start-clock", "start-clock", "stop-clock", target="n1,n3")
+    assert start.value["nodes"] == ["n1", "n3"]
+    assert start.value["proven"] and stop.value["proven"]
+    assert start.value["fault"] == stop.value["fault"] == "clock-1"
+    jumped, right, others = start.value["detail"], "n1 +0 ms, n3 +0 ms", "others: n2 +0 ms"
+    assert start.value["evidence"] == f"read back: {jumped}; before: {right}; {others}"
+    assert stop.value["evidence"] == f"read back: {right}; before: {jumped}; {others}"
+    assert again.error == "no-target: another fault holds n1 n3"
+    assert cluster.clocks.offsets == {"n1": 0, "n3": 0}
+
+
+def test_clocks_jump_both_ways_and_by_all_orders_of_magnitude():
+    cluster, jumps = FakeCluster(), []
+    nemesis, _ = run(cluster, "start-clock", "stop-clock", target="n1")
+    for _ in range(200):
+        idle_time.run(nemesis.do("start-clock"))
+        jumps.append(cluster.clocks.offsets["n1"] / 1e6)
+        idle_time.run(nemesis.do("stop-clock"))
+    assert all(20 <= abs(jump) <= 5000 for jump in jumps)
+    assert 60 < sum(jump > 0 for jump in jumps) < 140
+    assert sum(abs(jump) < 100 for jump in jumps) > 30 < sum(abs(jump) > 1000 for jump in jumps)
+
+
+@pytest.mark.parametrize("clocks", [FakeClocks(works=False), FakeClocks(drift_ns=11_000_000)])
+def test_a_clock_that_is_not_where_it_was_set_proves_nothing(clocks):
+    _, (start,) = run(FakeCluster(clocks=clocks), "start-clock", target="all")
+    assert start.value["proven"] is False
+
+
+def test_heal_resets_all_clocks():
+    cluster = FakeCluster()
+    nemesis, _ = run(cluster, "start-clock", target="all")
+    assert [op.f for op in nemesis.lifting_ops()] == ["stop-clock"]
+    idle_time.run(nemesis.heal())
+    assert set(cluster.clocks.offsets.values()) == {0}
+    assert nemesis.lifting_ops() == []
+
+
+def test_a_fault_without_a_target_fails_and_changes_nothing():
+    cluster = FakeCluster()
+    _, (start,) = run(cluster, "start-kill", leader=None, target="leader")
+    assert start.type == "fail"
+    assert start.error.startswith("no-target")
+    assert cluster.processes.states == {}
+
+
+def test_lifting_an_inactive_fault_fails():
+    _, (stop,) = run(FakeCluster(), "stop-pause", target="n1")
+    assert stop.type == "fail"
+
+
+@pytest.mark.parametrize(
+    ("plan", "message"),
+    [
+        (Plan(nemesis=("partitoin",)), "Did you mean 'partition'"),
+        (Plan(nemesis=("power",), on="docker"), "cannot inject power, because it does not control disks"),
+        (Plan(nemesis=("clock",), on="docker"), "cannot inject clock, because it does not control clocks"),
+        (Plan(nemesis=("kill", "partition"), nodes=1), "A single node cannot be cut off"),
+        (Plan(nemesis=("kill",), target="n9"), "n9"),
+        (Plan(nemesis=("partition",), partition="rign"), "shape"),
+    ],
+)
+def test_impossible_plans_are_refused_before_anything_starts(plan, message):
+    with pytest.raises(PlanError, match=message):
+        validate_names(plan)
+        validate_faults(plan, frozenset({"net", "processes"}))
+
+
+def test_a_node_that_another_fault_holds_is_left_alone():
+    """Paused and then killed, it could be neither resumed nor shown to run again."""
+    cluster = FakeCluster()
+    _, (pause, kill, unpause) = run(cluster, "start-pause", "start-kill", "stop-pause", target="n1,n2")
+    assert pause.value["nodes"] == ["n1", "n2"]
+    assert (kill.type, kill.error) == ("fail", "no-target: another fault holds n1 n2")
+    assert unpause.value["proven"]
+
+
+def test_a_paused_node_can_be_partitioned_but_not_killed():
+    cluster = FakeCluster()
+    _, (_, kill) = run(cluster, "start-pause", "start-kill", target="all", leader=None)
+    assert kill.type == "fail"
+    _, (_, cut) = run(cluster, "start-pause", "start-partition", target="n1")
+    assert cut.value["proven"]
+
+
+def test_links_of_a_machine_without_power_prove_nothing():
+    class NetWithoutN1(FakeNet):
+        """n1 has no power: nothing arrives there, cut or not."""
+
+        async def reaches(self, source, destination):
+            return "n1" not in (source, destination) and await super().reaches(source, destination)
+
+    async def main(dark):
+        cluster, planned = FakeCluster(NetWithoutN1()), PlannedFault(kind="partition", partition="isolate")
+        context = FaultContext("partition", planned, "n2", Plan(nodes=3), cluster, Streams(1).stream("faults"))
+        runner = FaultRunner("partition-1", find_fault("partition"), context)
+        scene, op = Scene(dark=frozenset(dark)), Op(process=NEMESIS, f="any")
+        return await runner.inject(op, scene), await runner.lift(op, scene)
+
+    cut, heal = idle_time.run(main({"n1"}))
+    assert cut.value["proven"]
+    assert heal.value["proven"]
+    assert heal.value["evidence"] == "2 links probed, all pass again"
+    _, heal = idle_time.run(main(()))
+    assert not heal.value["proven"]
+    cut, _ = idle_time.run(main({"n1", "n3"}))
+    assert (cut.type, cut.error.split(":")[0]) == ("fail", "no-target")
+
+
+def test_a_partition_is_not_lifted_while_its_links_cannot_be_probed():
+    cluster = FakeCluster()
+    kinds = ("start-partition", "start-power", "stop-partition", "start-partition", "stop-power", "stop-partition")
+    _, (_, _, early, again, _, late) = run(cluster, *kinds, target="n2")
+    assert (early.type, early.error) == ("fail", "not-now: every cut link has an end without power")
+    assert (again.type, again.error) == ("fail", "in-force: partition-1 is not lifted yet")
+    assert late.value["proven"]
+    assert cluster.net.cuts == set()
+
+
+def test_power_comes_back_before_links_are_probed():
+    nemesis, _ = run(FakeCluster(), "start-partition", "start-power", target="n2")
+    assert [op.f for op in nemesis.lifting_ops()] == ["stop-power", "stop-partition"]
+
+
+def test_an_injection_records_the_nodes_their_roles_and_the_phase():
+    _, (kill, lifted, again) = run(FakeCluster(), "start-kill", "stop-kill", "start-kill", target="n1,n2")
+    assert (kill.value["nodes"], kill.value["roles"], kill.value["phase"]) == (
+        ["n1", "n2"],
+        ["follower", "leader"],
+        "steady",
+    )
+    assert "roles" not in lifted.value
+    assert again.value["phase"] == "recovering"
+    _, (headless,) = run(FakeCluster(), "start-pause", target="n1", leader=None)
+    assert (headless.value["roles"], headless.value["phase"]) == (["follower"], "electing")
+
+
+def test_without_a_leader_command_an_injection_names_no_role_and_no_phase():
+    cluster, plan = FakeCluster(), Plan(nemesis=("kill",), nodes=3, target="n1")
+    nemesis = FaultNemesis(plan, [PlannedFault(kind="kill")], cluster, situation_of(OwnServer(), cluster))
+    kill = idle_time.run(nemesis.invoke(Op(process=NEMESIS, f="start-kill", value={"planned": 0})))
+    assert kill.value["proven"]
+    assert not {"roles", "phase"} & set(kill.value)

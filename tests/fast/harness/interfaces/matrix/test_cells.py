@@ -1,0 +1,95 @@
+"""The rows of the matrix cover every pair of choices, also among safe rows, and every reason."""
+
+from itertools import combinations
+
+import pytest
+
+from splitbrain.harness.interfaces.matrix import Narrowed, covering, named_cells
+from splitbrain.harness.interfaces.protocols import Option
+from tests.support.made_promises import JUDGED, MadePromises
+
+PROMISES = MadePromises()
+
+
+def choices(cell):
+    return [*cell.configuration.items(), ("faults", cell.faults), ("workload", cell.workload)]
+
+
+def pairs(cells):
+    return {pair for cell in cells for pair in combinations(choices(cell), 2)}
+
+
+def all_pairs():
+    """Every pair of values of two dimensions, except the impossible one."""
+    values = {
+        **PROMISES.dimensions,
+        "faults": [tuple(sorted(faults)) for faults in PROMISES.faults],
+        "workload": list(JUDGED),
+    }
+    every_pair = {((a, x), (b, y)) for a, b in combinations(values, 2) for x in values[a] for y in values[b]}
+    return every_pair - {(("copies", "one"), ("colour", "blue"))}
+
+
+def test_every_pair_of_choices_is_covered() -> None:
+    assert pairs(covering(PROMISES, JUDGED)) == all_pairs()
+
+
+def test_every_safe_pair_is_covered_by_a_row_that_promises_everything() -> None:
+    safe_cells = [
+        cell for cell in covering(PROMISES, JUDGED) if all(promise.holds for promise in cell.promises.values())
+    ]
+    covered = pairs(safe_cells)
+    assert (("sync", False), ("faults", ("kill",))) in covered
+    assert (("copies", "one"), ("faults", ("power",))) in covered
+    assert (("sync", False), ("faults", ("power",))) not in covered
+    assert (("copies", "one"), ("faults", ("kill",))) not in covered
+
+
+def test_every_reason_is_covered() -> None:
+    reasons = {(name, promise.reason) for cell in covering(PROMISES, JUDGED) for name, promise in cell.promises.items()}
+    assert ("durability", "only one copy") in reasons
+    assert {(name, "not synced") for name in PROMISES.guarantees} <= reasons
+
+
+def test_the_rows_are_few_and_always_the_same() -> None:
+    cells = covering(PROMISES, JUDGED)
+    assert cells == covering(PROMISES, JUDGED)
+    full_size = sum(1 for copies in "ab" for _ in "abc" for _ in "ab") * 4 * 2 - 16
+    assert len(cells) < full_size / 2
+    assert not any(cell.configuration["copies"] == "one" and cell.configuration["colour"] == "blue" for cell in cells)
+
+
+def test_named_rows_appear_as_far_as_their_switches_and_faults_exist() -> None:
+    (cell,) = named_cells(PROMISES, JUDGED)
+    assert (cell.name, cell.faults, cell.settings) == ("one copy", ("kill",), {"target": "leader"})
+    assert {name: promise.holds for name, promise in cell.promises.items()} == {
+        "linearizability": True,
+        "durability": False,
+    }
+
+
+def test_promises_narrow_to_what_exists() -> None:
+    switches = (("copies", "all", ("all", "one")), ("sync", True, ()), ("colour", "red", ("red",)))
+    options = [Option(name, default, "", choices) for name, default, choices in switches]
+    narrowed = Narrowed.to(PROMISES, options, {"kill"})
+    assert narrowed.dimensions == {"copies": ("all", "one"), "sync": (True, False), "colour": ("red",)}
+    assert list(narrowed.faults) == [frozenset(), frozenset({"kill"})]
+    assert {cell.configuration["colour"] for cell in covering(narrowed, JUDGED)} == {"red"}
+
+
+def test_a_dimension_that_the_system_does_not_have_is_left_out() -> None:
+    narrowed = Narrowed.to(PROMISES, [Option("copies", "all", "", ("all", "one"))], set())
+    assert list(narrowed.dimensions) == ["copies"]
+
+
+@pytest.mark.parametrize(
+    ("defaults", "description"),
+    [
+        ({"copies": "one", "sync": True, "colour": "red"}, "all as usual"),
+        ({"copies": "all", "sync": False, "colour": "red"}, "copies=one sync=true"),
+        ({}, "copies=one sync=true colour=red"),
+    ],
+)
+def test_a_row_is_described_by_its_non_default_options(defaults, description) -> None:
+    (cell,) = named_cells(PROMISES, JUDGED)
+    assert cell.described(defaults) == description

@@ -1,0 +1,255 @@
+"""From the command line to a plan and back."""
+
+import shlex
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from splitbrain.harness.base.errors import PlanError, UsageError
+from splitbrain.harness.plan import Plan, Thresholds
+from splitbrain.harness.runs import planning
+from splitbrain.harness.runs.command import repeat_command
+from splitbrain.harness.runs.preflight import preflight
+
+
+def plan_of(*argv):
+    return planning.parse(argv)[1].plan
+
+
+def parts_of(*argv):
+    return planning.parse(argv)[1]
+
+
+@pytest.mark.parametrize("argv", [[], ["--seed", "3"], ["--on", "docker"], ["--time-limit", "300"], ["--json"]])
+def test_only_the_nemesis_changes_the_default_faults(argv):
+    assert plan_of(*argv).nemesis == ("partition", "kill")
+    assert plan_of(*argv, "--nemesis", "none").nemesis == ()
+    assert plan_of(*argv, "--nemesis", "pause").nemesis == ("pause",)
+
+
+@pytest.mark.parametrize(
+    ("toml", "nemesis"),
+    [
+        ("nodes = 3", ("partition", "kill")),
+        ("nemesis = []", ()),
+        ("nemesis = ['clock']", ("clock",)),
+        ("faults = []", ()),
+        ("[[faults]]\nkind = 'power'\nat_s = 1.0", ("power",)),
+    ],
+)
+def test_a_plan_file_changes_the_default_faults_only_where_it_names_faults(tmp_path, toml, nemesis):
+    file = tmp_path / "plan.toml"
+    file.write_text(toml)
+    assert plan_of(str(file)).nemesis == nemesis
+
+
+def test_a_plan_file_can_be_anywhere_among_the_arguments(tmp_path):
+    file = tmp_path / "plan.toml"
+    file.write_text("nemesis = ['clock']\nrate = 7.0")
+    words = ["--nodes", "3", "--seed", "1"]
+    assert plan_of(*words, str(file)) == plan_of(str(file), *words) == plan_of(*words[:2], str(file), *words[2:])
+    assert plan_of(*words, str(file)).rate == 7.0
+
+
+def test_a_plan_file_of_another_name_is_refused_not_ignored(tmp_path):
+    with pytest.raises(PlanError, match=r"plan\.yaml: the name of a plan file ends in \.toml or \.json"):
+        plan_of(str(tmp_path / "plan.yaml"), "--seed", "1")
+
+
+def test_a_seed_is_drawn_when_none_is_given_and_kept_when_one_is(monkeypatch):
+    monkeypatch.delenv("SPLITBRAIN_SEED", raising=False)
+    assert plan_of("--rate", "10").seed > 0
+    assert plan_of("--seed", "0").seed == 0
+    monkeypatch.setenv("SPLITBRAIN_SEED", "41")
+    assert plan_of("--rate", "10").seed == 41
+    assert plan_of("--seed", "7").seed == 7
+
+
+def test_a_seed_variable_that_is_not_a_number_is_refused(monkeypatch):
+    monkeypatch.setenv("SPLITBRAIN_SEED", "many")
+    with pytest.raises(UsageError, match="SPLITBRAIN_SEED must be a whole number, not 'many'"):
+        plan_of()
+
+
+def test_flags_override_the_plan_file(tmp_path):
+    file = tmp_path / "plan.toml"
+    file.write_text('nodes = 3\nrate = 50.0\nworkload = "session"\n[options]\nreplication = "async"\n')
+    plan = plan_of(str(file), "--nodes", "7", "--seed", "1")
+    assert (plan.nodes, plan.rate, plan.workload) == (7, 50.0, "session")
+    assert plan.options["replication"] == "async"
+    assert plan.options["election"] == "raft"
+
+
+def test_every_switch_of_system_and_workload_is_in_the_plan():
+    parts = parts_of("--seed", "1")
+    assert set(parts.plan.options) == {option.name for option in [*parts.system.options, *parts.workload.options]}
+
+
+@pytest.mark.parametrize(
+    ("toml", "complaint"),
+    [
+        ("nodes = 0", "nodes must be above zero, not 0"),
+        ("concurrency = 10000000", "^--concurrency can be at most 1,000, not 10,000,000.$"),
+        ("nodes = 'five'", "the field 'nodes' must be int, not str"),
+        ("nods = 5", "nods"),
+        ("[options]\nreplicaton = 'async'", "'replicaton' is unknown. Did you mean 'replication'"),
+        ("[options]\nreplication = 'asink'", "cannot be 'asink'. Did you mean 'async'"),
+        ("[options]\nfencing = 'yes'", "must be of type bool, not 'yes'"),
+        ("nodes = ", "this is not a plan"),
+    ],
+)
+def test_a_plan_file_with_a_mistake_is_refused_in_one_sentence(tmp_path, toml, complaint):
+    file = tmp_path / "plan.toml"
+    file.write_text(toml)
+    with pytest.raises(PlanError, match=complaint) as caught:
+        plan_of(str(file))
+    assert "\n" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("argv", "complaint"),
+    [
+        (["--workload", "regster"], "no workload 'regster'. Did you mean 'register'"),
+        (["--nodez", "5"], "unknown option --nodez. Did you mean '--nodes'"),
+        (["--workload", "txn", "--values", "-1"], "--values must be at least 0, not -1"),
+        (["--workload", "txn", "--steps", "0"], "--steps must be at least 1, not 0"),
+        (["--workload", "ranges", "--values", "0"], "--values must be at least 1, not 0"),
+        (["--compose-file", "x.yml", "--system", "etcd"], "--compose-file needs --on compose"),
+        (["--addresses", "a:1", "--client", "ask"], "--addresses needs --on running"),
+        (["--leader-command", "who"], "--leader-command is for your own server"),
+        (["--on", "compose", "--compose_file", "x.yml"], "Did you mean '--compose-file'"),
+        (["--nodes", "0"], "whole number of at least 1"),
+        (["--nodes", "101"], "--nodes can be at most 100, not 101"),
+        (["--concurrency", "1001"], "--concurrency can be at most 1,000, not 1,001"),
+        (["--rate", "1e7"], "--rate can be at most 100,000, not 10,000,000"),
+        (["--time-limit", "1e6"], "--time-limit can be at most 604,800, not 1,000,000"),
+        (["--nodes", "-3"], "whole number of at least 1|expected one argument"),
+        (["--rate", "fast"], "above 0, not 'fast'"),
+        (["--rate", "nan"], "above 0, not 'nan'"),
+        (["--replication", "asink"], "cannot be 'asink'. Did you mean 'async'"),
+        (["--fencing", "perhaps"], "must be true or false, not 'perhaps'"),
+        (["nowhere.toml"], "nowhere.toml: the plan cannot be read: No such file"),
+    ],
+)
+def test_wrong_arguments_are_refused_in_one_sentence(argv, complaint):
+    with pytest.raises(UsageError, match=complaint) as caught:
+        plan_of(*argv)
+    assert "\n" not in str(caught.value)
+
+
+def test_the_printed_command_gives_the_same_plan_again():
+    argv = shlex.split(
+        "--seed 9 --nodes 3 --rate 12.5 --time-limit 7 --nemesis partition,pause --target leader --combine "
+        "--partition isolate --replication async --fencing false --keys 2 --interval 0.5"
+    )
+    parts = parts_of(*argv)
+    command = repeat_command(parts.plan)
+    words = shlex.split(command)
+    assert words[:2] == ["splitbrain", "run"]
+    assert plan_of(*words[2:]) == parts.plan
+
+
+def test_the_command_of_a_run_without_faults_has_none_either():
+    parts = parts_of("--seed", "9", "--nemesis", "none")
+    command = repeat_command(parts.plan)
+    assert command == "splitbrain run --on sim --seed 9 --nemesis none"
+
+
+def test_the_printed_command_spells_out_only_what_differs():
+    parts = parts_of("--seed", "9")
+    command = repeat_command(parts.plan)
+    assert command == "splitbrain run --on sim --seed 9"
+
+
+def test_a_plan_survives_its_own_json(tmp_path):
+    parts = parts_of("--seed", "3", "--nemesis", "kill")
+    file = tmp_path / "plan.json"
+    file.write_bytes(parts.plan.to_json())
+    assert plan_of(str(file)) == parts.plan
+    assert parts.plan.digest() == plan_of(str(file)).digest()
+    assert parts.plan.digest() != Plan().digest()
+
+
+def test_the_number_of_nodes_defaults_to_the_number_of_machines():
+    three = ("--on", "ssh", "--machines", "a,b,root@c:2222", "--seed", "1")
+    assert plan_of(*three).nodes == 3
+    assert plan_of(*three, "--nodes", "2").nodes == 2
+    assert plan_of("--on", "ssh", "--seed", "1").nodes == Plan().nodes
+    argv = shlex.split(repeat_command(plan_of(*three, "--nodes", "5")))
+    assert argv[argv.index("--nodes") + 1] == "5"
+
+
+def test_an_invalid_machine_is_refused():
+    with pytest.raises(UsageError, match=r"'root@;reboot' is not a valid machine; use \[USER@\]HOST\[:PORT\]"):
+        plan_of("--on", "ssh", "--machines", "root@;reboot", "--seed", "1")
+
+
+def test_a_fault_that_an_environment_cannot_make_here_is_refused_with_the_reason(monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.environments.local.namespaces.os.geteuid", lambda: 1000)
+    with pytest.raises(PlanError) as caught:
+        preflight(parts_of("--on", "local", "--seed", "1"), None)
+    assert str(caught.value) == (
+        "The local environment cannot inject partition: only root can make network namespaces; run as root."
+        " This works here: --on sim, or --nemesis kill."
+    )
+
+
+class LocalOnlySystem:
+    """A system that runs as a plain process, and nowhere else."""
+
+    name, options = "plain", ()
+    operations = frozenset({"read", "write", "cas"})
+    port = 7000
+
+    def client(self): ...
+
+    def wait_ready(self): ...
+
+    def leader(self): ...
+
+    def launch(self): ...
+
+
+@pytest.mark.parametrize("on", ["sim", "docker", "ssh"])
+def test_advice_names_what_works_for_this_system_on_this_machine(on, monkeypatch):
+    parts = replace(parts_of("--on", on, "--seed", "1"), system=LocalOnlySystem())
+    monkeypatch.setattr("splitbrain.harness.environments.local.environment.missing", lambda: "")
+    with pytest.raises(PlanError, match=r"This works here: --on local\.$"):
+        preflight(parts, None)
+    monkeypatch.setattr("splitbrain.harness.environments.local.environment.missing", lambda: "only root can")
+    with pytest.raises(PlanError, match=r"This works here: --on local --nemesis kill\.$"):
+        preflight(parts, None)
+
+
+def test_there_is_no_advice_where_nothing_works():
+    nowhere = SimpleNamespace(name="nowhere", options=(), operations=LocalOnlySystem.operations)
+    parts = replace(parts_of("--seed", "1"), system=nowhere)
+    with pytest.raises(PlanError, match=r"cannot run in the simulation\.$"):
+        preflight(parts, None)
+
+
+def test_thresholds_come_from_the_plan_and_flags_override_them(tmp_path):
+    file = tmp_path / "plan.toml"
+    file.write_text("seed = 1\n[thresholds]\nrecovery_s_max = 5\nsuccess_share_min = 0.5\n")
+    plan = plan_of(str(file), "--recovery-max", "7.5", "--unavailable-max", "4")
+    assert plan.thresholds == Thresholds(recovery_s_max=7.5, unavailable_s_max=4.0, success_share_min=0.5)
+    words = repeat_command(plan)
+    assert plan_of(*shlex.split(words)[2:]).thresholds == plan.thresholds
+
+
+@pytest.mark.parametrize(
+    ("toml", "complaint"),
+    [
+        ("recovery_max = 5", "no field 'recovery_max'. Did you mean 'recovery_s_max'?"),
+        ("recovery_s_max = 'soon'", "'thresholds.recovery_s_max' must be float | null, not str"),
+        ("recovery_s_max = -1", "threshold recovery_s_max cannot be -1"),
+        ("success_share_min = 1.5", "threshold success_share_min cannot be 1.5"),
+    ],
+)
+def test_an_invalid_threshold_is_refused(tmp_path, toml, complaint):
+    file = tmp_path / "plan.toml"
+    file.write_text(f"[thresholds]\n{toml}\n")
+    with pytest.raises(PlanError) as error:
+        plan_of(str(file))
+    assert complaint in str(error.value)

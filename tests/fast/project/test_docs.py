@@ -1,0 +1,120 @@
+"""The documents are correct: commands exit as documented, options and targets exist, and code samples run."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.history import Header
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.verdict import EXIT_CODES
+from splitbrain.harness.runs.suites import models
+from tests.support import ROOT, documents
+from tests.support.documented_commands import (
+    PROJECT,
+    commands_of,
+    options_named,
+)
+
+MAKEFILE = (ROOT / "Makefile").read_text(encoding="utf-8")
+TARGETS = set(re.findall(r"^([a-z]+):", MAKEFILE, re.MULTILINE))
+
+
+# ── commands ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def test_the_readme_has_commands_for_both_environments() -> None:
+    for docker in (False, True):
+        kind = "that needs Docker" if docker else "that needs no Docker"
+        assert commands_of(Path("README.md"), docker=docker), (
+            f"README.md shows no `$ splitbrain …` {kind} in a fenced block"
+        )
+
+
+def test_documented_commands_use_only_splitbrain_and_make() -> None:
+    """Commands of other programs would go untested."""
+    for page in documents.pages():
+        for command in documents.typed_lines(str(page), documents.text(page)):
+            assert command.words[0] in ("splitbrain", "make"), f"{command}: neither splitbrain nor make"
+            assert not set(command.words) & {"|", ">", ">>", "<", "&&", ";"}, f"{command}: needs a shell"
+
+
+def test_every_target_of_make_that_is_named_exists() -> None:
+    for page in documents.pages():
+        typed = {command.words[1] for command in documents.commands(page, "make")}
+        named = {m[1] for code in documents.spans(documents.text(page)) if (m := re.match(r"make ([a-z]+)\b", code))}
+        assert typed | named <= TARGETS, f"{page}: the Makefile lacks {sorted((typed | named) - TARGETS)}"
+
+
+# ── options ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def test_an_option_that_does_not_exist_is_caught() -> None:
+    source = (
+        "See `--nonesuch`, `splitbrain run --neither` and `pip --fine`.\n\n```console\n$ splitbrain run --nor\n```\n"
+    )
+    assert options_named(source) == {"--nonesuch", "--neither", "--nor"}
+
+
+# ── links, code and tables ───────────────────────────────────────────────────────────────────────────────────────────
+
+
+@pytest.mark.parametrize("page", documents.pages(), ids=str)
+def test_no_link_within_the_project_is_broken(page: Path) -> None:
+    for target in documents.links(documents.text(page)):
+        if "://" not in target and not target.startswith(("#", "mailto:")):
+            place = (ROOT / page).parent / target.partition("#")[0]
+            assert place.exists(), f"{page}: {target} is not there"
+            assert place.resolve().is_relative_to(ROOT), f"{page}: {target} leads out of the project"
+
+
+def test_the_index_names_every_page_of_docs() -> None:
+    named = {target.partition("#")[0] for target in documents.links(documents.text(Path("docs/README.md")))}
+    pages = {path.relative_to(ROOT / "docs").as_posix() for path in (ROOT / "docs").rglob("*") if path.is_file()}
+    assert {page for page in pages if not page.startswith("images/")} - {"README.md"} <= named
+
+
+def example_sources() -> list[str]:
+    suffixes = {".py", ".toml"}
+    files = [*(ROOT / "examples").rglob("*"), *(ROOT / "system_under_test").glob("*.py")]
+    return [path.read_text(encoding="utf-8") for path in files if path.suffix in suffixes]
+
+
+@pytest.mark.parametrize("page", documents.pages(), ids=str)
+def test_code_in_the_documents_is_taken_from_the_examples(page: Path) -> None:
+    """The examples are linted and run, so this covers the samples, too."""
+    for line, language, body in documents.blocks(documents.text(page)):
+        if language in ("python", "toml"):
+            assert any(body.strip() in source for source in example_sources()), f"{page}:{line}: is in no example"
+
+
+def table(source: str, heading: str) -> list[list[str]]:
+    """Cells of the first table whose first row begins with this heading; the rows below it."""
+    rows = [
+        [cell.strip() for cell in line.strip().strip("|").split("|")] for line in source.splitlines() if "|" in line
+    ]
+    start = next(i for i, row in enumerate(rows) if row[0] == heading)
+    width = len(rows[start])
+    below = rows[start + 2 :]
+    end = next((i for i, row in enumerate(below) if len(row) != width or row[0].startswith("---")), len(below))
+    return below[:end]
+
+
+def test_the_exit_codes_are_those_of_the_code() -> None:
+    rows = table(documents.text(Path("docs/exit-codes.md")), "code")
+    documented = {row[1].strip("`"): int(row[0]) for row in rows if row[1]}
+    assert documented == EXIT_CODES
+
+
+def test_every_field_of_a_history_is_explained() -> None:
+    source = documents.text(Path("docs/histories.md"))
+    explained = set(documents.spans(source))
+    assert set(Header.__struct_fields__) | set(Op.__struct_fields__) <= explained
+    assert set(models()) <= explained
+
+
+def test_the_changelog_has_the_version() -> None:
+    headings = re.findall(r"^## \[([^\]]+)\]", documents.text(Path("CHANGELOG.md")), re.MULTILINE)
+    assert PROJECT["project"]["version"] in headings

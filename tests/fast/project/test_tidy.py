@@ -1,0 +1,76 @@
+"""No file names a path of one machine, is marked as unfinished, or hides a package."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+
+from packaging.requirements import Requirement
+
+from tests.support import ROOT
+
+PACKAGES = ("harness", "system_under_test", "checkers", "workloads", "reports")
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+DEPENDENCIES = frozenset(Requirement(text).name for text in PROJECT["dependencies"])
+
+
+def test_no_program_hides_a_package_of_its_name() -> None:
+    """Python looks beside a program first: `examples/checkers` would be `checkers` to all its neighbours."""
+    programs = [path for folder in ("benchmarks", "examples") for path in (ROOT / folder).rglob("*.py")]
+    beside = {neighbour for folder in {path.parent for path in programs} for neighbour in folder.iterdir()}
+    assert len(programs) > 10 and not {path.stem for path in beside} & {*PACKAGES, *DEPENDENCIES}
+
+
+def machine_paths() -> re.Pattern[str]:
+    """Paths that exist on one machine only: this checkout and what lies beside it, and anybody's home."""
+    here = [ROOT, ROOT.parent] if len(ROOT.parts) > 2 and ROOT.parts[1] not in ("tmp", "home", "root") else [ROOT]
+    return re.compile("|".join([*(re.escape(f"{path}/") for path in here), r"/(?:home|Users)/[a-z][a-z0-9_-]*/"]))
+
+
+def project_texts() -> Iterator[tuple[Path, str]]:
+    suffixes = {".py", ".md", ".toml", ".yml", ".lock", ".html", ".js", ".css", ".sh", ".json", ".jsonl", ""}
+    skipped = {"__pycache__", "store", "build", "dist"}
+    tops = [top for top in ROOT.iterdir() if not top.name.startswith(".") or top.name in (".ci", ".github", ".gitlab")]
+    for path in sorted([*tops, *(path for top in tops if top.name not in skipped for path in top.rglob("*"))]):
+        inside = path.relative_to(ROOT)
+        if skipped & set(inside.parts) or ".egg-info" in str(inside) or path.suffix not in suffixes:
+            continue
+        if path.is_file() and not path.is_symlink():
+            yield inside, path.read_text(encoding="utf-8", errors="replace")
+
+
+def search_texts(pattern: re.Pattern[str], message: str) -> list[str]:
+    return [
+        f"{path}:{number}: {message} {match.group()!r}"
+        for path, text in project_texts()
+        for number, line in enumerate(text.splitlines(), 1)
+        if (match := pattern.search(line))
+    ]
+
+
+def test_nothing_names_a_path_of_one_machine() -> None:
+    problems = search_texts(machine_paths(), "only one machine has")
+    assert not problems, "\n" + "\n".join(problems)
+
+
+# Concatenated, so that the pattern does not match this file.
+UNFINISHED = re.compile(r"\b(?:" + "|".join(("TO" + "DO", "FIX" + "ME", "X" * 3, "HA" + "CK")) + r")\b")
+
+
+def test_nothing_is_marked_as_unfinished() -> None:
+    """Unfinished work belongs in an issue, or in a docstring as a known limit."""
+    problems = search_texts(UNFINISHED, "is marked as unfinished:")
+    assert not problems, "\n" + "\n".join(problems)
+
+
+def test_an_unfinished_mark_is_caught() -> None:
+    assert UNFINISHED.search("# TO" + "DO: later")
+    assert not UNFINISHED.search("mktemp " + "X" * 6)
+
+
+def test_a_path_of_one_machine_is_caught() -> None:
+    assert machine_paths().search(f"see {ROOT}/notes.txt")
+    assert machine_paths().search("/" + "home/ada/notes.txt")
+    assert not machine_paths().search("/root/.ssh/authorized_keys, /var/lib/node, ../shared/corpus")

@@ -1,0 +1,64 @@
+"""Keeps old words out of source and documents; docs/glossary.md has those to use."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+import pytest
+
+from tests.support import ROOT
+
+PACKAGES = ("harness", "system_under_test", "checkers", "workloads", "reports")
+
+INSTEAD = {
+    r"vacuous|vacuity": "untested",
+    r"in doubt": "indeterminate",
+    r"tangles?|knots?": "cycle, or strongly connected component",
+    r"strands?": "process timeline",
+    r"how-manieth": "nth",
+    r"cannot be had": "is not available",
+    r"admits? (?:an|no) order": "linearizable, or not linearizable",
+    r"\w*_told|told_\w+|_said": "format_…, describe_… or parse_…",
+}
+"""Old words, and what to write for them."""
+OLD = re.compile(r"(?<![\w-])(?:" + "|".join(f"({words})" for words in INSTEAD) + r")(?![\w-])", re.IGNORECASE)
+KEPT = {
+    ("harness/runs/scenarios.py", "as_told"),  # a field of `splitbrain scenario --json`
+    ("harness/cli/scenario.py", "as_told"),
+    ("docs/scenarios.md", "as_told"),
+}
+
+
+def texts() -> Iterator[tuple[str, str]]:
+    """Source and documents with their paths; the changelog quotes what earlier versions printed."""
+    folders = [*PACKAGES, "docs", "examples", "benchmarks"]
+    paths = [
+        path for folder in folders for path in (ROOT / folder).rglob("*") if path.suffix in (".py", ".md", ".html")
+    ]
+    for path in sorted([*paths, *ROOT.glob("*.md")]):
+        if path.name != "CHANGELOG.md" and not path.is_symlink():
+            yield path.relative_to(ROOT).as_posix(), path.read_text(encoding="utf-8")
+
+
+def old_words(path: str, text: str) -> Iterator[str]:
+    for number, line in enumerate(text.splitlines(), 1):
+        for match in OLD.finditer(line):
+            if (path, match[0]) not in KEPT:
+                yield f"{path}:{number}: {match[0]!r}; write {[*INSTEAD.values()][match.lastindex - 1]}"
+
+
+def test_source_and_documents_use_the_words_of_the_glossary() -> None:
+    problems = [problem for path, text in texts() for problem in old_words(path, text)]
+    assert not problems, "\n" + "\n".join(problems)
+
+
+@pytest.mark.parametrize(
+    "line", ["A write in doubt.", "def _told(op):", "faults_told = 1", "VACUOUS", "They admit no order."]
+)
+def test_an_old_word_is_caught(line: str) -> None:
+    assert len([*old_words("x.py", line)]) == 1
+
+
+def test_similar_words_are_let_through() -> None:
+    assert not OLD.search("a knotted, stranded doubt-told-as-refusal; in doubtful cases")

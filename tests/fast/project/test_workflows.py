@@ -1,0 +1,116 @@
+"""The workflows and scripts for continuous integration, as far as they can be checked without running them."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from tests.support import ROOT
+
+WORKFLOWS = sorted((ROOT / ".github" / "workflows").glob("*.yml"))
+ACTIONS = sorted((ROOT / ".github" / "actions").glob("*/action.yml"))
+TARGETS = set(re.findall(r"^([a-z]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
+
+
+def name(path: Path) -> str:
+    return path.name
+
+
+def jobs(path: Path) -> dict[str, dict[str, Any]]:
+    """Name → content of each job, as the runner's own parser would see it."""
+    return yaml.safe_load(path.read_text(encoding="utf-8"))["jobs"]
+
+
+def steps(path: Path) -> list[dict[str, Any]]:
+    if path in ACTIONS:
+        return yaml.safe_load(path.read_text(encoding="utf-8"))["runs"]["steps"]
+    return [step for job in jobs(path).values() for step in job["steps"]]
+
+
+def test_both_workflows_are_there() -> None:
+    assert [path.name for path in WORKFLOWS] == ["ci.yml", "nightly.yml"]
+
+
+@pytest.mark.parametrize("path", WORKFLOWS + ACTIONS, ids=name)
+def test_every_action_is_pinned_to_a_commit(path: Path) -> None:
+    """A tag can be moved to other code; the version behind the commit is for people."""
+    uses = re.findall(r"uses: *(.*)", path.read_text(encoding="utf-8"))
+    assert uses
+    for action in set(uses) - {f"./{own.parent.relative_to(ROOT)}" for own in ACTIONS}:
+        assert re.fullmatch(r"[\w-]+/[\w/-]+@[0-9a-f]{40} # v\d+\.\d+\.\d+", action), f"{path.name}: {action}"
+
+
+@pytest.mark.parametrize("path", WORKFLOWS, ids=name)
+def test_a_workflow_has_read_permission_only(path: Path) -> None:
+    text = path.read_text(encoding="utf-8")
+    assert re.search(r"^permissions:\n  contents: read\n\n", text, re.MULTILINE)
+    assert len(re.findall(r"permissions:", text)) == 1
+    assert "secrets." not in text and "pull_request_target" not in text
+    assert len(re.findall(r"persist-credentials: false", text)) == len(re.findall(r"actions/checkout@", text))
+
+
+@pytest.mark.parametrize("path", WORKFLOWS, ids=name)
+def test_every_job_has_a_deadline_and_a_fixed_machine(path: Path) -> None:
+    assert jobs(path)
+    for name, job in jobs(path).items():
+        assert isinstance(job.get("timeout-minutes"), int), f"{path.name}: {name} has no deadline"
+        assert re.fullmatch(r"ubuntu-\d\d\.\d\d", job["runs-on"]), f"{path.name}: {name} runs anywhere"
+
+
+@pytest.mark.parametrize("path", WORKFLOWS, ids=name)
+def test_every_step_has_one_action_and_only_known_keys(path: Path) -> None:
+    """Otherwise a misspelt key would only show up when the workflow runs."""
+    for step in steps(path):
+        assert len({"uses", "run"} & step.keys()) == 1, f"{path.name}: {step}"
+        assert step.keys() <= {"name", "id", "if", "uses", "with", "run", "env"}, f"{path.name}: {step}"
+
+
+@pytest.mark.parametrize("path", WORKFLOWS + ACTIONS, ids=name)
+def test_no_expression_is_interpolated_into_a_script(path: Path) -> None:
+    """Titles and branch names are untrusted, so they must reach a step through environment variables."""
+    scripts = [step["run"] for step in steps(path) if "run" in step]
+    assert scripts
+    assert not [script for script in scripts if "${{" in script]
+
+
+@pytest.mark.parametrize("path", WORKFLOWS, ids=name)
+def test_the_targets_and_scripts_that_a_workflow_runs_exist(path: Path) -> None:
+    text = path.read_text(encoding="utf-8")
+    assert set(re.findall(r"run: make (\w+)", text)) <= TARGETS
+    assert all((ROOT / script).is_file() for script in re.findall(r"(?<![\w/])\.ci/[\w-]+", text))
+
+
+NIGHTLY = jobs(ROOT / ".github" / "workflows" / "nightly.yml")["run"]
+MATRIX = NIGHTLY["strategy"]["matrix"]
+
+
+def test_the_nightly_run_has_cases_on_both_environments() -> None:
+    assert len(MATRIX["case"]) >= 5
+    assert MATRIX["environment"] == ["sim", "docker"]
+
+
+@pytest.mark.parametrize("case", MATRIX["case"], ids=lambda case: case["name"])
+@pytest.mark.parametrize("replication", MATRIX["replication"])
+@pytest.mark.parametrize("environment", MATRIX["environment"])
+def test_a_nightly_case_is_a_plan(
+    environment: str, replication: str, case: dict[str, Any], capsys: pytest.CaptureFixture[str]
+) -> None:
+    from splitbrain.harness.cli import main
+
+    assert main(["run", "--dry", "--on", environment, "--replication", replication, *shlex.split(case["flags"])]) == 0
+    assert f'"replication": "{replication}"' in capsys.readouterr().out
+    assert set(case["accept"][replication].split()) <= {"0", "1"}, "only a definite outcome can be what was promised"
+
+
+def test_the_nightly_summary_waits_for_every_job_and_each_names_its_exit_codes() -> None:
+    """test_ci_kit.py runs the actions' scripts."""
+    others = jobs(ROOT / ".github" / "workflows" / "nightly.yml")
+    assert others.pop("summary")["needs"] == list(others)
+    for job in others.values():
+        [step] = [step for step in job["steps"] if step.get("uses") == "./.github/actions/run"]
+        assert step["with"]["accept"]

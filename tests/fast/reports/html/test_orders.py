@@ -1,0 +1,119 @@
+"""The order in which operations took effect, as the page shows it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import msgspec
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from splitbrain.reports.html.orders import orders_of
+from tests.support.made_runs import MS, Header, History, Op, in_order, stale_history
+
+Call = tuple[str, Any, int, int]
+
+
+def history_of(calls: Sequence[Call]) -> History:
+    """One client for each call: (function, value, from and to in milliseconds)."""
+    events = []
+    for process, (f, value, start, stop) in enumerate(calls):
+        invocation = Op(0, start * MS, process, "invoke", f, "k", None if f == "read" else value)
+        completion = msgspec.structs.replace(invocation.ok(value), time=stop * MS)
+        events += [(start * MS, 2 * process, invocation), (stop * MS, 2 * process + 1, completion)]
+    return History(Header(splitbrain=1, model="register"), in_order(events))
+
+
+def test_an_answer_that_no_order_allows_is_named_with_what_was_possible() -> None:
+    history = history_of(
+        [("write", 3, 0, 1), ("write", 5, 2, 9), ("read", 5, 3, 4), ("read", 3, 5, 6), ("read", 5, 10, 11)]
+    )
+    [(order, _)] = orders_of(history, ["k"])
+    assert [(placed.invoke, placed.state, placed.possible) for placed in order] == [
+        (0, "3", ""),
+        (2, "5", ""),
+        (3, "5", ""),
+        (5, "5", "5"),
+        (8, "5", ""),
+    ]
+
+
+def test_the_page_never_contradicts_the_checkers() -> None:
+    assert orders_of(stale_history(), []) == [], "they say that this object is fine, so no order is shown"
+
+
+@settings(max_examples=80, deadline=None)
+@given(
+    st.lists(
+        st.tuples(st.sampled_from(["read", "write"]), st.integers(0, 3), st.integers(0, 5), st.integers(0, 5)),
+        min_size=1,
+        max_size=8,
+    )
+)
+def test_an_order_of_a_linearizable_history_respects_time_and_answers(drawn: list[tuple[str, int, int, int]]) -> None:
+    """The history is made from an order, so that it has one: each call around the moment at which it took effect."""
+    calls, state = [], None
+    for at, (f, value, before, after) in enumerate(drawn):
+        state = value if f == "write" else state
+        calls.append((f, state, 10 * at + 50 - 10 * before, 10 * at + 51 + 10 * after))
+    history = history_of(calls)
+    [(order, _)] = orders_of(history, [])
+    operations = history.operations
+    assert not any(placed.possible for placed in order)
+    rows = [int(operations.invoke.searchsorted(placed.invoke)) for placed in order]
+    assert sorted(rows) == list(range(len(calls)))
+    for place, row in enumerate(rows):
+        assert all(operations.completion[row] > operations.invoke[earlier] for earlier in rows[:place])
+    current: Any = None
+    for row in rows:
+        value = operations.values[operations.result[row]]
+        current = value if operations.fs[operations.f[row]] == "write" else current
+        assert value == current
+
+
+def longest_by_brute_force(calls: Sequence[Call], history: History) -> dict[int, int]:
+    """Invocation → operations in the longest partial linearization that contains it, by trying every order."""
+    operations = history.operations
+    longest: dict[int, int] = {}
+
+    def extend(taken: tuple[int, ...], state: Any) -> None:
+        for row in taken:
+            longest[row] = max(longest.get(row, 0), len(taken))
+        left = [row for row in range(len(operations)) if row not in taken]
+        for row in left:
+            if any(operations.completion[other] < operations.invoke[row] for other in left):
+                continue
+            value = operations.values[operations.result[row]]
+            if operations.fs[operations.f[row]] == "write" or value == state:
+                extend((*taken, row), value)
+
+    extend((), None)
+    return {int(operations.invoke[row]): length for row, length in longest.items()}
+
+
+@settings(max_examples=150, deadline=None)
+@given(
+    st.lists(
+        st.tuples(st.sampled_from(["read", "write"]), st.integers(0, 2), st.integers(0, 9), st.integers(1, 9)),
+        min_size=2,
+        max_size=6,
+    )
+)
+def test_the_longest_partial_linearization_of_each_operation_is_kept(drawn: list[tuple[str, int, int, int]]) -> None:
+    calls = [(f, value, start, start + length) for f, value, start, length in drawn]
+    history = history_of(calls)
+    [(order, partials)] = orders_of(history, ["k"])
+    impossible = [place for place, placed in enumerate(order) if placed.possible]
+    if not impossible:
+        assert partials == []
+        return
+    longest: dict[int, int] = {}
+    for partial in partials:
+        if partial.begins_behind(order):
+            continue
+        steps = [*order[partial.first : partial.fork], *partial.rest]
+        assert order[partial.next].invoke not in [step.invoke for step in steps]
+        for step in steps:
+            longest[step.invoke] = max(longest.get(step.invoke, 0), len(steps))
+    assert longest == longest_by_brute_force(calls, history)

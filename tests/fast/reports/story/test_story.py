@@ -1,0 +1,476 @@
+"""Stories of histories, logs and promises that are small enough to check by eye."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from splitbrain.checkers.judge import judge_history
+from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.sessions import Sequential
+from splitbrain.harness.faults.catalogue import summarize_own_faults
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.result import FaultProof
+from splitbrain.harness.products.promises import Break, PromiseTable, stale_reads
+from splitbrain.harness.runs.suites import suite_of
+from splitbrain.reports.story import Known, Story, tell
+from splitbrain.reports.story.calls import call_of
+from splitbrain.reports.story.groups import group_anomalies, with_counterexample
+from splitbrain.reports.story.logs import LogEvent, Origin, read_events, read_origin
+from splitbrain.reports.story.nodes import node_rows
+from splitbrain.reports.story.picture import draw_run
+from splitbrain.reports.story.structure import LogLine, NodeRow, Span, Trouble
+from splitbrain.reports.story.why import why
+from splitbrain.system_under_test.leader_follower.promises import PROMISES
+from splitbrain.system_under_test.leader_follower.system import EVENTS
+from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
+from tests.support.made_runs import MS, SECOND
+
+Operation = tuple[int, str, Any, Any, str]
+"""Process, function, argument, result, status; operations follow one another, 10 ms each, with 10 ms between."""
+
+
+def history(model: str, operations: Sequence[Operation], key: str | None = "x", **header: Any) -> History:
+    events: list[Op] = []
+    for number, (process, f, argument, result, status) in enumerate(operations):
+        invocation = Op(len(events), number * 20 * MS, process, "invoke", f, key, argument)
+        events.append(invocation)
+        value = argument if result is None and f != "read" and status == "ok" else result
+        completion = Op(len(events), (number * 20 + 10) * MS, process, status, f, key, value, "n1")  # type: ignore[arg-type]  # one of three
+        events.append(completion)
+    return History(Header(model=model, **header), events)
+
+
+def story_of(recorded: History) -> Story:
+    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+    return tell(result, Known(recorded))
+
+
+def lines(story: Story) -> list[str]:
+    return [moment.text for moment in story.moments]
+
+
+# ── which example, and in which words ────────────────────────────────────────────────────────────────────────────────
+
+
+def test_an_example_with_one_client_is_preferred_to_one_with_two_and_a_cas() -> None:
+    story = story_of(
+        history(
+            "cas-register",
+            [
+                (0, "write", 1, None, "ok"),
+                (1, "cas", [1, 2], None, "ok"),
+                (2, "read", None, 1, "ok"),  # missed the cas of another client
+                (3, "write", 3, None, "ok"),
+                (3, "read", None, 2, "ok"),  # missed its own write
+            ],
+        )
+    )
+    assert story.headline == "A finished write was missed"
+    assert story.summary == "p3's write of 3 to x was acknowledged. 10 ms later p3 read x and found 2, an older value."
+    assert lines(story) == ['p3 writes 3 to x. n1 says "done".', "p3 reads x from n1: 2, an older value."]
+    assert [moment.decisive for moment in story.moments] == [False, True]
+
+
+@pytest.mark.parametrize("requested_ms", [19, 32])
+def test_a_kill_appears_between_the_write_that_it_lost_and_the_read(requested_ms: int) -> None:
+    recorded = history(
+        "register", [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok"), (0, "read", None, 1, "ok")]
+    )
+    kill = FaultProof(
+        fault="kill-1", kind="kill", nodes=("n1",), start_ns=requested_ms * MS, stop_ns=38 * MS, proven=True
+    )
+    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+    story = tell(msgspec.structs.replace(result, faults=(kill,)), Known(recorded))
+    assert lines(story)[:3] == ['p0 writes 2 to x. n1 says "done".', "n1 is killed.", "n1 starts again."]
+
+
+def test_a_value_that_was_written_twice_is_not_called_older() -> None:
+    story = story_of(
+        history(
+            "register",
+            [
+                (0, "write", 1, None, "ok"),
+                (0, "write", 2, None, "ok"),
+                (1, "write", 1, None, "info"),  # may have been done at any time
+                (2, "read", None, 1, "ok"),
+                (3, "read", None, 7, "ok"),
+            ],
+        )
+    )
+    assert story.headline == "A value appeared that was never written"
+    assert "older" not in story.to_json().decode()
+
+
+@pytest.mark.parametrize(
+    ("model", "operations", "headline", "last"),
+    [
+        (
+            "total-queue",
+            [(0, "enqueue", 5, None, "ok"), (1, "dequeue", None, None, "ok")],
+            "An acknowledged element was lost",
+            "p1 finds x empty. No client ever got 5.",
+        ),
+        (
+            "set-full",
+            [(0, "add", 5, None, "ok"), (1, "read", None, [], "ok")],
+            "An acknowledged element was lost",
+            "p1 reads x from n1: 5 is not there.",
+        ),
+        (
+            "lock",
+            [(0, "acquire", "a", 1, "ok"), (1, "acquire", "b", 2, "ok"), (0, "release", 1, None, "ok")],
+            "A lock had two holders",
+            "p1 gets lock x from n1, while p0 holds it.",
+        ),
+        (
+            "unique-ids",
+            [(0, "generate", None, 7, "ok"), (1, "generate", None, 7, "ok")],
+            "An id was given out twice",
+            "p1 asks for generate of x: 7.",
+        ),
+    ],
+)
+def test_each_data_type_has_its_own_wording(model: str, operations: list[Operation], headline: str, last: str) -> None:
+    story = story_of(history(model, operations))
+    assert story.headline == headline
+    assert next(moment for moment in story.moments if moment.decisive).text == last
+
+
+def test_a_lock_that_was_given_out_in_turn_had_no_two_holders() -> None:
+    """Its tokens went back, which is wrong, but nobody held it beside another client."""
+    operations = [(0, "acquire", "a", 9, "ok"), (0, "release", 9, None, "ok"), (1, "acquire", "b", 4, "ok")]
+    story = story_of(history("lock", [*operations, (1, "release", 4, None, "ok")]))  # type: ignore[list-item]  # no client
+    assert story.groups and "two holders" not in story.headline
+    assert all("while" not in line for line in lines(story))
+
+
+def test_a_lost_append_is_shown_with_two_transactions() -> None:
+    steps = [
+        (0, [["append", "k", 1]], [["append", "k", 1]]),
+        (1, [["append", "k", 2]], [["append", "k", 2]]),
+        *([(0, [["r", "k", None]], [["r", "k", [2]]])] * 3),
+    ]
+    recorded = history(
+        "list-append", [(process, "txn", invocation, got, "ok") for process, invocation, got in steps], key=None
+    )
+    story = story_of(recorded)
+    assert story.headline == "An appended value disappeared"
+    assert lines(story) == ['T1 appends 1 to k. n1 says "done".', "T2 reads k: [2]. 1 is gone."]
+    assert [(shown.name, shown.client) for shown in story.operations] == [("T1", "p0"), ("T2", "p0")]
+
+
+def write_skew() -> History:
+    """Two overlapping transactions, of which neither saw what the other one appended."""
+    events = [
+        Op(0, 0, 0, "invoke", "txn", None, [["r", "a", None], ["append", "b", 1]]),
+        Op(1, 1 * MS, 1, "invoke", "txn", None, [["r", "b", None], ["append", "a", 1]]),
+        Op(2, 2 * MS, 0, "ok", "txn", None, [["r", "a", []], ["append", "b", 1]]),
+        Op(3, 3 * MS, 1, "ok", "txn", None, [["r", "b", []], ["append", "a", 1]]),
+    ]
+    return History(Header(model="list-append"), events)
+
+
+def test_a_cycle_says_why_each_transaction_comes_before_the_next() -> None:
+    story = story_of(write_skew())
+    assert {(link.source, link.target, link.kind) for link in story.links} == {("T1", "T2", "rw"), ("T2", "T1", "rw")}
+    assert {link.text for link in story.links} == {
+        "T1 read a before T2 wrote to it",
+        "T2 read b before T1 wrote to it",
+    }
+    assert story.conclusion
+
+
+def test_a_history_without_times_has_a_story_without_times() -> None:
+    events = [
+        Op(0, None, 0, "invoke", "write", "x", 1),
+        Op(1, None, 0, "ok", "write", "x", 1),
+        Op(2, None, 1, "invoke", "read", "x"),
+        Op(3, None, 1, "ok", "read", "x"),
+    ]
+    story = story_of(History(Header(model="register"), events))
+    assert [moment.time_ns for moment in story.moments] == [None, None]
+    assert lines(story) == ['p0 writes 1 to x. The system says "done".', "p1 reads x: nothing there."]
+    assert "Later p1 read x and found nothing" in story.summary
+
+
+# ── logs ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+ORIGIN = Origin(clock_ns=2 * SECOND, wall_ns=1_700_000_000 * SECOND)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "3.500000 leader of generation 4, log ends at (3, 17)",
+        "1700000001.500 n1 leader of generation 4, log ends at (3, 17)",
+    ],
+)
+def test_a_line_of_a_log_is_placed_beside_the_history(line: str, tmp_path: Path) -> None:
+    (tmp_path / "n1").mkdir()
+    (tmp_path / "n1" / "server.log").write_text(f"3.0 started\nno time\n{line}\n")
+    [event] = read_events(tmp_path, EVENTS, ORIGIN)
+    assert (event.time_ns, event.node, event.kind) == (1_500_000_000, "n1", "elected")
+    assert (event.generation, event.end, event.log.line) == (4, (3, 17), 3)
+
+
+@pytest.mark.parametrize(
+    "stamp",
+    [
+        "2023-11-14T22:13:21.500Z",
+        "2023/11/14 22:13:21.5",
+        '{"level":"info","ts":"2023-11-14T23:13:21.500000+01:00"',
+        "[2023-11-14 20:13:21,500 -0200]",
+    ],
+)
+def test_calendar_timestamps_are_parsed(stamp: str, tmp_path: Path) -> None:
+    (tmp_path / "n1").mkdir()
+    (tmp_path / "n1" / "etcd.log").write_text(f'{stamp} "became leader at term 5"\n')
+    [event] = read_events(tmp_path, {"elected": r"became leader at term (?P<generation>\d+)"}, ORIGIN)
+    assert (event.time_ns, event.generation) == (1_500_000_000, 5)
+
+
+def test_a_line_with_a_date_keeps_its_decimal_numbers(tmp_path: Path) -> None:
+    line = "2023-11-14T22:13:21.500Z became leader after 1.5 s"
+    (tmp_path / "n1").mkdir()
+    (tmp_path / "n1" / "etcd.log").write_text(f"{line}\n")
+    [event] = read_events(tmp_path, {"elected": "became leader"}, ORIGIN)
+    assert event.log.text == line
+
+
+def test_links_and_nodes_whose_clock_was_changed_are_not_read(tmp_path: Path) -> None:
+    line = "3.5 leader of generation 4, log ends at (3, 17)\n"
+    (tmp_path / "secret").write_text(line)
+    for node in ("n1", "n2"):
+        (tmp_path / "nodes" / node).mkdir(parents=True)
+    (tmp_path / "nodes" / "n1" / "server.log").symlink_to(tmp_path / "secret")
+    (tmp_path / "nodes" / "n2" / "server.log").write_text(line)
+    assert [event.node for event in read_events(tmp_path / "nodes", EVENTS, ORIGIN)] == ["n2"]
+    assert read_events(tmp_path / "nodes", EVENTS, ORIGIN, skipped={"n2"}) == []
+    assert read_events(tmp_path / "nodes", EVENTS, None) == []
+
+
+def test_the_origin_is_what_the_run_logged_when_its_history_began(tmp_path: Path) -> None:
+    (tmp_path / "log.jsonl").write_text(
+        '{"at":"2023-11-14T22:13:19.000+00:00","event":"phase","name":"set up"}\nbroken\n'
+        '{"at":"2023-11-14T22:13:20.000+00:00","event":"history","clock_ns":2000000000}\n'
+    )
+    assert read_origin(tmp_path / "log.jsonl") == ORIGIN
+    assert read_origin(tmp_path / "none.jsonl") is None
+
+
+# ── nodes ────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def logged(seconds: float, node: str, kind: str, **more: Any) -> LogEvent:
+    return LogEvent(round(seconds * SECOND), node, kind, LogLine(node, "server.log", 1, ""), **more)
+
+
+def roles(events: Sequence[LogEvent], faults: Sequence[FaultProof] = ()) -> Mapping[str, list[tuple[str, int, int]]]:
+    def short(span: Span) -> tuple[str, int, int]:
+        return span.state, span.start_ns // SECOND, span.stop_ns // SECOND
+
+    return {row.node: [*map(short, row.roles)] for row in node_rows(("n1", "n2"), events, faults, 20 * SECOND)}
+
+
+def test_a_leader_is_replaced_from_the_election_of_the_next_one_until_it_knows() -> None:
+    events = [
+        logged(-1, "n1", "elected", generation=1),
+        logged(5, "n2", "elected", generation=2),
+        logged(8, "n1", "deposed"),
+    ]
+    assert roles(events) == {
+        "n1": [("leader", 0, 5), ("replaced", 5, 8), ("follower", 8, 20)],
+        "n2": [("leader", 5, 20)],
+    }
+
+
+def test_the_role_of_a_killed_leader_ends_with_its_process() -> None:
+    kill = FaultProof("kill-1", "kill", ("n1",), "n1", 4 * SECOND, 9 * SECOND, True)
+    events = [logged(1, "n1", "elected", generation=1), logged(6, "n2", "elected", generation=2), logged(9, "n1", "up")]
+    assert roles(events, [kill]) == {"n1": [("leader", 1, 4), ("follower", 9, 20)], "n2": [("leader", 6, 20)]}
+
+
+@pytest.mark.parametrize(
+    ("nodes", "detail", "condition"),
+    [
+        (("n1",), "n1 | n2 n3", "cut off"),
+        (("n1",), "n2 n3 | n4 n5, both see n1", "partition"),
+        (("n1",), "no node hears n1", "partition"),
+        (("n1", "n2", "n3"), "ring of majorities n1 n2 n3", "partition"),
+    ],
+)
+def test_a_node_is_cut_off_only_when_it_reaches_nobody_else(
+    nodes: tuple[str, ...], detail: str, condition: str
+) -> None:
+    cut = FaultProof("partition-1", "partition", nodes, detail, 4 * SECOND, 9 * SECOND, True)
+    [row] = node_rows(("n1",), [], [cut], 20 * SECOND)
+    assert [trouble.condition for trouble in row.troubles] == [condition]
+
+
+def test_clients_are_not_ordered_without_real_time() -> None:
+    operations: list[Operation] = [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok"), (1, "read", None, 1, "ok")]
+    assert story_of(history("register", operations)).summary.startswith("p0's write of 2 to x was acknowledged")
+    assert "older" not in story_of(history("register", operations, order="session")).to_json().decode()
+
+
+# ── why ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+SAFE = {
+    "replication": "quorum",
+    "election": "raft",
+    "lease": "off",
+    "read": "leader",
+    "fsync": "always",
+    "fencing": True,
+}
+
+
+def test_a_violation_of_sequential_consistency_has_a_story() -> None:
+    writes: list[Operation] = [(0, "write", 1, None, "ok"), (1, "write", 2, None, "ok")]
+    reads: list[Operation] = [(client, "read", None, value, "ok") for client, value in ((2, 1), (2, 2), (3, 2), (3, 1))]
+    recorded = history("register", writes + reads)
+    result = judge_history(recorded, [Sequential()], Budget(30.0), "made")
+    assert result.verdicts[0].anomalies[0].certificate["edges"]
+    assert "no order of the operations" in tell(result, Known(recorded)).summary
+
+
+def test_the_reason_names_the_one_option_that_gives_the_promise_up() -> None:
+    reason = why(PROMISES, SAFE | {"replication": "async"}, {"partition"}, "durability")
+    assert reason is not None and not reason.promised
+    assert reason.text == 'With --replication async, a leader says "done" before others know.'
+    assert (reason.option, reason.remedy) == ("--replication async", "--replication quorum")
+
+
+def test_a_broken_promise_is_called_a_bug() -> None:
+    reason = why(PROMISES, SAFE, {"partition"}, "durability")
+    assert reason is not None and reason.promised and reason.text.startswith("This is a bug")
+
+
+def test_a_level_that_transactions_break_is_looked_up_as_a_promise_of_transactions() -> None:
+    recorded = write_skew()
+    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+    options = {option.name: option.default for option in POSTGRES.options}
+    reason = tell(result, Known(recorded, promises=POSTGRES.promises, options=options | {"read": "primary"})).why
+    assert reason is not None and not reason.promised
+    assert reason.remedy == "--isolation serializable"
+
+
+def test_promises_that_do_not_know_a_fault_give_no_reason_unless_they_hold_under_all() -> None:
+    assert why(PROMISES, SAFE | {"fsync": "never"}, {"disk-full"}, "durability") is None
+    reason = why(PROMISES, SAFE, {"disk-full"}, "durability")
+    assert reason is not None and reason.promised
+
+
+def test_story_json_is_deterministic_and_omits_unknown_fields() -> None:
+    operations: list[Operation] = [(0, "write", 1, None, "ok"), (1, "read", None, None, "ok")]
+    first, again = (story_of(history("register", operations)).to_json() for _ in range(2))
+    assert first == again
+    assert "why" not in json.loads(first) and "nodes" not in json.loads(first)
+
+
+def test_the_picture_of_a_run_shows_a_cut_of_a_node_whose_log_says_nothing() -> None:
+    leader = NodeRow("n1", (Span("leader", 0, 10 * SECOND),), (Trouble("cut off", SECOND, 2 * SECOND, "1"),))
+    silent = NodeRow("n2", troubles=(Trouble("cut off", 8 * SECOND, 9 * SECOND, "2"),))
+    lines = [text.plain for text in draw_run(Story(headline="", summary="", nodes=(leader, silent)), 10 * SECOND, 80)]
+    cut = next(line for line in lines if line.strip().startswith("cut"))
+    assert len(re.findall("▒+", cut)) == 2, lines
+
+
+# ── stories of products ──────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def elected(node: str, time_ms: int) -> LogEvent:
+    line = LogLine(node=node, file="server.log", line=1, text="elected")
+    return LogEvent(time_ns=time_ms * MS, node=node, kind="elected", log=line)
+
+
+def test_a_lost_message_is_shown_with_its_election_and_only_its_own_log() -> None:
+    operations: list[Operation] = [
+        (0, "send", [["send", "a", 1]], [["send", "a", [0, 1]]], "ok"),
+        (0, "send", [["send", "b", 2]], [["send", "b", [0, 2]]], "ok"),
+        (1, "drain", ["a", "b"], {"a": [[0, 1]], "b": []}, "ok"),
+    ]
+    named = history("kafka", operations, key=None)
+    recorded = History(named.header, [msgspec.structs.replace(event, node=None) for event in named.events])
+    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+    assert lines(tell(result, Known(recorded, [elected("n1", 0), elected("n2", 15)]))) == [
+        "n2 is elected.",
+        'p0 sends 2 to b at offset 0. The system says "done".',
+        "p1 reads to the end: nothing.",
+    ]
+
+
+def test_a_story_explains_a_products_own_fault_and_names_who_answered_an_increment() -> None:
+    recorded = history("counter", [(0, "increment", 1, 1, "ok")] * 2)
+    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+    pause = FaultProof(fault="pause-1", kind="etcd-lock-pause", nodes=("n1",), start_ns=15 * MS, proven=True)
+    summaries = summarize_own_faults({pause.kind, "latency", "not-installed"})
+    assert list(summaries) == [pause.kind]
+    story = tell(msgspec.structs.replace(result, faults=(pause,)), Known(recorded, fault_summaries=summaries))
+    assert lines(story)[1:] == [
+        "The fault etcd-lock-pause begins on n1: the holder of the lock is paused.",
+        "p0 adds 1 to x and gets 1 from n1.",
+    ]
+    assert story.summary.startswith("p0 incremented counter x twice and got 1 both times.")
+
+
+def test_a_node_loses_power_only_after_its_last_answer() -> None:
+    recorded = history(
+        "register", [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok"), (0, "read", None, 1, "ok")]
+    )
+    power = FaultProof(fault="power-1", kind="power", nodes=("n1",), start_ns=19 * MS, stop_ns=38 * MS, proven=True)
+    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+    story = tell(msgspec.structs.replace(result, faults=(power,)), Known(recorded, [elected("n1", 0)]))
+    assert lines(story)[:2] == ['p0 writes 2 to x. n1 says "done".', "n1 loses power."]
+
+
+@pytest.mark.parametrize("later", [[], [elected("n1", 80)]])
+def test_a_killed_leader_is_no_second_leader_although_its_log_announces_no_restart(later: list[LogEvent]) -> None:
+    kill = FaultProof(fault="kill-1", kind="kill", nodes=("n1",), start_ns=10 * MS, stop_ns=30 * MS, proven=True)
+    [row] = node_rows(["n1"], [elected("n1", 0), elected("n2", 20), *later], [kill], 100 * MS)
+    assert row.roles[0] == Span("leader", 0, 10 * MS, 0)
+    assert {role.state for role in row.roles} == {"leader"}
+
+
+@pytest.mark.parametrize(
+    ("read", "fsync", "expected"),
+    [
+        ("local", "never", "With --fsync never, nothing is synced."),
+        ("local", "always", None),
+        ("leader", "always", "This is a bug: the configuration promises it."),
+    ],
+)
+def test_stale_reads_do_not_excuse_a_lost_element(read: str, fsync: str, expected: str | None) -> None:
+    promises = PromiseTable(
+        {"read": ("leader", "local"), "fsync": ("always", "never")},
+        stale_reads(read=["local"]),
+        Break("durability linearizability", "nothing is synced", fsync=["never"]),
+    )
+    recorded = history("set", [(0, "add", 1, None, "ok"), (0, "read", None, [], "ok")])
+    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+    story = tell(result, Known(recorded, promises=promises, options={"read": read, "fsync": fsync}))
+    assert (story.why and story.why.text) == expected
+
+
+def test_no_cause_is_named_that_the_example_contradicts() -> None:
+    writes: list[Operation] = [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok")]
+    recorded = history("register", [*writes, (1, "read", None, 1, "ok"), (0, "read", None, 1, "ok")])
+    result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
+    [named] = tell(result, Known(recorded)).groups[0].ops
+    cut = NodeRow(node="n1", troubles=(Trouble("cut off", named * 10 * MS, (named * 10 + 15) * MS, "partition-1"),))
+    [group] = group_anomalies(result, recorded.operations, {"n1": cut}, ())
+    assert group.text == "at least 1 answer missed a finished write"  # there are two, on one key
+    assert group.cause == "answered by a node that was cut off"
+    reads = [call_of(recorded.operations, row) for row in (2, 3)]
+    other, same = sorted(reads, key=lambda read: read.index == named)
+    assert with_counterexample(group, same, recorded.operations, {"n1": cut}, SECOND) == group
+    larger = with_counterexample(group, other, recorded.operations, {"n1": cut}, SECOND)
+    assert (larger.text, larger.cause) == ("at least 2 answers missed a finished write", "")

@@ -1,0 +1,329 @@
+"""Live progress: plain lines in a pipe, a steady panel on a terminal, and little overhead."""
+
+from __future__ import annotations
+
+import io
+import itertools
+import re
+import threading
+import time
+from typing import Any
+
+import msgspec
+import pytest
+from rich.console import Console
+
+from splitbrain.harness.history.op import NEMESIS
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.log_tails import following_logs
+from splitbrain.reports.terminal.console import Screen
+from splitbrain.reports.terminal.live import PHASES, LivePanel
+from tests.support.made_runs import MS, SECOND, Op, busy_history
+
+PLAN = Plan(seed=7, nemesis=("partition", "kill"))
+
+
+class FakeClock:
+    """The run's clock, which only the test moves."""
+
+    def __init__(self) -> None:
+        self.now_ns = 5 * SECOND
+
+    def __call__(self) -> int:
+        return self.now_ns
+
+
+def console(terminal: bool = False, width: int = 110) -> Console:
+    settings: dict[str, Any] = {"_environ": {"TERM": "xterm-256color"}} if terminal else {}
+    return Console(file=io.StringIO(), width=width, height=40, force_terminal=terminal, highlight=False, **settings)
+
+
+def output_of(screen: Console) -> str:
+    return screen.file.getvalue()
+
+
+def feed(panel: LivePanel, clock: FakeClock, events: list[Op], began_ns: int) -> None:
+    for op in events:
+        clock.now_ns = began_ns + (op.time or 0)
+        panel.event(op)
+
+
+def invocation(process: int, at_ns: int) -> Op:
+    return Op(0, at_ns, process, "invoke", "read", "k")
+
+
+def fault(verb: str, name: str, type_: str = "ok", **value: object) -> Op:
+    return Op(0, SECOND, NEMESIS, type_, f"{verb}-partition", None, {"fault": name, **value})
+
+
+def test_a_pipe_gets_the_plan_the_header_each_phase_and_a_line_every_five_seconds() -> None:
+    clock, screen = FakeClock(), console()
+    with LivePanel(PLAN, clock, header=["repeat  splitbrain run --seed 7"], console=screen) as panel:
+        panel.phase("provision")
+        clock.now_ns += 90 * SECOND  # a slow start delays no line later on
+        panel.phase("main")
+        feed(panel, clock, list(busy_history(600).events), clock.now_ns)
+        panel.phase("judge")
+    lines = output_of(screen).splitlines()
+    assert lines[0].startswith("leader-follower / register on sim   5 nodes   10 clients")
+    assert "faults partition, kill   seed 7" in lines[0]
+    assert lines[1] == "repeat  splitbrain run --seed 7"
+    body = [re.match(r" *([\d.]+) s  (\w+)", line) for line in lines[2:]]
+    moments = [(match[2], float(match[1])) for match in body if match]
+    assert len(moments) == len(body)
+    assert moments[0] == ("provision", 0.0)
+    assert moments[1] == ("main", 90.0)
+    assert moments[-1][0] == "judge"
+    main = [at for phase, at in moments if phase == "main"]
+    steps = [later - earlier for earlier, later in itertools.pairwise(main)]
+    assert len(steps) >= 5
+    assert all(5 <= step < 7 for step in steps)
+
+
+def test_provisioning_progress_is_one_line_per_step_in_a_pipe_and_keeps_the_height_of_the_panel() -> None:
+    clock, screen = FakeClock(), console()
+    with LivePanel(PLAN, clock, console=screen) as panel:
+        panel.phase("provision")
+        for line in ("", "fetching", "unpacking"):
+            panel.news("building x, step 1/2: RUN make", line)
+        panel.news("building x, step 2/2: COPY a b", "")
+    assert [line.strip() for line in output_of(screen).splitlines()[2:]] == [
+        "building x, step 1/2: RUN make",
+        "building x, step 2/2: COPY a b",
+    ]
+    with LivePanel(PLAN, clock, console=console(terminal=True)) as panel:
+        panel.phase("provision")
+        before = picture(panel)
+        panel.news("building x, step 1/2: RUN make", "\x1b[31mfetching")
+        during = picture(panel)
+        panel.phase("set up")
+        after = picture(panel)
+    assert "building x, step 1/2: RUN make" in during
+    assert "fetching" in during
+    assert "\x1b[31mf" not in during
+    assert len({text.count("\n") for text in (before, during, after)}) == 1
+    assert "building" not in after
+
+
+def test_quiet_hides_provisioning_progress() -> None:
+    screen = console()
+    with LivePanel(PLAN, FakeClock(), quiet=True, console=screen) as panel:
+        panel.news("building x", "")
+    assert output_of(screen) == ""
+
+
+def picture(panel: LivePanel) -> str:
+    screen = console()
+    screen.print(panel.picture())
+    return output_of(screen)
+
+
+def test_piped_output_has_no_control_codes() -> None:
+    clock, screen = FakeClock(), console()
+    with LivePanel(PLAN, clock, header=["run  \x1b[2Jevil"], console=screen) as panel:
+        panel.phase("ma\x1b[31min")
+        panel.event(fault("start", "p\x1b-1", detail="\x1b]0;x\x07"))
+        feed(panel, clock, list(busy_history(300).events), clock.now_ns)
+    assert not re.search("[\x00-\x09\x0b-\x1f]", output_of(screen))
+
+
+def test_the_numbers_are_those_of_the_events() -> None:
+    clock = FakeClock()
+    panel = LivePanel(PLAN, clock, console=console())
+    panel.phase("main")
+    for process in range(10):
+        panel.event(invocation(process, 0))
+    for process, op in enumerate(invocation(process, 0) for process in range(8)):
+        completion = op.ok(1) if process < 5 else op.fail("no") if process < 7 else op.info("timeout")
+        panel.event(Op(1, (process + 1) * MS, process, completion.type, "read", "k", 1, error=completion.error))
+    clock.now_ns += 2 * SECOND
+    panel.event(invocation(20, SECOND + MS))
+    panel.event(Op(2, SECOND + 2 * MS, 20, "ok", "read", "k", 1))
+    line = panel.plain_line()
+    assert panel.counts == {"ok": 6, "fail": 2, "info": 1}
+    assert "6 ok, 2 fail, 1 info" in line
+    assert "2 in flight" in line
+    assert "8 ops/s" in line, "the last whole second"
+    assert "p50 3.0 ms, p99 5.0 ms" in line
+
+
+def test_phases_after_the_last_operation_do_not_repeat_its_numbers() -> None:
+    clock, screen = FakeClock(), console()
+    with LivePanel(PLAN, clock, console=screen) as panel:
+        panel.phase("main")
+        feed(panel, clock, list(busy_history(300).events), clock.now_ns)
+        panel.phase("heal")
+        panel.phase("quiet")
+    heal, quiet = output_of(screen).splitlines()[-2:]
+    assert " ok, " in heal
+    assert " ok, " not in quiet
+
+
+def test_faults_are_named_while_they_are_in_force() -> None:
+    panel = LivePanel(PLAN, FakeClock(), console=console())
+    panel.event(Op(0, 1, NEMESIS, "invoke", "start-partition"))
+    assert panel.faults == {}
+    panel.event(fault("start", "partition-1", detail="n1 | n2 n3"))
+    panel.event(fault("start", "partition-2", nodes=["n4"]))
+    assert panel.faults == {"partition-1": "partition n1 | n2 n3", "partition-2": "partition n4"}
+    assert "faults: partition n1 | n2 n3, partition n4" in panel.plain_line()
+    panel.event(fault("stop", "partition-1", "info"))
+    assert "partition-1" in panel.faults, "a lifting in doubt leaves the fault in force"
+    panel.event(fault("stop", "partition-1"))
+    assert list(panel.faults) == ["partition-2"]
+
+
+def test_fault_events_of_any_shape_disturb_nothing() -> None:
+    panel = LivePanel(PLAN, FakeClock(), console=console())
+    for value in (None, 3, "x", [], {"fault": 7, "nodes": None}, {"fault": None}):
+        for f in ("start-kill", "stop-kill", "", "odd"):
+            panel.event(Op(0, None, NEMESIS, "ok", f, None, value))
+    assert panel.plain_line()
+
+
+def test_events_without_times_are_counted_all_the_same() -> None:
+    panel = LivePanel(PLAN, FakeClock(), console=console())
+    panel.event(Op(0, None, 1, "invoke", "read"))
+    panel.event(Op(1, None, 1, "ok", "read"))
+    assert panel.counts["ok"] == 1
+    assert panel.latency_ns() is None
+
+
+def test_quiet_is_silent() -> None:
+    clock, screen = FakeClock(), console()
+    with LivePanel(PLAN, clock, header=["x"], quiet=True, console=screen) as panel:
+        panel.phase("main")
+        feed(panel, clock, list(busy_history(300).events), clock.now_ns)
+    assert output_of(screen) == ""
+    assert panel.counts["ok"] > 200, "it still counts"
+
+
+def test_a_terminal_gets_a_panel_that_goes_away() -> None:
+    clock, screen = FakeClock(), console(terminal=True)
+    with LivePanel(PLAN, clock, header=["repeat  splitbrain run --seed 7"], console=screen) as panel:
+        panel.phase("main")
+        feed(panel, clock, list(busy_history(300).events), clock.now_ns)
+    text = output_of(screen)
+    assert "╭" in text
+    assert "in flight" in text
+    shown_last = text.rpartition("╯")[2]
+    assert "\x1b[2K" in shown_last, "its lines are taken back at the end"
+    assert "\x1b[?25h" in shown_last, "and the cursor is given back"
+
+
+@pytest.mark.parametrize("width", [60, 80, 110, 200])
+def test_the_panel_fits_and_its_lines_do_not_jump(width: int) -> None:
+    clock, heights = FakeClock(), set()
+    panel = LivePanel(PLAN, clock, console=console(width=width))
+    events = list(busy_history(900).events)
+    for number, phase in enumerate([*PHASES, "one of another name"]):
+        panel.phase(phase)
+        feed(panel, clock, events[number * 60 : number * 60 + 60], 5 * SECOND)
+        for name in range(number):
+            panel.event(fault("start", f"partition-{name}", detail="n1 n2 n3 | n4 n5"))
+        screen = console(width=width)
+        screen.print(panel.picture())
+        lines = output_of(screen).splitlines()
+        heights.add(len(lines))
+        assert max(len(line) for line in lines) <= width
+        assert phase in output_of(screen)
+    assert heights == {10 + PLAN.nodes}
+
+
+def test_recovery_is_shown_between_healing_and_the_quiet_period() -> None:
+    panel, screen = LivePanel(PLAN, FakeClock(), console=console(width=200)), console(width=200)
+    panel.phase("recover")
+    screen.print(panel.picture())
+    assert "heal  recover  quiet" in output_of(screen)
+    assert "╌" not in output_of(screen), "the main phase is over, so its bar is full"
+
+
+def test_more_faults_than_fit_are_counted() -> None:
+    panel, screen = LivePanel(PLAN, FakeClock(), console=console()), console()
+    for name in range(5):
+        panel.event(fault("start", f"partition-{name}", detail="n1 | n2"))
+    screen.print(panel.picture())
+    assert "and 3 more" in output_of(screen)
+
+
+def test_the_last_minute_of_each_fault_is_drawn_and_nodes_show_their_faults() -> None:
+    clock = FakeClock()
+    panel = LivePanel(PLAN, clock, console=console())
+    began_ns = clock.now_ns
+
+    def at(second: int, op: Op) -> None:
+        feed(panel, clock, [msgspec.structs.replace(op, time=second * SECOND)], began_ns)
+
+    for second in range(100):
+        at(second, invocation(1, 0))
+        at(second, invocation(1, 0).ok(1))
+        if second == 10:
+            at(second, fault("start", "partition-1", detail="n1 | n2", nodes=["n1"]))
+        elif second == 70:
+            at(second, fault("stop", "partition-1"))
+            at(second, fault("start", "kill-1", detail="n3", nodes=["n3"]))
+    text = picture(panel)
+    assert re.findall(r"│ (n\d \w+)", text)[:4] == ["n1 up", "n2 up", "n3 partition", "n4 up"]
+    strips = re.findall("partition (.*?)  +([╌▒]+)", text)
+    assert [where for where, _ in strips] == ["n3", "n1 | n2"], "what is in force comes first"
+    cells = len(strips[0][1])
+    seconds = [strip.count("▒") * 60 / cells for _, strip in strips]
+    assert seconds == pytest.approx([29, 31], abs=2 * 60 / cells)
+    assert strips[0][1].endswith("▒") and strips[1][1].startswith("▒")
+
+
+def test_nodes_show_their_last_log_line_even_if_another_log_is_gone() -> None:
+    panel, asked_all = LivePanel(PLAN, FakeClock(), console=console()), threading.Event()
+
+    class FakeLogs:
+        nodes = ("n1", "n2", "n3")
+
+        def log_tail(self, node: str) -> str:
+            if node == "n3":
+                asked_all.set()
+            return {"n2": "started\nleader of generation 2\x1b[2J\n"}[node]
+
+    with following_logs(panel.logged) as follow:
+        follow(FakeLogs())
+        assert asked_all.wait(60)
+    assert re.search("n2 up +leader of generation 2", picture(panel)) and "\x1b" not in picture(panel)
+
+
+def test_many_nodes_share_a_row() -> None:
+    panel = LivePanel(msgspec.structs.replace(PLAN, nodes=11), FakeClock(), console=console())
+    assert "n1 up   n2 up   n3 up" in picture(panel)
+
+
+def test_the_oldest_pending_operation_is_listed_first() -> None:
+    clock = FakeClock()
+    panel = LivePanel(PLAN, clock, console=console())
+    feed(panel, clock, [invocation(2, 0), invocation(1, 2 * SECOND), invocation(3, 2 * SECOND)], clock.now_ns)
+    panel.event(msgspec.structs.replace(invocation(3, 0).ok(1), time=3 * SECOND))
+    clock.now_ns = 5 * SECOND + 4 * SECOND
+    assert panel.under_way()[0][0] == 2
+    assert [process for process, _ in panel.under_way()] == [2, 1]
+    assert "waiting: p2 read k" in picture(panel)
+
+
+def test_a_pipe_that_closes_does_not_stop_the_run() -> None:
+    class ClosedPipe(io.StringIO):
+        def write(self, _text: str) -> int:
+            raise BrokenPipeError
+
+    clock = FakeClock()
+    with LivePanel(PLAN, clock, header=["x"], console=Screen(file=ClosedPipe())) as panel:
+        panel.phase("main")
+        feed(panel, clock, list(busy_history(300).events), clock.now_ns)
+    assert panel.counts["ok"] > 200
+
+
+EVENT_US_MAX = 40  # about 1 µs on an idle core; the bound is for a machine that is busy with other tests
+
+
+def test_an_event_costs_next_to_nothing() -> None:
+    clock, events = FakeClock(), list(busy_history(20_000).events)
+    panel = LivePanel(PLAN, clock, quiet=True, console=console())
+    began_ns = time.thread_time_ns()
+    for op in events:
+        panel.event(op)
+    assert (time.thread_time_ns() - began_ns) / len(events) < EVENT_US_MAX * 1000

@@ -1,0 +1,325 @@
+"""The verdict block: at most twenty lines, right at every width, with and without colour and Unicode, and inert."""
+
+from __future__ import annotations
+
+import io
+import re
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+import pytest
+from rich.cells import cell_len
+from rich.console import Console
+
+from splitbrain.harness.history.verdict import Outcome
+from splitbrain.reports.story import Known, Story, tell
+from splitbrain.reports.story.picture import draw
+from splitbrain.reports.story.structure import LogLine, Moment, NodeRow, Shown, Span
+from splitbrain.reports.terminal.report import LINES_MAX, print_findings, print_verdict, story_text
+from tests.support.made_runs import (
+    MS,
+    Counts,
+    FaultProof,
+    History,
+    Result,
+    Run,
+    Verdict,
+    result_of,
+    stale_anomaly,
+    stale_history,
+    write_run,
+)
+
+FAULT = FaultProof("partition-1", "partition", ("n1",), "n1 | n2 n3", 41_000 * MS, 42_000 * MS, True)
+
+
+def screen(width: int = 80, encoding: str = "utf-8", colour: bool = False) -> Console:
+    file = io.TextIOWrapper(io.BytesIO(), encoding=encoding, write_through=True)
+    return Console(file=file, width=width, highlight=False, force_terminal=colour, no_color=not colour)
+
+
+def output_of(console: Console) -> str:
+    return console.file.buffer.getvalue().decode(console.encoding)
+
+
+def violation(history: History, **more: object) -> Result:
+    return result_of(history, [stale_anomaly(history)], faults=[FAULT], **more)
+
+
+def block(
+    result: Result, history: History | None, folder: Path, *, details: bool = False, **screen_settings: object
+) -> str:
+    console, run = screen(**screen_settings), write_run(folder / "run", history or stale_history(), result)
+    print_verdict(result, tell(result, Known(history)), run, console, details=details)
+    return output_of(console)
+
+
+def test_the_whole_block_at_80_columns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    history = stale_history()
+    assert (
+        block(violation(history), history, tmp_path)
+        == """\
+VIOLATION ✗  Answers contradict each other
+leader-follower / register on sim   seed 8842   41.3 s   5 operations
+
+ 1  41.000 s  The network cuts n1 off from the other two.
+ 2  41.210 s  p4 writes 5 to k17. n1 says "done".
+ 3  41.240 s  p7 reads k17 from n1: 5.
+ 4  41.250 s  p2 reads k17 from n1: 3.
+ 5  41.255 s  p9 writes 8 to k17, and gets no answer.
+ 6  41.310 s  p2 reads k17 from n1: 3.
+    p2 read 3 after p7 had read 5, although nothing wrote 3 again in between.
+ time  1─── 210 ms ────2── 30 ms ──3─ 10 ms ─4────────5── 55 ms ───6── 25 ms ───
+ p4            write 5 ├─────────────────────────────────────────┤
+ p7                        read: 5 ├────────────────────┤
+ p2                                  read: 3 ├─────────────┤       ├───────────┤
+ cut   ▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒
+ state   When line 2 begins, k17 can only be 3.
+ checker linearizability; weakest known broken: linearizability
+ found   1 contradiction between answers, answered by a node that was cut off
+ next    splitbrain open run  the page    splitbrain shrink run  smaller
+ again   splitbrain replay run    splitbrain check run
+"""
+    )
+
+
+@pytest.mark.parametrize("width", [60, 64, 75, 80, 100, 120, 200])
+@pytest.mark.parametrize("encoding", ["utf-8", "ascii"])
+def test_nothing_is_wider_than_the_screen_but_a_command(tmp_path: Path, width: int, encoding: str) -> None:
+    history = stale_history(key="a key of quite some length")
+    result = violation(history, title="a product with a long name / a workload with one on docker")
+    lines = block(result, history, tmp_path, width=width, encoding=encoding).splitlines()
+    assert len(lines) <= LINES_MAX
+    for line in lines:
+        assert len(line) <= min(width, 100) or re.match(r" (next|again)? +splitbrain ", line), line
+
+
+@pytest.mark.parametrize("width", [60, 80, 120])
+def test_the_first_line_names_the_verdict_and_the_finding(tmp_path: Path, width: int) -> None:
+    history = stale_history()
+    first = block(violation(history), history, tmp_path, width=width).splitlines()[0]
+    assert first == "VIOLATION ✗  Answers contradict each other"
+
+
+def test_a_screen_without_unicode_gets_ascii(tmp_path: Path) -> None:
+    history = stale_history(value_of=lambda value: f"wért {value}")
+    text = block(violation(history), history, tmp_path, encoding="ascii")
+    assert text.isascii()
+    assert "VIOLATION [x]" in text
+    assert "|---" in text
+    assert '"w\\xe9rt 5"' in text
+
+
+def test_without_colour_there_is_no_control_code(tmp_path: Path) -> None:
+    history = stale_history()
+    assert "\x1b" not in block(violation(history), history, tmp_path)
+
+
+def test_with_colour_it_says_the_same_words(tmp_path: Path) -> None:
+    history = stale_history()
+    plain, coloured = (block(violation(history), history, tmp_path, colour=colour) for colour in (False, True))
+    assert "\x1b[1;31mVIOLATION ✗" in coloured
+    assert re.sub(r"\x1b\[[\d;]*m", "", coloured) == plain
+
+
+@pytest.mark.parametrize("outcome", ["inconclusive", "untested", "infrastructure", "harness"])
+def test_an_outcome_that_is_no_verdict_says_why(tmp_path: Path, outcome: Outcome) -> None:
+    result = result_of(stale_history(), outcome=outcome, headline="It went wrong.", reason="Because of the weather.")
+    text = block(result, None, tmp_path)
+    assert text.startswith(outcome.upper())
+    assert "why     Because of the weather." in text
+    assert "Nothing found" not in text
+
+
+def test_a_valid_run_says_what_was_looked_for_and_what_was_not_hit(tmp_path: Path) -> None:
+    history = stale_history()
+    text = block(result_of(history, truncated="The file was cut off inside line 9."), history, tmp_path)
+    assert text.startswith("VALID ✓  Nothing found")
+    assert "checked linearizability: All 50 keys are linearizable." in text
+    assert "faults  3 faults, 1 unproven: pause-1 (pause)" in text
+    assert "note    The file was cut off" in text
+
+
+def test_the_block_names_the_checkers_that_found_something_and_the_weakest_level(tmp_path: Path) -> None:
+    history = stale_history()
+    verdicts = (*violation(history).verdicts, Verdict("monotonic-reads", "invalid"))
+    text = block(violation(history, verdicts=verdicts), history, tmp_path)
+    assert " checker linearizability, monotonic-reads; weakest known broken: monotonic-reads\n" in text
+
+
+def test_the_details_name_every_checker(tmp_path: Path) -> None:
+    history = stale_history()
+    text = block(violation(history), history, tmp_path, details=True)
+    assert " ✗ linearizability  1 of 50 keys is not linearizable." in text
+    assert "again in between.\n    Possible states before that: 3.\n" in text
+    assert " ✓ statistics  98.1 % of the operations succeeded." in text
+    assert " run  4 ok, 0 fail, 1 info; 1 fault, proven" in text
+    assert text.index("statistics") < text.index("VIOLATION"), "the verdict comes last"
+
+
+def test_a_truncated_list_of_anomalies_is_counted_as_a_lower_bound(tmp_path: Path) -> None:
+    history = stale_history()
+    broken = Verdict("c", "invalid", anomalies=(stale_anomaly(history),), counts={"anomalies": 5000})
+    text = block(violation(history, verdicts=(broken,)), history, tmp_path)
+    assert "at least 1 contradiction between answers" in text
+
+
+def test_without_a_history_there_is_still_the_sentence(tmp_path: Path) -> None:
+    text = block(violation(stale_history()), None, tmp_path)
+    assert "p2 read 3 after p7 had read 5" in text
+    assert "├" not in text
+
+
+def test_a_file_that_somebody_else_recorded_has_no_commands(tmp_path: Path) -> None:
+    history, console = stale_history(), screen()
+    result = violation(history, plan={}, repeat="", counts=Counts(5, 4, 0, 1))
+    print_verdict(result, tell(result, Known(history)), console=console)
+    assert "p2 reads k17" in output_of(console)
+    assert "splitbrain" not in output_of(console)
+    assert "seed" not in output_of(console)
+
+
+def test_the_story_alone_is_plain_text() -> None:
+    history = stale_history()
+    text = story_text(tell(violation(history), Known(history)))
+    assert text.startswith(" 1  ")
+    assert "p2 read 3 after p7 had read 5" in text and "├" in text and "VIOLATION" not in text
+
+
+HOSTILE = "\x1b[2J\x1b]0;owned\x07 \u202e \r\n [bold red]markup[/] {braces} %s"
+
+
+def test_hostile_values_do_nothing_to_the_terminal(tmp_path: Path) -> None:
+    history = stale_history(value_of=lambda value: f"{HOSTILE}{value}", key=HOSTILE)
+    anomaly = msgspec.structs.replace(stale_anomaly(history, key=HOSTILE, sentence=HOSTILE), guarantee=HOSTILE)
+    fields = {"title": HOSTILE, "headline": HOSTILE, "reason": HOSTILE, "repeat": HOSTILE, "plan": {"seed": HOSTILE}}
+    faults = [msgspec.structs.replace(FAULT, detail=HOSTILE, fault=HOSTILE, kind=HOSTILE, nodes=(HOSTILE,))]
+    result = result_of(history, [anomaly], faults=faults, **fields)
+    text = block(result, history, tmp_path, width=120, details=True)
+    assert not re.search("[\x00-\x09\x0b-\x1f\x7f-\x9f\u202e]", text)
+    assert not re.search("[\x00-\x09\x0b-\x1f\x7f-\x9f\u202e]", tell(result, Known(history)).to_json().decode())
+    assert "[bold red]markup[/]" in text
+
+
+def test_wide_characters_do_not_push_the_rows_apart(tmp_path: Path) -> None:
+    history = stale_history(value_of=lambda value: "漢字" * value)
+    text = block(violation(history), history, tmp_path, width=100)
+    assert all(cell_len(line) <= 100 for line in text.splitlines() if "splitbrain" not in line)
+
+
+def test_a_reader_that_went_away_is_no_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    class ClosedPipe(io.StringIO):
+        def write(self, _text: str) -> int:
+            raise BrokenPipeError
+
+    monkeypatch.setattr(sys, "stdout", ClosedPipe())
+    result = violation(stale_history())
+    print_verdict(result, tell(result, Known()), Run(tmp_path))
+    print_findings(FINDINGS)
+
+
+@dataclass(frozen=True)
+class FakeFinding:
+    """Has the fields of `harness.environments.doctor.Finding`."""
+
+    environment: str
+    capability: str
+    available: bool
+    detail: str
+    remedy: str = ""
+
+
+FINDINGS = (
+    FakeFinding("sim", "run", True, "needs nothing but Python"),
+    FakeFinding("docker", "engine", False, "/var/run/docker.sock: no such file", "Start Docker, or use --on sim."),
+    FakeFinding("docker", "partition", True, "iptables in the image"),
+)
+
+
+def test_findings_are_grouped_by_environment_with_a_remedy_under_what_is_missing() -> None:
+    console = screen()
+    print_findings(FINDINGS, console)
+    assert (
+        output_of(console)
+        == """\
+sim  1 of 1
+  ✓ run        needs nothing but Python
+docker  1 of 2
+  ✗ engine     /var/run/docker.sock: no such file
+               → Start Docker, or use --on sim.
+  ✓ partition  iptables in the image
+"""
+    )
+
+
+def test_findings_fit_a_narrow_ascii_screen() -> None:
+    console = screen(width=60, encoding="ascii")
+    print_findings([FakeFinding("docker", "engine", False, "long " * 40, "remedy " * 20 + "→ é")], console)
+    assert output_of(console).isascii()
+    assert max(len(line) for line in output_of(console).splitlines()) <= 60
+
+
+def stale_part(name: str, stale: int, reads: int) -> Verdict:
+    counts = {"reads": reads, "stale_reads": stale, "k_max": 1 + stale} if reads else {"reads": 0, "stale_reads": 0}
+    return Verdict(
+        f"staleness: {name}", "valid", "", counts=counts, measures={"delta_ms_p99": 1.5, "delta_ms_max": 22.0}
+    )
+
+
+def test_staleness_is_shown_by_node_and_by_fault(tmp_path: Path) -> None:
+    parts = (stale_part("node n1", 0, 9), stale_part("node n2", 3, 1200), stale_part("during cut-1", 0, 0))
+    verdict = Verdict("staleness", "valid", "Three were stale.", parts=parts)
+    text = block(
+        msgspec.structs.replace(result_of(stale_history(), []), verdicts=(verdict,)), None, tmp_path, details=True
+    )
+    lines = [line.rstrip() for line in text.splitlines() if line.startswith("    ")]
+    assert lines[:3] == [
+        "    stale reads        of  share  versions  ms p99  ms max",
+        "    node n1      0      9  0.0 %         0     1.5    22.0",
+        "    node n2      3  1,200  0.2 %         3     1.5    22.0",
+    ]
+    assert "cut-1" not in text
+
+
+def test_of_very_many_faults_the_stalest_are_shown_and_no_line_is_too_long(tmp_path: Path) -> None:
+    parts = tuple(stale_part(f"during {'partition' * 9}-{number}", number, 50) for number in range(40))
+    verdict = Verdict("staleness", "valid", "", parts=parts)
+    text = block(
+        msgspec.structs.replace(result_of(stale_history(), []), verdicts=(verdict,)), None, tmp_path, details=True
+    )
+    assert text.count("during") == 12 and "and 28 less stale" in text and "78.0 %" in text
+    assert all(cell_len(line) <= 80 for line in text.splitlines() if "during" in line)
+
+
+@pytest.mark.parametrize(("width", "place"), [(80, "n2 line 9"), (100, "n2/server.log:9")])
+def test_the_log_line_of_a_deletion_is_quoted(width: int, place: str) -> None:
+    dropped = "dropped 324 entries after 806 that the leader does not have"
+    moments = (
+        Moment(number=1, time_ns=0, form="deletion", text="Gone.", log=LogLine("n2", "n2/server.log", 9, dropped)),
+        Moment(number=2, time_ns=MS, form="election", text="New.", log=LogLine("n4", "n4/server.log", 6, "leader")),
+    )
+    story, console = Story(headline="Lost", summary="", moments=moments), screen(width)
+    print_verdict(violation(stale_history()), story, console=console)
+    assert f" log     {place}: {dropped}\n" in output_of(console)
+    assert f"{place}: {dropped}" in story_text(story, width)
+
+
+def test_a_full_block_still_says_what_held_under_which_faults() -> None:
+    nodes = tuple(NodeRow(node=f"n{n}", roles=(Span("leader", n * MS, 9 * MS),)) for n in range(5))
+    story = Story(headline="Nothing found", summary="It held under 2 kills.", nodes=nodes, tested=("a",) * 4)
+    console = screen()
+    print_verdict(result_of(stale_history(), reason="long " * 70, truncated="long " * 30), story, console=console)
+    assert output_of(console).splitlines()[2] == story.summary
+    assert len(output_of(console).splitlines()) == LINES_MAX
+
+
+def test_the_picture_keeps_the_client_that_saw_the_anomaly() -> None:
+    operations = tuple(
+        Shown(index=n, client=f"p{n}", text="read", status="ok", start_event=n, stop_event=9, decisive=n == 4)
+        for n in range(5)
+    )
+    rows = draw(Story(headline="", summary="", operations=operations), 80)[1:]
+    assert [row.plain.split()[0] for row in rows] == ["p0", "p1", "p4"]

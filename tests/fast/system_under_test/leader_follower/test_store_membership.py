@@ -1,0 +1,253 @@
+"""Membership changes, leadership transfer, and the status of a node."""
+
+import pytest
+
+from splitbrain.system_under_test.leader_follower.core import membership
+from splitbrain.system_under_test.leader_follower.core.messages import (
+    AppendAnswer,
+    AppendRequest,
+    Decided,
+    Entry,
+    Persisted,
+    Received,
+    Reply,
+    Request,
+    Send,
+    StandNow,
+    Start,
+    Tick,
+    VoteAnswer,
+    VoteRequest,
+)
+from splitbrain.system_under_test.leader_follower.core.status import of
+from tests.support.leader_follower.leaders import FOUR, leader, make_durable
+from tests.support.leader_follower.nodes import elect, make_node, of_type
+from tests.support.leader_follower.store_pump import MS
+
+
+def ask(node, f, name, time_ms=460, number=1):
+    effects = node.handle(Request((1, number), f, name), time_ms * MS)
+    return outcomes(effects), effects
+
+
+def outcomes(effects):
+    return [reply.answer.get("error", reply.answer["status"]) for reply in of_type(effects, Reply)]
+
+
+# ── adding and removing ──────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def test_a_node_catches_up_is_added_and_the_reply_waits_for_the_commit():
+    node = leader()
+    answers, effects = ask(node, "add-node", "n4")
+    assert answers == []
+    assert {send.to for send in of_type(effects, Send)} == {"n2", "n3", "n4"}
+    assert node.state.members == ("n1", "n2", "n3")
+    make_durable(node, 1, "n4")
+    assert node.state.members == FOUR
+    assert node.state.log.entry(2).command == ["add-node", "n4"]
+    assert outcomes(make_durable(node, 2, "n1", "n2")) == []
+    assert outcomes(make_durable(node, 2, "n3")) == ["ok"]
+    assert node.state.majority == 3
+
+
+def test_adding_a_silent_node_times_out():
+    node = leader()
+    ask(node, "add-node", "n4")
+    answers = []
+    for time_ms in range(480, 1500, 20):
+        node.handle(Received("n2", AppendAnswer(1, True, 1, 1)), time_ms * MS)
+        answers += outcomes(node.handle(Tick(), time_ms * MS))
+    assert answers == ["not-caught-up"]
+    assert "n4" not in node.state.followers
+    assert ask(node, "add-node", "n4", 1501)[0] == []
+
+
+@pytest.mark.parametrize(
+    ("f", "name", "error"),
+    [
+        ("add-node", "n9", "no-address: n9"),
+        ("add-node", "n2", "member-already: n2"),
+        ("remove-node", "n4", "no-member: n4"),
+        ("transfer", "n4", "no-member: n4"),
+        ("add-node", None, "no-address: None"),
+    ],
+)
+def test_an_impossible_change_is_refused(f, name, error):
+    assert ask(leader(), f, name)[0] == [error]
+
+
+@pytest.mark.parametrize("f", ["add-node", "remove-node", "transfer"])
+def test_only_a_leader_changes_anything(f):
+    node = make_node(nodes=FOUR)
+    node.handle(Start(), 0)
+    assert ask(node, f, "n2")[0] == ["not-leader"]
+
+
+def test_one_change_at_a_time():
+    node = leader()
+    ask(node, "remove-node", "n3")
+    assert ask(node, "remove-node", "n2", number=2)[0] == ["change-in-progress"]
+    assert outcomes(make_durable(node, 2, "n1", "n2")) == ["ok"]
+    ask(node, "add-node", "n4", number=3)
+    assert ask(node, "add-node", "n3", number=4)[0] == ["change-in-progress"]
+
+
+def test_no_change_before_the_leader_has_committed_something_itself():
+    node = make_node(nodes=FOUR, members="n1,n2,n3")
+    elect(node)
+    assert ask(node, "remove-node", "n3")[0] == ["not-ready"]
+
+
+def test_the_last_member_stays():
+    node = make_node(nodes=("n1", "n2"), members="n1", election="none")
+    node.handle(Start(), 0)
+    node.handle(Persisted(1, 1), 1 * MS)
+    assert ask(node, "remove-node", "n1")[0] == ["last-member"]
+
+
+def test_a_leader_that_removes_itself_does_not_count_itself_and_steps_down_when_it_is_done():
+    node = leader()
+    ask(node, "remove-node", "n1")
+    assert outcomes(make_durable(node, 2, "n1", "n2")) == []
+    assert node.state.role == "leader"
+    assert outcomes(make_durable(node, 2, "n3")) == ["ok"]
+    assert node.state.role == "follower"
+    for time_ms in range(500, 3000, 50):
+        assert node.handle(Tick(), time_ms * MS) == []
+
+
+def test_a_removed_node_is_dropped_and_its_answers_are_not_counted():
+    node = leader()
+    ask(node, "remove-node", "n3")
+    make_durable(node, 2, "n1", "n2")
+    assert set(node.state.followers) == {"n2"}
+    node.handle(Request((1, 2), "write", "x", 5), 480 * MS)
+    assert outcomes(make_durable(node, 3, "n1", "n3")) == []
+    assert outcomes(make_durable(node, 3, "n2")) == ["ok"]
+
+
+def test_a_node_whose_removal_is_uncommitted_campaigns_without_its_own_vote():
+    entries = [Entry(1, 1, None), Entry(1, 2, ["remove-node", "n1"])]
+    node = make_node(entries=entries, generation=1)
+    node.handle(Start(), 0)
+    assert {send.to for send in of_type(node.handle(Tick(), 450 * MS), Send)} == {"n2", "n3"}
+    node.handle(Received("n2", VoteAnswer(2, True, True)), 451 * MS)
+    assert node.state.role == "pre-candidate"
+    node.handle(Received("n3", VoteAnswer(2, True, True)), 452 * MS)
+    assert node.state.role == "candidate"
+
+
+def test_a_node_that_is_not_yet_a_member_does_not_campaign():
+    node = make_node("n4", nodes=FOUR, members="n1,n2,n3")
+    node.handle(Start(), 0)
+    for time_ms in range(100, 3000, 100):
+        assert node.handle(Tick(), time_ms * MS) == []
+
+
+def test_an_overwritten_change_is_rolled_back():
+    entries = [Entry(1, 1, None), Entry(1, 2, ["add-node", "n4"])]
+    node = make_node("n2", nodes=FOUR, members="n1,n2,n3", entries=entries, generation=1)
+    node.handle(Start(), 0)
+    assert node.state.members == FOUR
+    assert membership.membership_at(node.state, 1).members == ("n1", "n2", "n3")
+    node.handle(Received("n3", AppendRequest(2, 1, 1, [Entry(2, 2, None)], 0, 1)), 1)
+    assert node.state.members == ("n1", "n2", "n3")
+
+
+def test_sync_waits_for_all_members_and_no_others():
+    node = leader(replication="sync")
+    make_durable(node, 1, "n3")
+    node.handle(Request((1, 2), "write", "x", 5), 480 * MS)
+    assert outcomes(make_durable(node, 2, "n1", "n2")) == []
+    assert outcomes(make_durable(node, 2, "n3")) == ["ok"]
+
+
+# ── handing over ─────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def test_a_transfer_waits_for_the_successor_to_catch_up_and_releases_the_lease():
+    node = leader(lease="monotonic")
+    node.handle(Request((1, 2), "write", "x", 5), 456 * MS)
+    answers, effects = ask(node, "transfer", "n2")
+    assert (answers, of_type(effects, Send)) == ([], [])
+    assert node.state.lease_until_ns > 460 * MS
+    assert ask(node, "write", "x", number=3)[0] == ["transferring"]
+    assert ask(node, "transfer", "n3", number=4)[0] == ["transfer-in-progress"]
+    effects = make_durable(node, 2, "n1", "n2")
+    assert Send("n2", StandNow(1)) in effects
+    assert node.state.lease_released and node.state.lease_until_ns < 0
+    node.handle(Received("n2", VoteRequest(2, 1, 2, False, 1)), 480 * MS)
+    assert outcomes(node.handle(Received("n2", AppendRequest(2, 1, 2, [], 0, 1)), 490 * MS)) == ["ok"]
+
+
+def test_the_successor_campaigns_without_a_pre_vote():
+    node = make_node("n2")
+    node.handle(Start(), 0)
+    node.handle(Received("n1", AppendRequest(1, 0, 0, [], 0, 1)), 1)
+    assert node.handle(Received("n3", StandNow(1)), 2) == []
+    sent = of_type(node.handle(Received("n1", StandNow(1)), 3), Send)
+    assert [send.message for send in sent] == [VoteRequest(2, 0, 0, False, 1)] * 2
+
+
+def test_a_transfer_works_under_paxos():
+    node = make_node("n2", election="paxos", lease="monotonic")
+    node.handle(Start(), 0)
+    node.handle(Received("n1", AppendRequest(1, 0, 0, [], 0, 1)), 1)
+    sent = of_type(node.handle(Received("n1", StandNow(1)), 3), Send)
+    assert {(send.message.generation, send.message.released) for send in sent} == {(2, 1)}
+    node.handle(Received("n3", Decided(2, "n2")), 4)
+    assert node.state.role == "leader"
+
+
+def test_a_transfer_that_times_out_is_abandoned():
+    node = leader(lease="monotonic")
+    make_durable(node, 1, "n1", "n2")
+    ask(node, "transfer", "n2")
+    answers = []
+    for time_ms in range(480, 900, 20):
+        node.handle(Received("n2", AppendAnswer(1, True, 1, 3)), time_ms * MS)
+        answers += outcomes(node.handle(Tick(), time_ms * MS))
+    assert answers == ["not-transferred"]
+    assert node.state.role == "leader"
+    assert node.state.lease_until_ns < 0, "votes may be under way: no lease again in this generation"
+    assert ask(node, "write", "x", 900)[0] == []
+
+
+def test_a_transfer_reports_that_another_node_won():
+    node = leader()
+    ask(node, "transfer", "n2")
+    assert outcomes(node.handle(Received("n3", AppendRequest(2, 1, 1, [], 0, 1)), 480 * MS)) == ["other-leader: n3"]
+
+
+def test_a_transfer_to_the_leader_itself_succeeds_at_once():
+    assert ask(leader(), "transfer", "n1")[0] == ["ok"]
+
+
+# ── status ───────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def test_the_status_shows_the_health_and_progress_of_each_follower():
+    node = leader()
+    node.handle(Tick(), 500 * MS)
+    node.handle(Request((1, 2), "write", "x", 5), 510 * MS)
+    node.handle(Tick(), 550 * MS)
+    make_durable(node, 2, "n1", "n2", time_ms=580)
+    node.handle(Tick(), 600 * MS)
+    status = of(node.state)
+    assert status["followers"]["n2"] == {"match_index": 2, "lag": 0, "lag_ms": 0, "heard_ms": 20, "member": True}
+    behind = status["followers"]["n3"]
+    assert (behind["match_index"], behind["lag"], behind["heard_ms"]) == (0, 2, 148)
+    assert 90 <= behind["lag_ms"] <= 148, "entry 1 was appended 148 ms ago"
+    assert (status["role"], status["leader"], status["generation"]) == ("leader", "n1", 1)
+    assert status["members"] == ("n1", "n2", "n3")
+
+
+def test_the_status_of_a_follower_shows_its_leader_and_its_lag():
+    node = make_node("n2")
+    node.handle(Start(), 0)
+    node.handle(Received("n1", AppendRequest(1, 0, 0, [], 0, 1)), 100 * MS)
+    assert of(node.state)["lag_ms"] is None
+    node.handle(Received("n1", AppendRequest(1, 0, 0, [], 0, 2, 1)), 160 * MS)
+    status = of(node.state)
+    assert (status["role"], status["leader"], status["lag_ms"], status["followers"]) == ("follower", "n1", 60, {})

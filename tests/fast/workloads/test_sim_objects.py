@@ -1,0 +1,58 @@
+"""Simulated runs of the object workloads: promised guarantees hold, and losses under `async` are detected."""
+
+import json
+
+import pytest
+
+from splitbrain.harness.cli import main
+from tests.support.torture import many
+
+OBJECTS = ("counter", "ids", "queue", "lock", "append", "set", "set-remove", "txn", "ranges", "long-fork")
+WORKLOADS = pytest.mark.parametrize("workload", OBJECTS)
+FAST = ("--nodes", "3", "--interval", "1", "--duration", "1.5", "--quiet-period", "2")
+
+
+@pytest.fixture
+def run_json(tmp_path, capsys):
+    """Run the command, and return its exit code and what it printed as JSON."""
+
+    def run(*words, seed, seconds=5):
+        capsys.readouterr()
+        limits = ("--seed", str(seed), "--time-limit", str(seconds), "--store", str(tmp_path / "store"), "--json")
+        code = main(["run", *FAST, *words, *limits])
+        return code, json.loads(capsys.readouterr().out)
+
+    return run
+
+
+@WORKLOADS
+def test_objects_keep_their_promises_under_faults(workload, run_json):
+    code, result = run_json("--workload", workload, "--nemesis", "partition,kill", seed=1)
+    assert (code, result["outcome"]) == (0, "valid"), (result["repeat"], result["headline"], result["reason"])
+
+
+@WORKLOADS
+def test_async_is_seen_to_lose_what_it_acknowledged(workload, run_json):
+    words = ("--workload", workload, "--replication", "async", "--nemesis", "partition", "--target", "leader")
+    assert any(run_json(*words, seed=seed)[0] == 1 for seed in (1, 2))
+
+
+def test_a_register_among_lists_is_judged_by_its_versions(run_json):
+    code, result = run_json("--workload", "txn", "--writes", "0.4", "--nemesis", "kill", seed=2)
+    assert (code, result["outcome"]) == (0, "valid"), (result["repeat"], result["headline"], result["reason"])
+
+
+@WORKLOADS
+def test_a_stored_history_is_judged_by_its_model(workload, run_json, tmp_path):
+    run_json("--workload", workload, "--nemesis", "none", seed=1, seconds=1)
+    [history] = {path.resolve() for path in tmp_path.glob("store/*/*/history.jsonl.gz")}
+    assert main(["check", str(history)]) == 0
+
+
+@many(least=2)
+@WORKLOADS
+def test_objects_keep_their_promises_for_many_seeds(workload, run_json, seeds):
+    for seed in seeds:
+        words = ("--workload", workload, "--nemesis", "partition,kill,pause,power")
+        code, result = run_json(*words, seed=seed, seconds=20)
+        assert (code, result["outcome"]) == (0, "valid"), (result["repeat"], result["headline"], result["reason"])

@@ -1,0 +1,130 @@
+"""If a misread table changes a checker's answer, its verifier notices.
+
+Checkers read a history from columns, verifiers read its events. So one cell of the columns is changed: a value, a
+status, a time, a process or a key.
+"""
+
+from collections import Counter as Count
+from dataclasses import dataclass, field, replace
+from random import Random
+from typing import Any
+
+import msgspec
+import numpy as np
+import pytest
+
+from splitbrain.checkers.compose import checked
+from splitbrain.checkers.datatypes.checker import Structure
+from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.sessions import Causal, CausalConvergent, Pram, ReadYourWrites, Sequential, Sessions
+from splitbrain.checkers.staleness import Staleness
+from splitbrain.checkers.transactions import Transactions
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.operations import INFO, NEVER, OK
+from splitbrain.harness.randomness.streams import Random as Stream
+from tests.support.oracle import made_structures, made_transactions
+from tests.support.oracle.made_invariants import KINDS
+from tests.support.oracle.made_objects import CASES, Maker
+from tests.support.oracle.rechecked import verify
+from tests.support.oracle.registers import random_events, random_shape
+from tests.support.oracle.replicas import Sessions as Replicas
+from tests.support.torture import some_and_many
+
+
+@dataclass(frozen=True)
+class Case:
+    """A checker, and random histories for it: seed → events."""
+
+    checker: Any
+    events: Any
+    header: Header = field(default_factory=lambda: Header(1))
+
+
+def register_events(seed):
+    random = Stream(seed)
+    events = random_events(random, random_shape(random, True, "drop"), None)
+    return [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)]
+
+
+def object_events(make, length):
+    def events(seed):
+        maker = Maker(seed)
+        maker.key = 0
+        maker.part(make(), length)
+        return maker.events
+
+    return events
+
+
+def structure_events(fake):
+    return lambda seed: made_structures.made(seed, fake())
+
+
+def session_events(seed):
+    return Replicas(seed).history(8, 2, ("none", "global", "key")[seed % 3])
+
+
+POOLS = {"queue": ("enqueue", "dequeue", False), "stack": ("push", "pop", True)}
+SESSIONS = (Sessions(), ReadYourWrites(), Pram(), Causal(), CausalConvergent(), Sequential(), Staleness(k_max=1))
+CHECKED = {
+    "register": Case(Linearizability("cas-register"), register_events),
+    "set": Case(Structure("set"), structure_events(made_structures.FakeMembers)),
+    "mutex": Case(Structure("mutex"), structure_events(made_structures.FakeMutex)),
+    **{n: Case(Structure(n), structure_events(lambda n=n: made_structures.FakePool(*POOLS[n], 0.6))) for n in POOLS},
+    **{name: Case(checker, object_events(make, length)) for name, (checker, make, _, length, _) in CASES.items()},
+    **{checker.name: Case(checker, session_events, Header(1, "register")) for checker in SESSIONS},
+    **{name: Case(kind.checker, structure_events(kind.fake)) for name, kind in KINDS.items()},
+    **{
+        level: Case(Transactions(level), lambda seed: made_transactions.made(seed)[0], Header(1, "transactions"))
+        for level in ("read-committed", "causal", "snapshot-isolation", "strict-serializable")
+    },
+}
+
+
+def misread(rows, cell, random):
+    """Return the columns with one cell changed."""
+    row, source_row = random.randrange(len(rows)), random.randrange(len(rows))
+
+    def changed(name, value):
+        column = np.array(getattr(rows, name))
+        column[row] = value
+        return column
+
+    if cell == "value":
+        name = random.choice(("argument", "result"))
+        return replace(rows, **{name: changed(name, getattr(rows, name)[source_row])})
+    if cell == "status":
+        known = rows.status[row] == OK
+        response = NEVER if known else max(int(rows.completion[row]), int(rows.invoke[row]) + 1)
+        return replace(rows, status=changed("status", INFO if known else OK), response=changed("response", response))
+    if cell == "time":
+        return replace(rows, response=changed("response", rows.invoke[row] + 1))
+    if cell == "process":
+        return replace(
+            rows,
+            process=changed("process", rows.process[source_row]),
+            session=changed("session", rows.session[source_row]),
+        )
+    return replace(rows, key=changed("key", rows.key[source_row]))
+
+
+@some_and_many(150)
+@pytest.mark.parametrize("name", CHECKED)
+def test_a_verdict_on_a_misread_table_is_refuted(name, seeds):
+    case, outcomes = CHECKED[name], Count()
+    for seed in seeds:
+        history = History(case.header, case.events(seed))
+        if not len(history.operations):
+            continue
+        right = checked(history, case.checker, Budget(60))
+        for cell in ("value", "status", "time", "process", "key"):
+            other = History(case.header, history.events)
+            other.__dict__["operations"] = misread(history.operations, cell, Random(seed))
+            wrong = checked(other, case.checker, Budget(60))
+            if {right.answer, wrong.answer} == {"valid", "invalid"}:
+                refuted = bool(verify(history, wrong, case.checker))
+                outcomes[cell] += 1
+                assert refuted, (seed, cell, wrong)
+    seeds.note(outcomes.total())
+    assert outcomes, "no verdict changed"

@@ -1,0 +1,83 @@
+"""Checkers of objects never crash on garbage, and their verdicts on it are confirmed."""
+
+from random import Random
+
+import pytest
+
+from splitbrain.checkers.availability import Availability
+from splitbrain.checkers.certificates.recheck import recheck
+from splitbrain.checkers.datatypes import AppendOnly, Counter, FencedLock, SetFull, TotalQueue
+from splitbrain.checkers.datatypes.checker import Structure
+from splitbrain.checkers.datatypes.counter import CounterBounds
+from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
+from splitbrain.checkers.datatypes.final_set import FinalSet
+from splitbrain.checkers.datatypes.unique_ids import UniqueIds
+from splitbrain.checkers.log_pattern import LogPattern
+from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.transactions.bank import Bank
+from splitbrain.checkers.transactions.comments import Comments
+from splitbrain.checkers.transactions.long_fork import LongFork
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.op import Op
+from tests.support.oracle.rechecked import verify
+
+VALUES = (None, 1, 2, "a", [1], [1, 1], {"a": 1}, {"a": None}, True, False, -1, 1.5, "", [None], [[1]])
+VALUES += ([["r", 1, None], ["w", 2, 1]], [["r", "x", 1]])
+ERRORS = (None, "held", "empty", "not-holder")
+FS = [
+    "enqueue",
+    "dequeue",
+    "push",
+    "pop",
+    "add",
+    "remove",
+    "contains",
+    "read",
+    "append",
+    "acquire",
+    "release",
+    "increment",
+    "generate",
+    "write",
+    "txn",
+]
+CHECKERS = [
+    *(Structure(model) for model in FAST_PATHS),
+    *(FinalSet(), UniqueIds(), CounterBounds(), Bank(), LongFork(), Comments(), Availability(), LogPattern()),
+    *(TotalQueue(), SetFull(), AppendOnly(), FencedLock(), Counter()),
+]
+
+
+def garbage(random):
+    fs, running, events = random.sample(FS, random.choice((1, 2, 2, 3))), {}, []
+    for index in range(random.randint(1, 16)):
+        process = random.randrange(3)
+        if process in running:
+            kind, f = random.choice(("ok", "ok", "ok", "fail", "info")), running.pop(process)
+            error = None if kind == "ok" else random.choice(ERRORS)
+        else:
+            kind, error, f = "invoke", None, random.choice(fs)
+            running[process] = f
+        events.append(Op(index, None, process, kind, f, None, random.choice(VALUES), error=error))
+    return History(Header(initial=random.choice((None, None, 0, True, [], {}, "x"))), events)
+
+
+@pytest.mark.parametrize("checker", CHECKERS, ids=lambda checker: checker.name)
+def test_garbage_is_judged_without_a_crash(checker):
+    random = Random(11)
+    for _ in range(800):
+        history = garbage(random)
+        assert verify(history, checker.check(history, Budget(60)), checker) == [], history.events
+
+
+def test_sets_of_which_only_some_are_read_are_not_rechecked():
+    asked = [("x", "add", 1, 1), ("x", "read", None, [1]), ("y", "add", 1, 1), ("y", "contains", 1, True)]
+    events = []
+    for key, f, argument, result in asked:
+        events.append(Op(len(events), None, 0, "invoke", f, key, argument))
+        events.append(Op(len(events), None, 0, "ok", f, key, result))
+    history, checker = History(Header(), events), Structure("set")
+    verdict = checker.check(history, Budget(60))
+    assert verdict.answer == "valid"
+    reason = "not re-checked: some sets are read as a whole, and others element by element"
+    assert recheck(history, verdict, checker, 60.0) == ("", reason)

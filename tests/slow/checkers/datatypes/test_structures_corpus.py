@@ -1,0 +1,64 @@
+"""Queues and stacks that others recorded: the fast paths give the known verdict, or hand the history over."""
+
+from __future__ import annotations
+
+import csv
+import functools
+from pathlib import Path
+
+import pytest
+
+from splitbrain.checkers.datatypes.checker import Structure
+from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
+from splitbrain.checkers.protocol import Budget
+from splitbrain.harness.history.reader import read_history
+from splitbrain.harness.history.verdict import Verdict
+from tests.support.oracle.rechecked import verify
+
+pytestmark = pytest.mark.corpus
+
+
+def known_verdicts(corpus: Path) -> list[tuple[Path, str, bool]]:
+    with (corpus / "manifest.csv").open(encoding="utf-8") as lines:
+        rows = [row for row in csv.DictReader(lines) if row["model"] in FAST_PATHS and row["expected"]]
+    return [(corpus / row["file"], row["model"], row["expected"] == "True") for row in rows]
+
+
+@functools.cache
+def check_all(corpus: Path) -> list[tuple[Path, str, bool, Verdict]]:
+    results = []
+    for path, model, expected in known_verdicts(corpus):
+        history = read_history(path)
+        verdict = Structure(model).check(history, Budget(60))
+        assert verify(history, verdict) == [], path.name
+        results.append((path, model, expected, verdict))
+    return results
+
+
+def test_every_queue_stack_and_mutex_gets_its_known_verdict(corpus: Path) -> None:
+    verdicts = check_all(corpus)
+    wrong = [
+        f"{path.name}: {verdict.answer}, {verdict.reason}"
+        for path, _, expected, verdict in verdicts
+        if verdict.answer not in ("unknown", "valid" if expected else "invalid")
+    ]
+    assert not wrong, "\n".join(wrong)
+
+
+def test_only_stacks_of_nulls_are_handed_over(corpus: Path) -> None:
+    """In three files every value is null, which when popped cannot be told from "empty"."""
+    undecided = [path for path, _, _, verdict in check_all(corpus) if verdict.answer == "unknown"]
+    assert len(undecided) == 3
+    assert all(op.value is None for path in undecided for op in read_history(path).events)
+
+
+def test_violations_are_shown_by_few_operations(corpus: Path) -> None:
+    sizes = {
+        path.name: len(verdict.anomalies[0].ops) for path, model, _, verdict in check_all(corpus) if verdict.anomalies
+    }
+    assert max(sizes.values()) <= 12, sizes
+
+
+def test_there_are_histories_of_both_kinds(corpus: Path) -> None:
+    counts = {(model, expected) for _, model, expected in known_verdicts(corpus)}
+    assert {("queue", True), ("queue", False), ("stack", True), ("stack", False), ("mutex", False)} <= counts

@@ -1,0 +1,115 @@
+"""Highly concurrent histories are decided, match brute force, and have valid certificates."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from typing import Any
+
+import msgspec
+import pytest
+
+import splitbrain.checkers.linearizability.checker as checker
+from splitbrain.checkers.certificates.recheck import recheck
+from splitbrain.checkers.datatypes.models import model
+from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.linearizability.depth_first import Dead, depth_first
+from splitbrain.checkers.linearizability.frontier import frontier
+from splitbrain.checkers.linearizability.objects import objects
+from splitbrain.checkers.protocol import Budget
+from splitbrain.harness.history import History
+from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.randomness.streams import Random
+from tests.support.oracle.rechecked import verify
+from tests.support.oracle.sequential import OBJECTS, crowded_history, is_linearizable
+from tests.support.torture import Seeds, some_and_many
+
+FEW = (4, 9)
+MANY = (10, 20)
+
+
+@pytest.fixture
+def no_fast_path(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the checker search every history."""
+    monkeypatch.setattr(checker, "fast_path", lambda name: None)
+
+
+def crowd(name: str, seed: int, calls: tuple[int, int]) -> History:
+    spec = OBJECTS[name]
+    events = crowded_history(Random(seed), spec, *calls)
+    return History(spec.header(name), [msgspec.structs.replace(op, index=place) for place, op in enumerate(events)])
+
+
+@pytest.mark.usefixtures("no_fast_path")
+@some_and_many(300)
+@pytest.mark.parametrize("name", sorted(OBJECTS))
+def test_a_small_crowd_matches_brute_force(name: str, seeds: Seeds) -> None:
+    broken = 0
+    for seed in seeds:
+        history = crowd(name, seed, FEW)
+        expected = is_linearizable(list(history.events), OBJECTS[name])
+        verdict = Linearizability(model(name)).check(history, Budget())
+        assert verdict.answer == ("valid" if expected else "invalid"), seed
+        assert verify(history, verdict, Linearizability(model(name))) == [], seed
+        broken += not expected
+    seeds.note(broken)
+    assert broken
+
+
+@some_and_many(40)
+@pytest.mark.parametrize("name", sorted(OBJECTS))
+def test_a_crowd_of_twenty_is_decided(name: str, seeds: Seeds) -> None:
+    for seed in seeds:
+        history = crowd(name, seed, MANY)
+        verdict = Linearizability(model(name)).check(history, Budget())
+        assert verdict.answer != "unknown", (seed, verdict.reason)
+        # A plain verifier gives up on many of them, but refutes none.
+        assert recheck(history, verdict, Linearizability(model(name)), 0.1).problem == "", seed
+
+
+@some_and_many(100)
+@pytest.mark.parametrize("name", ["queue", "stack", "log", "grow-set", "kv", "multi-register"])
+def test_the_reduced_search_fails_at_the_same_step_as_the_full_search(name: str, seeds: Seeds) -> None:
+    dead = 0
+    for seed in seeds:
+        for model_object in objects(crowd(name, seed, (4, 8)), model(name)):
+            expected, *results = map(
+                run_to_end,
+                (frontier(model_object.steps), frontier(model_object.reduced), depth_first(model_object.reduced)),
+            )
+            assert all(isinstance(result, Dead) == isinstance(expected, Dead) for result in results), seed
+            if isinstance(expected, Dead):
+                assert results == [expected, expected], seed
+                dead += 1
+    assert dead
+
+
+def run_to_end(turns: Generator[int, None, Any]) -> Any:
+    while True:
+        try:
+            next(turns)
+        except StopIteration as stop:
+            return stop.value
+
+
+@some_and_many(200)
+@pytest.mark.parametrize("name", ["queue", "stack", "log", "grow-set", "kv", "multi-register"])
+def test_a_proof_against_a_valid_history_is_refused(name: str, seeds: Seeds, monkeypatch: pytest.MonkeyPatch) -> None:
+    if name in ("queue", "stack"):  # these grow for ever in the verifier's first pass, so let it give up sooner
+        monkeypatch.setattr("splitbrain.checkers.certificates.orders.REPEATED", 300)
+    refused = 0
+    for seed in seeds:
+        history, random = crowd(name, seed, FEW), Random(seed)
+        ends = {op.process: op.index for op in history.events if op.type == "ok"}
+        begun = [op.index for op in history.events if op.type == "invoke" and op.process in ends]
+        if not begun or not is_linearizable(list(history.events), OBJECTS[name]):
+            continue
+        ops = sorted(random.sample(begun, random.randint(1, len(begun))))
+        until = max(ends[history.events[index].process] for index in ops)
+        certificate = {"model": name, "ops": ops, "since": 0, "until": until}
+        proof = Anomaly(
+            "x", "linearizability", "x", None, tuple(ops), ops[-1], rule="no-order", certificate=certificate
+        )
+        problems = verify(history, Verdict("linearizability", "invalid", "x", (proof,)), Linearizability(model(name)))
+        assert ["the operations have an order." in sentence for sentence in problems] == [True], (seed, problems)
+        refused += 1
+    assert refused

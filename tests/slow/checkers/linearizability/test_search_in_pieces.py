@@ -1,0 +1,146 @@
+"""The piecewise search agrees with brute force, finds the same earliest violation, and backtracks when needed."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from typing import Any
+
+import msgspec
+import pytest
+
+from splitbrain.checkers.datatypes.models import model
+from splitbrain.checkers.linearizability import Linearizability, segments
+from splitbrain.checkers.linearizability.depth_first import Dead
+from splitbrain.checkers.linearizability.frontier import frontier
+from splitbrain.checkers.linearizability.objects import objects
+from splitbrain.checkers.linearizability.search import canonical, search
+from splitbrain.checkers.linearizability.segments import blocks_of
+from splitbrain.checkers.protocol import Budget
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.operations import NEVER
+from splitbrain.harness.randomness.streams import Random
+from tests.support.oracle.rechecked import verify
+from tests.support.oracle.sequential import OBJECTS, is_linearizable, random_history
+from tests.support.torture import Seeds, some_and_many
+
+CALLS = 16
+
+
+@pytest.fixture
+def exit_counts(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """Make pieces as short as possible, and record how many exit states each call of `exits` returns."""
+    counts: list[int] = []
+    original = segments.exits
+
+    def exits(steps: Any) -> Generator[int, None, Any]:
+        states = yield from original(steps)
+        counts.append(len(states))
+        return states
+
+    monkeypatch.setattr(segments, "exits", exits)
+    monkeypatch.setattr(segments, "BLOCK", 1)
+    return counts
+
+
+def history_of(name: str, seed: int) -> History:
+    spec = OBJECTS[name]
+    events = random_history(Random(seed), spec, CALLS)
+    return History(spec.header(name), [msgspec.structs.replace(op, index=place) for place, op in enumerate(events)])
+
+
+def run_to_end(turns: Generator[int, None, Any]) -> Any:
+    while True:
+        try:
+            next(turns)
+        except StopIteration as stop:
+            return stop.value
+
+
+@pytest.mark.parametrize("ways", [0, 100])
+@some_and_many(80)
+@pytest.mark.parametrize("name", sorted(OBJECTS))
+def test_pieces_agree_with_brute_force(
+    name: str, seeds: Seeds, ways: int, exit_counts: list[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(segments, "WAYS", ways)
+    broken = several = 0
+    for seed in seeds:
+        history = history_of(name, seed)
+        expected = is_linearizable(list(history.events), OBJECTS[name])
+        verdict = Linearizability(model(name)).check(history, Budget())
+        assert verdict.answer == ("valid" if expected else "invalid"), seed
+        assert verify(history, verdict, Linearizability(model(name))) == [], seed
+        broken += not expected
+        for model_object in objects(history, model(name)):
+            several += len(blocks_of(model_object.steps)) > 1
+            for steps in (model_object.steps, model_object.reduced):
+                result, whole = search(steps, lambda: False), run_to_end(frontier(steps))
+                assert isinstance(result, Dead) == isinstance(whole, Dead), seed
+                if isinstance(result, Dead):
+                    assert result == whole, seed
+    seeds.note(broken)
+    assert broken > len(seeds) / 20
+    assert several > len(seeds) / 4
+    assert exit_counts
+
+
+@some_and_many(400)
+@pytest.mark.parametrize("name", sorted(OBJECTS))
+def test_an_order_found_without_search_is_legal(name: str, seeds: Seeds) -> None:
+    by = {"invocation": 0, "middle": 0, "response": 0}
+    for seed in seeds:
+        spec = OBJECTS[name]
+        events = [
+            msgspec.structs.replace(op, index=place) for place, op in enumerate(random_history(Random(seed), spec))
+        ]
+        orders = [
+            (model_object, canonical(model_object.steps))
+            for model_object in objects(History(spec.header(name), events), model(name))
+        ]
+        assert is_linearizable(events, spec) or any(order is None for _, order in orders), seed
+        for model_object, order in orders:
+            if order is None:
+                continue
+            steps = [model_object.calls[step] for step in order]
+            assert sorted(order) == [step for step, call in enumerate(model_object.calls) if call.response != NEVER]
+            assert all(not later.response < call.invoke for place, call in enumerate(steps) for later in steps[place:])
+            by["invocation"] += order == sorted(order)
+            by["middle"] += order != sorted(order) and steps == sorted(steps, key=lambda c: c.invoke + c.response)
+            by["response"] += order != sorted(order) and steps == sorted(steps, key=lambda c: c.response)
+    assert all(by.values()), by
+
+
+def calls(*rows: tuple[int, str, str, Any]) -> History:
+    events = [Op(place, None, process, kind, f, None, value) for place, (process, kind, f, value) in enumerate(rows)]  # type: ignore[arg-type]  # the kind is one of the three
+    return History(Header(1, model="stack"), events)
+
+
+def test_the_search_backtracks_into_a_piece_that_ended_in_the_wrong_state(exit_counts: list[int]) -> None:
+    history = calls(
+        (0, "invoke", "push", 1),
+        (1, "invoke", "push", 2),
+        (0, "ok", "push", 1),
+        (1, "ok", "push", 2),
+        (0, "invoke", "pop", None),
+        (0, "ok", "pop", 1),
+        (0, "invoke", "pop", None),
+        (0, "ok", "pop", 2),
+    )
+    [model_object] = objects(history, model("stack"))
+    assert blocks_of(model_object.steps) == [(0, 2), (2, 3), (3, 4)]
+    assert search(model_object.steps, lambda: False) == [1, 0, 2, 3]
+    assert exit_counts == [2]
+
+
+def test_everything_after_an_indeterminate_operation_is_one_piece(exit_counts: list[int]) -> None:
+    history = calls(
+        (0, "invoke", "push", 1),
+        (0, "ok", "push", 1),
+        (1, "invoke", "push", 2),
+        (1, "info", "push", 2),
+        (0, "invoke", "pop", None),
+        (0, "ok", "pop", 1),
+    )
+    [model_object] = objects(history, model("stack"))
+    assert blocks_of(model_object.steps) == [(0, 1), (1, 3)]

@@ -1,0 +1,196 @@
+"""Session guarantees against their definition, on small random histories; every verdict is re-checked."""
+
+from collections import Counter
+from random import Random
+
+import msgspec
+import pytest
+
+from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.sessions import Causal, CausalConvergent, Definition, Pram, Sessions, exact, quick
+from splitbrain.checkers.sessions.definition import Rules
+from splitbrain.checkers.sessions.trace import trace_of
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.verdict import flat
+from tests.support.oracle import guarantees as oracle
+from tests.support.oracle.guarantees import MR, RYW, SUBSETS
+from tests.support.oracle.middling import middling
+from tests.support.oracle.rechecked import verify
+from tests.support.oracle.replicas import Sessions as Replicas
+from tests.support.oracle.spoiled import spoiled
+from tests.support.torture import many, some_and_many
+
+ORDERS = ("real-time", "real-time", "convergent", "weak")
+WORDS = ("own-write", "earlier-read", "earlier-write", "read-before", "returned", "sees", "real-time", "version")
+WORDS += ("session", "initial", "versions", "order", "orders", "closure", "convergent", "weak", *SUBSETS[-1])
+
+
+def keys_apart(seed, operations=14):
+    """Events of a store that keeps its guarantees for each key alone: one may be new and another old."""
+    random, events = Random(seed), []
+    log, seen = {"a": [None], "b": [None]}, Counter()
+    for number in range(operations):
+        process, key, f = random.randrange(3), random.choice("ab"), random.choice(("write", "read", "read", "read"))
+        if f == "write":
+            log[key].append(number)
+        at = len(log[key]) - 1 if f == "write" or random.random() < 0.5 else seen[process, key]
+        seen[process, key] = at
+        call = Op(2 * number, None, process, "invoke", f, key, number if f == "write" else None)
+        events += [call, msgspec.structs.replace(call, index=call.index + 1, type="ok", value=log[key][at])]
+    return events
+
+
+class Case:
+    """A small history and a definition, to be judged by both brute force and the checker."""
+
+    def __init__(self, seed, versions=None, most=7, events=None):
+        random = Random(seed)
+        versions = versions or random.choice(("none", "global", "key"))
+        self.timed = random.random() < 0.85
+        header = Header(1, "register", order="" if self.timed else "session")
+        self.history = History(header, events or Replicas(seed).history(most, 2, versions))
+        self.definition = Definition(random.choice(ORDERS), random.random() < 0.25)
+        trace = trace_of(self.history)
+        # The brute force knows versions of all keys or of none.
+        believed = trace.believed[trace.keys]
+        self.usable, self.versions = len(trace) > 0 and believed.all() == believed.any(), bool(believed.all())
+
+    def holds(self, asked):
+        definition = {"order": self.definition.order, "per_key": self.definition.per_key}
+        return oracle.holds(self.history.events, asked, versions=self.versions, timed=self.timed, **definition)
+
+    def judge(self, asked):
+        verdict = Sessions(asked, self.definition).check(self.history, Budget(60))
+        assert verify(self.history, verdict) == []
+        return verdict
+
+
+def compare(seeds, subset=None, versions=None):
+    answers = Counter()
+    for seed in seeds:
+        case, asked = Case(seed, versions), subset or SUBSETS[seed % len(SUBSETS)]
+        if case.usable:
+            holds = case.holds(asked)
+            assert case.judge(asked).answer == ("valid" if holds else "invalid"), (seed, asked)
+            answers[holds] += 1
+    assert answers[False] > 0.05 * answers.total()
+    assert answers[True] > 0.3 * answers.total()
+    return answers
+
+
+@pytest.mark.parametrize("subset", SUBSETS, ids="+".join)
+def test_every_combination_of_guarantees_matches_its_definition(subset):
+    compare(range(400), subset)
+
+
+@many(least=5000)
+@pytest.mark.parametrize("versions", ["none", "global"])
+def test_many_histories_match_the_definition(seeds, versions):
+    answers = compare(seeds, versions=versions)
+    seeds.note(answers[False], answers.total())
+
+
+def test_the_oracle_needs_only_the_smallest_set_that_each_read_sees():
+    answers = Counter()
+    for seed in range(400):
+        events = Replicas(seed).history(4, 2)
+        for subset in SUBSETS[seed % 4 :: 4]:
+            answer = oracle.holds_by_all_sets(events, subset)
+            assert oracle.holds(events, subset, "convergent") == answer, (seed, subset)
+            answers[answer] += 1
+    assert min(answers.values()) > 20
+
+
+def test_a_verdict_names_the_smallest_sets_that_are_broken():
+    sizes = Counter()
+    for seed in range(700):
+        case = Case(seed, events=keys_apart(seed) if seed % 2 else None)
+        case.definition = Definition(case.definition.order)  # key by key, a single guarantee is broken nearly always
+        if not case.usable or case.holds(SUBSETS[-1]):
+            continue
+        verdict = case.judge(SUBSETS[-1])
+        named = {part.checker: part.answer for part in verdict.parts}
+        broken = [subset for subset in SUBSETS if not case.holds(subset)]
+        smallest = [subset for subset in broken if len(subset) == len(broken[0])]
+        if all((single,) in broken for single in SUBSETS[-1]):  # no guarantee is needed for that
+            assert set(named.values()) == {"invalid"}, seed
+        else:
+            assert {name for name in named if "+" in name} == {"+".join(s) for s in smallest if len(s) > 1}, seed
+            for guarantee in SUBSETS[-1]:
+                assert (named[guarantee] == "invalid") == any(guarantee in subset for subset in smallest), seed
+        sizes[len(broken[0])] += 1
+    assert min(sizes[1], sizes[2]) > 10, sizes
+
+
+def test_per_key_mode_equals_judging_each_key_alone():
+    answers = Counter()
+    for seed in range(300):
+        case = Case(seed, events=keys_apart(seed) if seed % 2 else None)
+        case.definition = Definition(ORDERS[seed % 4], per_key=True)
+        if case.usable:
+            asked = SUBSETS[-1 - seed % 5]
+            holds = case.holds(asked)
+            assert case.judge(asked).answer == ("valid" if holds else "invalid"), (seed, asked)
+            answers[holds] += 1
+    assert min(answers.values()) > 20, answers
+
+
+@some_and_many(60)
+def test_verdicts_on_longer_histories_are_confirmed(seeds):
+    counts = Counter()
+    for seed in seeds:
+        history, random = middling(seed), Random(seed)
+        definition = Definition(random.choice(ORDERS), random.random() < 0.2)
+        for checker in (Sessions(random.choice(SUBSETS), definition), Sessions(), Causal(), CausalConvergent(), Pram()):
+            verdict = checker.check(history, Budget(60))
+            assert verify(history, verdict) == [], (seed, checker)
+            counts[checker.name, verdict.answer, verdict.certificate.get("by")] += 1
+    seeds.note(sum(count for (_, answer, _), count in counts.items() if answer == "invalid"), counts.total())
+    for expected in (("sessions", "valid", "order"), ("sessions", "invalid", None), ("causal", "valid", "closure")):
+        assert counts[expected] > len(seeds) / 50, (expected, counts)
+    assert counts["pram", "valid", "orders"]
+
+
+def test_the_fast_path_finds_the_same_stale_reads_as_the_exact_judge():
+    counts = Counter()
+    for seed in range(400):
+        for history in (Case(seed).history, middling(seed)):
+            trace, definition = trace_of(history), Definition(ORDERS[seed % 4]).known_by(history.header)
+            for asked in ((RYW,), (MR,), (RYW, MR)) if len(trace) else ():
+                rules = Rules.of(asked, definition)
+                stale = exact.judge(trace, rules, lambda: False).stale
+                assert quick.stale(trace, rules).tolist() == sorted(stale), (seed, asked)
+                counts[bool(stale)] += 1
+    assert min(counts.values()) > 200
+
+
+@some_and_many(600)
+def test_a_corrupted_certificate_is_confirmed_only_if_its_claim_is_true(seeds):
+    counts = Counter()
+    for seed in seeds:
+        case, random = Case(seed, most=6), Random(seed)
+        if not case.usable:
+            continue
+        verdict, count = case.judge(random.choice(SUBSETS)), len(case.history.events)
+        for part in flat([verdict]):
+            if part.certificate:
+                forged = msgspec.structs.replace(part, certificate=spoiled(random, part.certificate, count, WORDS))
+                counts[claim_stands(case, forged, forged.certificate, True, seed)] += 1
+            for anomaly in part.anomalies[:1]:
+                changed = msgspec.structs.replace(
+                    anomaly, certificate=spoiled(random, anomaly.certificate, count, WORDS)
+                )
+                forged = msgspec.structs.replace(part, anomalies=(changed,))
+                counts[claim_stands(case, forged, changed.certificate, False, seed)] += 1
+    assert counts["refused"] > 0.3 * counts.total(), counts
+
+
+def claim_stands(case, verdict, certificate, holds, seed):
+    """Whether a forged verdict is refused; if it is not, what it says has to be true."""
+    if verify(case.history, verdict, Sessions()):
+        return "refused"
+    asked = certificate["asked"]
+    definition = {"order": asked["order"], "per_key": asked["per_key"], "versions": case.versions, "timed": case.timed}
+    assert oracle.holds(case.history.events, tuple(asked["guarantees"]), **definition) == holds, (seed, verdict)
+    return "stands"

@@ -1,0 +1,148 @@
+"""Staleness against its definitions, on small random histories; certificates are re-checked."""
+
+from collections import Counter
+from random import Random
+
+import msgspec
+import numpy as np
+
+from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.sessions.trace import trace_of
+from splitbrain.checkers.staleness import Staleness
+from splitbrain.checkers.staleness.missed import Reads, Writes, count
+from splitbrain.checkers.staleness.samples import samples_of
+from splitbrain.checkers.staleness.zones import Done, Zones
+from splitbrain.harness.history import Header, History
+from tests.support.oracle import staleness as oracle
+from tests.support.oracle.guarantees import Case
+from tests.support.oracle.rechecked import verify
+from tests.support.oracle.replicas import Sessions as Replicas
+from tests.support.torture import some_and_many
+
+SEEDS = some_and_many(600)
+
+
+@SEEDS
+def test_k_and_delta_of_every_read_match_brute_force(seeds):
+    seen = Counter()
+    for seed in seeds:
+        events = Replicas(seed).history(10, 2, ("none", "global", "key")[seed % 3])
+        history = History(Header(1, "register"), events)
+        trace = trace_of(history)
+        believed = trace.believed[trace.keys]
+        if not len(trace) or believed.any() != believed.all():
+            continue
+        case = Case(events)
+        impossible = {int(trace.invoke[entry.read]) for entry in trace.impossible}
+        expected = {begin: k for begin, k in oracle.per_read(case, believed.all()).items() if begin not in impossible}
+        samples = samples_of(history)
+        operations = history.operations
+        deltas = [
+            0 if first < 0 else int(moment - samples.writes.over[first])
+            for moment, first in zip(samples.reads.moment, samples.missed.first, strict=True)
+        ]
+        begins = operations.invoke[samples.reads.row].tolist()
+        assert dict(zip(begins, zip(samples.missed.k.tolist(), deltas, strict=True), strict=True)) == expected, seed
+        bounds = {"k_max": 1 + seed % 3 if seed % 2 else None, "delta_ms_max": 3.0 if seed % 5 == 0 else None}
+        verdict = Staleness(**bounds).check(history, Budget(60))
+        assert verify(history, verdict) == [], seed
+        above = [
+            (bounds["k_max"] and k > bounds["k_max"]) or (bounds["delta_ms_max"] and delta > 3)
+            for k, delta in expected.values()
+        ]
+        assert (verdict.answer == "invalid") == any(above), seed
+        assert verdict.counts.get("anomalies", 0) == sum(map(bool, above)), seed
+        seen.update([verdict.answer, max((k for k, _ in expected.values()), default=1)])
+    seeds.note(seen["invalid"], seen["valid"] + seen["invalid"])
+    assert min(seen["valid"], seen["invalid"], seen[2], seen[3]) > len(seeds) // 50
+
+
+@SEEDS
+def test_k_gamma_and_delta_of_a_key_match_brute_force(seeds):
+    counts = Counter()
+    for seed in seeds[::5]:
+        events = Replicas(seed).history(6, 1)
+        history = History(Header(1, "register"), events)
+        samples, case = samples_of(history), Case(events)
+        if not samples.zones or case.impossible():
+            continue
+        ((by_index, _, _),) = samples.zones.values()
+        end = np.where(by_index.end < 1 << 50, by_index.end * 1000, 1 << 60)
+        scaled = by_index._replace(begin=by_index.begin * 1000, end=end)
+        zones = Zones.of(scaled)
+        assert Zones.of(by_index).least_k() == oracle.least_k(case), seed
+        gamma, delta = zones.gamma(), zones.delta()
+        assert oracle.atomic(case, gamma / 2000, gamma / 2000) and gamma >= max(zones.gammas(), default=0), seed
+        assert gamma == 0 or not oracle.atomic(case, gamma / 2000 - 0.01, gamma / 2000 - 0.01), seed
+        assert zones.gamma() == max([zones.early(), *zones.gammas().tolist()]), seed
+        if delta < 1 << 59:
+            assert oracle.atomic(case, delta / 1000, 0, reads_only=True), seed
+            assert delta == 0 or not oracle.atomic(case, delta / 1000 - 1.01, 0, reads_only=True), seed
+        counts.update([f"k{Zones.of(by_index).least_k()}", "gamma" if gamma else "none"])
+    seeds.note(counts["gamma"], counts["gamma"] + counts["none"])
+    assert min(counts["k2"], counts["k3"], counts["gamma"], counts["none"]) > 3
+
+
+def test_vectorized_counting_of_missed_writes_matches_a_plain_loop():
+    generator = np.random.default_rng(7)
+    for _ in range(20):
+        n = 400
+        moments = generator.permutation(4 * n)
+        writes = Writes(np.arange(n), generator.integers(0, 3, n), generator.permutation(n), moments[:n])
+        reads = Reads(np.arange(n), generator.integers(0, 3, n), generator.integers(-1, n, n), moments[n : 2 * n])
+        missed = count(reads, writes)
+        for place in range(n):
+            newer = [
+                w
+                for w in range(n)
+                if writes.key[w] == reads.key[place]
+                and writes.level[w] > reads.level[place]
+                and writes.over[w] < reads.moment[place]
+            ]
+            assert missed.k[place] == 1 + len(newer)
+            assert missed.first[place] == min(newer, key=lambda w: writes.over[w], default=-1)
+            assert missed.newest[place] == max(newer, key=lambda w: writes.level[w], default=-1)
+
+
+@some_and_many(250)
+def test_figures_are_verified_where_some_versions_are_wrong_or_missing(seeds):
+    counts = Counter()
+    for seed in seeds:
+        random = Random(seed)
+        events = Replicas(seed).history(random.choice((8, 20, 40)), random.choice((1, 2, 3)), ("none", "key")[seed % 2])
+        for place, op in enumerate(events):
+            if op.type == "ok" and random.random() < 0.03:
+                version = random.choice((None, random.choice(events).version))
+                events[place] = msgspec.structs.replace(op, version=version)
+        history = History(Header(1, "register"), events)
+        verdict = Staleness(k_max=random.choice((1, 2, 9))).check(history, Budget(60))
+        assert verify(history, verdict) == [], seed
+        samples = samples_of(history)
+        counts["some" if 0 < samples.keys_by_versions < samples.keys else "all or none"] += 1
+        counts["stale"] += verdict.answer == "invalid"
+    seeds.note(counts["stale"], len(seeds))
+    assert min(counts["some"], counts["all or none"], counts["stale"]) > len(seeds) / 20, counts
+
+
+def test_conflicts_of_many_values_are_those_of_all_pairs():
+    for seed in range(200):
+        generator = np.random.default_rng(seed)
+        count, values = generator.integers(1, 60), generator.integers(1, 12)
+        reads = generator.random(count) < 0.6
+        begin = generator.integers(0, 50, count)
+        done = Done(reads, generator.integers(0, values, count), begin, begin + generator.integers(1, 30, count))
+        zones = Zones.of(done)
+        expected = [
+            max(
+                [
+                    0,
+                    *(
+                        min(b - f, s - zones.f[v])
+                        for u, (f, s) in enumerate(zip(zones.f, zones.s, strict=True))
+                        if u != v
+                    ),
+                ]
+            )
+            for b, v in zip(zones.begin, zones.value, strict=True)
+        ]
+        assert zones.gammas().tolist() == expected, seed

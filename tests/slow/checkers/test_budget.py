@@ -1,0 +1,201 @@
+"""Every check ends soon after its budget, and keeps the violations that it has found.
+
+Each history here takes a search of minutes and more, in the checker, in its explanation, or in the verifier.
+"""
+
+import gc
+import time
+
+import msgspec
+import pytest
+
+from splitbrain.checkers.certificates.recheck import TOO_LONG, recheck
+from splitbrain.checkers.compose import checked
+from splitbrain.checkers.datatypes import AppendOnly, Counter
+from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.protocol import RECHECK_ENDS, Budget
+from splitbrain.checkers.transactions import Transactions
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.randomness.streams import Random
+from tests.support.oracle.rechecked import verify
+from tests.support.oracle.sequential import OBJECTS, crowded_history
+
+BUDGET_S = 0.3
+AT_MOST_S = 10.0
+"""Processor time: much more than the budget, as one step can be long; much less than the searches take."""
+
+
+@pytest.fixture(autouse=True)
+def no_garbage_collection():
+    """One full collection of what earlier tests left behind could use up a budget."""
+    gc.disable()
+    yield
+    gc.enable()
+
+
+def history(events, model, initial=None):
+    header = Header(1, model, initial)
+    return History(header, [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)])
+
+
+def crowd(name, calls, seed):
+    """Calls that are nearly all open at once."""
+    spec = OBJECTS[name]
+    return history(crowded_history(Random(seed), spec, calls, calls), name, spec.header(name).initial)
+
+
+def busy_strings(last):
+    """Fourteen clients append a or b to a string, and read it; in the end somebody reads `last`."""
+    random, events, state, open_now = Random(1), [], "", {}
+    for _ in range(400):
+        process = random.randrange(14)
+        if process in open_now:
+            events.append(open_now.pop(process))
+            continue
+        f, value = ("get", None) if random.random() < 0.5 else ("append", random.choice("ab"))
+        op = Op(process=process, f=f, value=value)
+        state += value or ""
+        events.append(op)
+        open_now[process] = op.ok(state if f == "get" else value)
+    events += [*open_now.values(), Op(process=99, f="get"), Op(process=99, type="ok", f="get", value=last)]
+    return history(events, "kv", "")
+
+
+def blind_writes(transactions):
+    """Transactions of twenty clients that write without reading first; some read what was long overwritten."""
+    random, state, versions, events, open_now = Random(1), {}, [{}], [], {}
+    for number in range(transactions):
+        process = random.randrange(20)
+        if process in open_now:
+            events.append(open_now.pop(process))
+        seen = random.choice(versions) if random.random() < 0.3 else dict(state)
+        steps = [["r", key, seen.get(key)] for key in random.sample(range(10), 3)]
+        writes = [["w", key, 10 * number + place] for place, key in enumerate(random.sample(range(10), 3))]
+        state |= {key: value for _, key, value in writes}
+        versions.append(dict(state))
+        asked = [["r", key, None] for _, key, _ in steps] + writes
+        events.append(Op(process=process, f="txn", value=asked))
+        open_now[process] = events[-1].ok(steps + writes)
+    return history([*events, *open_now.values()], "rw-register")
+
+
+def amounts():
+    """A counter that four hundred clients change by different amounts at once; its reads fit no sum but that of all."""
+    random = Random(1)
+    adds = [(number, random.choice((3, 5, 7, 11, -2, -13))) for number in range(400)]
+    events = [Op(process=process, f="increment", value=amount) for process, amount in adds]
+    total = sum(amount for _, amount in adds)
+    events += [Op(process=process, type="info", f="increment", value=amount) for process, amount in adds[:200]]
+    events += [Op(process=500, f="read"), Op(process=500, type="ok", f="read", value=total + 1)]
+    return history(events, "counter")
+
+
+def repeats():
+    """A list to which few different elements are appended, nearly all at once, and whose reads show them swapped."""
+    return crowd("log", 400, 2)
+
+
+CASES = {
+    "a string": (Linearizability("kv"), busy_strings("b" * 41)),
+    "a counter": (Linearizability("counter"), crowd("counter", 400, 0)),
+    "amounts": (Counter(), amounts()),
+    "a queue": (Linearizability("queue"), crowd("queue", 300, 0)),
+    "a stack": (Linearizability("stack"), crowd("stack", 1000, 0)),
+    "a log": (Linearizability("log"), crowd("log", 100, 0)),
+    "a list": (AppendOnly(), repeats()),
+    "a lock": (Linearizability("mutex"), crowd("mutex", 300, 0)),
+    "transactions": (Transactions(), blind_writes(400)),
+    "serializable transactions": (Transactions("serializable"), blind_writes(3000)),
+}
+
+
+def concurrent_writes(f, values, reads):
+    """Write all values concurrently, then read sequentially."""
+    asked = [Op(process=process, f=f, value=value) for process, value in enumerate(values)]
+    events = [*asked, *(op.ok(op.value) for op in asked)]
+    for read in reads:
+        events += [Op(process=50, f="read"), Op(process=50, type="ok", f="read", value=read)]
+    return events
+
+
+REGISTER = history(concurrent_writes("write", [1, 1, 2], [1, 2, 1, 2]), "register")
+LIST = history(concurrent_writes("append", [1, 2], []) + concurrent_writes("append", [1], [[1, 1, 2]]), "log")
+KEYS = history(concurrent_writes("write", [1, 2], [1, 2, 1]), "rw-register")
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_a_check_is_over_soon_after_its_budget(name):
+    checker, recorded = CASES[name]
+    began, budget = time.process_time(), Budget(BUDGET_S)
+    verdict = checked(recorded, checker, budget)
+    problem, _ = recheck(recorded, verdict, checker, budget.limit_s(RECHECK_ENDS))
+    assert time.process_time() - began < AT_MOST_S
+    assert problem == ""
+
+
+@pytest.mark.parametrize(
+    ("checker", "broken", "explain"),
+    [
+        (Linearizability("log"), LIST, "splitbrain.checkers.linearizability.by_model._find_witness"),
+        (AppendOnly(), LIST, "splitbrain.checkers.linearizability.by_model._find_witness"),
+        (Linearizability("register"), REGISTER, "splitbrain.checkers.linearizability.by_register.smallest_witness"),
+        (Transactions(), KEYS, "splitbrain.checkers.transactions.checker._Judge._judge_weaker_levels"),
+    ],
+)
+def test_a_violation_is_reported_even_without_time_to_explain_it(checker, broken, explain, monkeypatch):
+    """The witness is then the whole prefix of the history, or only some of the anomalies."""
+    calls = []
+
+    def endless(*_):
+        calls.append(explain)
+        while True:
+            pass
+
+    monkeypatch.setattr(explain, endless)
+    verdict = checked(broken, checker, Budget(1.0))
+    assert verdict.answer == "invalid"
+    assert calls
+    assert verify(broken, verdict, checker) == []
+
+
+def test_a_verifier_that_gives_up_refutes_nothing():
+    recorded = busy_strings("b" * 41)
+    verdict = checked(recorded, Linearizability("kv"), Budget(10.0))
+    assert verdict.answer == "invalid"
+    for seconds in (0.001, 0.0):
+        assert recheck(recorded, verdict, Linearizability("kv"), seconds) == ("", f"not re-checked: {TOO_LONG}")
+
+
+def test_a_verifier_that_fails_refutes_nothing_either():
+    class Broken(Linearizability):
+        def verify(self, history, verdict):
+            raise MemoryError("no room")
+
+    message = "not re-checked: the verifier failed with MemoryError: no room"
+    assert recheck(history([], "register"), Verdict("linearizability", "valid"), Broken(), 5.0) == ("", message)
+
+
+class IgnoresBudget:
+    """A checker that never looks at its budget."""
+
+    name = "deaf"
+
+    def check(self, history, budget):
+        while True:
+            pass
+
+
+def test_a_checker_that_does_not_look_at_its_budget_is_stopped():
+    verdict = checked(history([], "register"), IgnoresBudget(), Budget(0.05))
+    assert verdict.answer == "unknown"
+    assert "its budget of 0.05 s" in verdict.reason
+
+
+def test_a_violation_of_one_key_is_not_lost_to_the_search_of_another():
+    slow = [msgspec.structs.replace(op, key="slow") for op in crowd("counter", 400, 0).events]
+    wrong = [Op(process=9_999, key="wrong", f="read"), Op(process=9_999, type="ok", key="wrong", f="read", value=5)]
+    for checker in (Linearizability("counter"), Counter()):
+        verdict = checked(history([*slow, *wrong], "counter"), checker, Budget(BUDGET_S))
+        assert "wrong" in [anomaly.key for anomaly in verdict.anomalies], checker

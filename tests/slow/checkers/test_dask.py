@@ -1,0 +1,62 @@
+"""Checkers on the executor of a Dask cluster: the same verdicts as here. The cluster is one thread of this process."""
+
+import gc
+import warnings
+from collections.abc import Iterator
+from concurrent.futures import Executor
+
+import pytest
+
+from splitbrain.checkers.by_key import check_by_key
+from splitbrain.checkers.compose import check_all, checked
+from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.sessions import MonotonicReads, ReadYourWrites
+from tests.support.made_histories import Story
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Executor]:
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # warnings from Dask's own dependencies
+        from distributed import Client
+
+        with Client(
+            processes=False,
+            n_workers=1,
+            threads_per_worker=1,
+            memory_limit=0,  # otherwise the worker pauses if earlier tests have made this process large
+            dashboard_address=None,
+            # Even without a dashboard both serve HTTP, the scheduler on a fixed port.
+            scheduler_kwargs={"dashboard_address": "127.0.0.1:0"},
+            worker_dashboard_address="127.0.0.1:0",
+            dashboard=False,
+        ) as client:
+            yield client.get_executor()
+        del client
+        warnings.simplefilter("ignore")  # pytest resets the filters for each test
+        gc.collect()  # anything that Dask left open must not warn during a later test
+
+
+def story():
+    """Two keys; the read of the second misses a write of its own session."""
+    story = Story()
+    story.write(2, 7, (1, 7), key="j")
+    story.read(2, 7, (1, 7), key="j")
+    for number in (1, 2, 3):
+        story.write(1, number, (1, number))
+    story.read(1, 2, (1, 2))
+    return story.history()
+
+
+def test_several_checkers_run_on_its_workers(cluster):
+    history, checkers = story(), [ReadYourWrites(), MonotonicReads(), Linearizability("register")]
+    verdicts = [cluster.submit(checked, history, checker, Budget(60)).result() for checker in checkers]
+    assert verdicts == check_all(history, checkers, Budget(60))
+    assert [verdict.answer for verdict in verdicts] == ["invalid", "valid", "invalid"]
+
+
+def test_the_keys_of_one_checker_are_divided_among_its_workers(cluster):
+    history = story()
+    divided = check_by_key(history, Linearizability("register"), Budget(60), cluster)
+    assert divided.answer == Linearizability("register").check(history, Budget(60)).answer == "invalid"

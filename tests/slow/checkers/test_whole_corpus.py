@@ -1,0 +1,59 @@
+"""Every history that others recorded, judged as `splitbrain check FILE` does: verdict, exit code, certificates.
+
+Where we differ from what is known, or nobody knows, docs/corpus-differences.md says what we think and why; it names
+those files and no others.
+"""
+
+from __future__ import annotations
+
+import csv
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.cli.check import main
+from tests.support import ROOT
+
+pytestmark = pytest.mark.corpus
+DIFFERENCES = ROOT / "docs" / "corpus-differences.md"
+KNOWN = {"True": "valid", "False": "violation", "": "nobody knows"}
+EXIT_CODES = {"valid": 0, "violation": 1, "untested": 2}
+OUTCOMES = {"valid": "valid", "invalid": "violation", "untested": "untested"}
+
+
+def documented_differences() -> dict[str, tuple[str, str]]:
+    """Map each file that the document lists to its known outcome and ours."""
+    rows = re.findall(r"^\| `([^`]+\.jsonl)` \| ([^|]+) \| (\w+)[^|]* \| ([^|]+) \|$", DIFFERENCES.read_text(), re.M)
+    assert all(len(why) > 40 for *_, why in rows), "each has its argument"
+    return {
+        file: (OUTCOMES.get(re.split(r"\W", known)[0], "nobody knows"), OUTCOMES[ours]) for file, known, ours, _ in rows
+    }
+
+
+def test_every_recorded_history_gets_its_known_or_documented_verdict(
+    corpus: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    refuted, unfinished = [], []
+    differing, outcomes = {}, []
+    with (corpus / "manifest.csv").open(encoding="utf-8") as lines:
+        rows = list(csv.DictReader(lines))
+    for row in rows:
+        code = main([str(corpus / row["file"]), "--json", "--verify", "all"])
+        result = json.loads(capsys.readouterr().out)
+        outcome = result["outcome"]
+        refuted += [verdict for verdict in result["verdicts"] if "was refuted" in verdict.get("reason", "")]
+        unfinished += [verdict for verdict in result["verdicts"] if verdict.get("not_rechecked")]
+        assert code == EXIT_CODES.get(outcome), f"{row['file']}: {outcome}, exit code {code}"
+        known = KNOWN[row["expected"]]
+        if row["file"].startswith("polysi-"):  # no other test judges these at their own level
+            assert outcome == known and not any(one.get("not_rechecked") for one in result["verdicts"]), row["file"]
+        if outcome != known:
+            differing[row["file"]] = (known, outcome)
+        outcomes.append(outcome)
+    assert differing == documented_differences()
+    assert refuted == []
+    assert len(unfinished) < 5, [verdict["not_rechecked"] for verdict in unfinished]
+    assert len(outcomes) == 308
+    assert min(outcomes.count("valid"), outcomes.count("violation")) > 90

@@ -1,0 +1,94 @@
+"""Compares many more histories with brute force than test_repeated_values.py can in the same time.
+
+    SPLITBRAIN_HISTORIES=1000000 make torture ARGS="-k 'in_bulk and items'"
+    SPLITBRAIN_HISTORIES=200000 make torture ARGS="-k 'in_bulk and scans'"
+
+On a tiny history the checker spends its time on the fixed cost of NumPy calls. So the valid histories
+are concatenated, each on keys of its own, and judged together: the whole is valid exactly if every piece is. Invalid
+histories are judged one by one, without making the witness small.
+"""
+
+from collections import Counter, defaultdict
+from itertools import count
+
+import numpy as np
+import pytest
+
+from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.transactions import Transactions, checker
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.op import Op
+from tests.support.oracle import repeated_values as oracle
+from tests.support.oracle.made_registers import initial_for, made
+from tests.support.torture import some_and_many
+
+
+def concatenate(histories):
+    events = []
+    for number, history in enumerate(histories):
+        for op in history:
+            steps = [add_prefix(f"{number:03}", *step) for step in op.value]
+            events.append(Op(len(events), None, op.process, op.type, "txn", None, steps))
+    return events
+
+
+def concatenate_initial(states):
+    if not isinstance(states[0], dict):
+        return states[0]
+    return {f"{number:03}{key}": value for number, state in enumerate(states) for key, value in state.items()}
+
+
+def add_prefix(prefix, f, key, value):
+    if f == "rr":
+        return [f, [prefix + bound for bound in key], value and {prefix + name: value[name] for name in value}]
+    return [f, key if f == "rp" else prefix + key, value]
+
+
+def judge(events, level, initial):
+    return Transactions(level).check(History(Header(1, "transactions", initial), events), Budget(600)).answer
+
+
+def has_step(events, *names):
+    return any(step[0] in names for op in events if op.type == "ok" for step in op.value)
+
+
+def draw(seed, scans, initial):
+    histories = (made(seed + (attempt << 40), ranges=scans, initial=initial) for attempt in count())
+    return next(events for events in histories if not scans or has_step(events, "rr", "rp"))
+
+
+@pytest.mark.parametrize("scans", [False, True], ids=["items", "scans"])
+@some_and_many(550)
+def test_answers_equal_those_of_brute_force(seeds, scans, monkeypatch):
+    for limit in ("WEAKER_MAX", "WEAKER_WITH_REPEATS_MAX", "WITNESS_SHARE"):
+        monkeypatch.setattr(checker, limit, 0)
+    monkeypatch.setattr(checker.Shrinking, "breaks", lambda *_: False)
+    monkeypatch.setattr(checker, "call_within", lambda _, function, *arguments: function(*arguments))  # no thread
+    monkeypatch.setattr(np, "flatnonzero", lambda mask: mask.ravel().nonzero()[0])  # the same, with fewer calls
+    answers, batches = Counter(), defaultdict(dict)
+
+    def judge_batch(kind):
+        batch, level = batches.pop(kind), kind[0]
+        initial = concatenate_initial([*map(initial_for, batch)])
+        assert judge(concatenate(batch.values()), level, initial) == "valid", (list(batch), level)
+
+    # Without scans, repeatable read is serializability.
+    levels = [level for level in oracle.LEVELS if scans or not level.endswith("repeatable-read")]
+    for seed in seeds:
+        level, initial = levels[seed % len(levels)], initial_for(seed)
+        events = draw(seed, scans, initial)
+        is_strict = oracle.holds(events, "strict-serializable", initial)  # the cheapest question; it implies all others
+        expected = "valid" if is_strict or oracle.holds(events, level, initial) else "invalid"
+        answers[expected] += 1
+        if expected == "invalid" or has_step(events, "rp"):  # a predicate would see the keys of other pieces
+            assert judge(events, level, initial) == expected, (seed, level)
+            continue
+        # Strictly serializable histories are much cheaper to judge, so they get batches of their own.
+        kind = level, type(initial), is_strict
+        batches[kind][seed] = events
+        if len(batches[kind]) == (200 if is_strict else 20):
+            judge_batch(kind)
+    for kind in list(batches):
+        judge_batch(kind)
+    seeds.note(answers["invalid"])
+    assert min(answers["valid"], answers["invalid"]) > len(seeds) / 10, answers

@@ -1,0 +1,168 @@
+"""Isolation levels against brute force on small random histories; every certificate is verified.
+
+The fake store runs transactions serially, on snapshots, or step by step, and sometimes misbehaves. So every level is
+often kept and often broken.
+"""
+
+from collections import Counter as Count
+from random import Random
+
+import msgspec
+
+from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.transactions import Transactions
+from splitbrain.harness.history import Header, History
+from tests.support.oracle import transactions as oracle
+from tests.support.oracle.made_transactions import made
+from tests.support.oracle.rechecked import verify
+from tests.support.torture import some_and_many
+
+LEVELS = tuple(oracle.JUDGES)
+
+
+def judge(events, level, initial=None):
+    history = History(Header(1, "transactions", initial), events)
+    verdict = Transactions(level).check(history, Budget(60))
+    assert verify(history, verdict) == [], verdict
+    return verdict
+
+
+def compare(seeds, make):
+    """Judge each history at one of the levels, and compare; how often each answer was given, by (level, answer)."""
+    answers = Count()
+    for seed in seeds:
+        events, lists = make(seed)
+        level = LEVELS[seed % len(LEVELS)]
+        verdict = judge(events, level)
+        if verdict.answer != "unknown":
+            expected = "valid" if oracle.holds(events, level, lists) else "invalid"
+            assert verdict.answer == expected, (seed, level, verdict)
+        answers[level, verdict.answer] += 1
+    seeds.note(by_answer(answers)["invalid"])
+    return answers
+
+
+def by_answer(answers):
+    """How often each answer was given."""
+    total = Count(valid=0, invalid=0, unknown=0)
+    for (_, answer), count in answers.items():
+        total[answer] += count
+    return total
+
+
+@some_and_many(1_500, least=1_500)
+def test_levels_match_their_definitions(seeds):
+    answers = compare(seeds, made)
+    assert by_answer(answers)["unknown"] == 0
+    for level in LEVELS:
+        assert min(answers[level, "valid"], answers[level, "invalid"]) > len(seeds) / len(LEVELS) / 20, answers
+
+
+def with_aborts(seed):
+    """A history in which some transactions failed whose work others may have seen, and some lists are shuffled."""
+    random = Random(-seed)
+    events, lists = made(seed)
+    invocations, rewritten = {}, []
+    for op in events:
+        if op.type == "invoke":
+            invocations[op.process] = op
+        elif op.type == "ok" and random.random() < 0.2:
+            op = msgspec.structs.replace(op, type="fail", value=invocations[op.process].value)
+        elif op.type == "ok" and random.random() < 0.3:
+            shuffled = [[f, k, random.sample(v, len(v)) if isinstance(v, list) else v] for f, k, v in op.value]
+            op = msgspec.structs.replace(op, value=shuffled)
+        rewritten.append(op)
+    return rewritten, lists
+
+
+@some_and_many(1_500, least=1_500)
+def test_read_uncommitted_allows_aborted_reads_but_no_write_cycles(seeds):
+    answers = Count()
+    for seed in seeds:
+        events, lists = with_aborts(seed)
+        kept = oracle.keeps_uncommitted(events, lists)
+        verdict = judge(events, "read-uncommitted")
+        assert verdict.answer == ("valid" if kept else "invalid"), (seed, verdict)
+        answers[kept] += 1
+    seeds.note(answers[False])
+    assert min(answers[True], answers[False]) > len(seeds) / 100, answers
+
+
+def with_repeated_value(seed):
+    """A history with lists in which a written value equals another one, or a register's initial value."""
+    random = Random(-seed)
+    events, lists = next(each for each in map(made, range(seed, seed + 100)) if each[1])
+    written = sorted({value for op in events for f, _, value in op.value if f != "r"})
+    one, other = random.sample(written, 2) if len(written) > 1 else (0, 0)
+    initially = random.random() < 0.5
+
+    def same(value, key):
+        if isinstance(value, list):
+            return [same(element, "") for element in value]
+        return value if value != one else None if initially and key and key not in lists else other
+
+    return [msgspec.structs.replace(op, value=[[f, k, same(v, k)] for f, k, v in op.value]) for op in events], lists
+
+
+@some_and_many(500, least=500)
+def test_values_written_twice_are_judged_if_no_read_is_ambiguous(seeds):
+    answers = by_answer(compare(seeds, with_repeated_value))
+    assert min(answers["valid"], answers["invalid"]) > answers["unknown"] / 10 > 0, answers
+
+
+def with_timeouts(seed):
+    """A history in which sessions continue after indeterminate transactions."""
+    random = Random(-seed)
+    events, lists = made(seed)
+    invocations = {}
+    for place, op in enumerate(events):
+        if op.type == "invoke":
+            invocations[op.process] = op
+        elif op.type == "ok" and random.random() < 0.2:
+            events[place] = msgspec.structs.replace(op, type="info", value=invocations[op.process].value)
+    return events, lists
+
+
+@some_and_many(500, least=500)
+def test_sessions_keep_their_order_across_indeterminate_transactions(seeds):
+    answers = by_answer(compare(seeds, with_timeouts))
+    assert answers["unknown"] == 0 and min(answers["valid"], answers["invalid"]) > len(seeds) / 20, answers
+
+
+def with_initial_state(seed):
+    """A history whose lists start with some elements, and whose registers start with a value.
+
+    Returns:
+        The events, the initial state, and whether a read lacks a part of it.
+    """
+    random = Random(f"start {seed}")
+    events, lists = made(seed)
+    initial = [100, 101][: random.randint(0, 2)] if lists else random.choice((50, "x", 1.5, [100], [], {"a": None}))
+    rewritten, short = [], False
+    for op in events:
+        steps = []
+        for f, key, value in op.value:
+            if f == "r" and op.type == "ok" and key in lists:
+                begin = initial[1:] if initial and random.random() < 0.03 else initial
+                short |= len(begin) < len(initial)
+                value = [*begin, *(value or ())] or random.choice((None, []))
+            elif f == "r" and op.type == "ok" and value is None:
+                value = initial
+            steps.append([f, key, value])
+        rewritten.append(msgspec.structs.replace(op, value=steps))
+    return rewritten, initial, short
+
+
+@some_and_many(1_000, least=1_000)
+def test_the_initial_state_may_be_any_value(seeds):
+    answers = Count()
+    for seed in seeds:
+        (events, lists), (rewritten, initial, short) = made(seed), with_initial_state(seed)
+        level = LEVELS[seed % len(LEVELS)]
+        expected = "valid" if not short and oracle.holds(events, level, lists) else "invalid"
+        state = dict.fromkeys("xyz", initial) if isinstance(initial, dict) or seed % 3 == 0 else initial
+        assert judge(rewritten, level, state).answer == expected, (seed, level, initial)
+        answers[expected, type(initial).__name__] += 1
+    seeds.note(sum(answers["invalid", kind] for _, kind in answers))
+    assert {kind for _, kind in answers} == {"int", "str", "float", "list", "dict"}, answers
+    assert min(answers["valid", "list"], answers["invalid", "list"]) > len(seeds) / 10, answers

@@ -1,0 +1,73 @@
+"""Workers exit with their parent. `test_explore_is_ended.py` covers a whole search."""
+
+import os
+import subprocess
+import sys
+import time
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.base.workers import end_with, workers
+
+
+def exit_code_with_parent(parent: int) -> int:
+    """The exit code of a child process that expects this parent."""
+    return subprocess.run([sys.executable, "-c", ""], preexec_fn=partial(end_with, parent), check=False).returncode
+
+
+def test_a_process_begins_only_if_its_parent_is_still_there() -> None:
+    # A parent that was killed between fork and prctl gives no signal any more: seen on a busy machine.
+    assert exit_code_with_parent(os.getpid()) == 0
+    assert exit_code_with_parent(1) == (sys.platform == "linux")
+
+
+def test_leaving_a_pool_cancels_the_queued_tasks() -> None:
+    with pytest.raises(KeyboardInterrupt), workers(1) as pool:
+        first = pool.submit(pow, 2, 10)
+        others = [pool.submit(time.sleep, 0.5) for _ in range(2000)]
+        assert first.result() == 1024
+        raise KeyboardInterrupt
+    assert any(future.cancelled() for future in others)
+    assert all(future.done() for future in others)
+
+
+ABANDONS_POOL = """
+import os, signal, sys, time
+from pathlib import Path
+from splitbrain.harness.environments.ledger import temporary_folder
+from splitbrain.harness.base.workers import workers
+
+
+class Deaf:
+    def __del__(self):
+        (Path(sys.argv[1]) / f"{os.getpid()}").touch()
+        while time.sleep(0.01) is None:
+            pass
+
+
+def undone(folder):
+    with temporary_folder(Path(folder)):
+        Deaf()
+        while True:  # a signal that comes just before a sleep does not end it
+            time.sleep(0.01)
+
+
+if __name__ == "__main__":
+    with workers(2) as pool:
+        tasks = [pool.submit(undone, sys.argv[1]) for _ in range(20)]
+        while len([path for path in Path(sys.argv[1]).iterdir() if path.is_file()]) < 2:
+            time.sleep(0.01)
+        raise SystemExit(3)
+"""
+
+
+def test_interrupted_workers_clean_up(tmp_path: Path) -> None:
+    """Even where the interrupt falls into a finalizer, in which Python drops it."""
+    program, folder = tmp_path / "left.py", tmp_path / "folder"
+    program.write_text(ABANDONS_POOL)
+    folder.mkdir()
+    process = subprocess.run([sys.executable, program, folder], capture_output=True, timeout=300, check=False)
+    assert (process.returncode, process.stdout, process.stderr) == (3, b"", b"")
+    assert all(path.is_file() for path in folder.iterdir()), "a temporary folder was left"

@@ -1,0 +1,38 @@
+"""`splitbrain known-anomalies`: what counts as found and as valid, and what the next call still has to run.
+
+These tests start a process, open a socket or take long; the others are in tests/fast.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness import cli
+from splitbrain.harness.campaigns.known_anomalies import entries
+from tests.support.made_entries import write_entry
+
+
+@pytest.fixture(autouse=True)
+def one_entry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(entries, "FOLDER", tmp_path)
+    write_entry()
+
+
+def test_real_runs_find_an_anomaly_of_the_practice_store(capsys: pytest.CaptureFixture[str]) -> None:
+    common = "--workload session --nemesis none --time-limit 2"
+    write_entry(f"{common} --replication async --read follower", f"{common} --read session")
+    assert cli.main(["known-anomalies", "--controls", "1"]) == 0
+    assert "missed the client's own write" in capsys.readouterr().out
+
+
+def test_a_missing_engine_uses_up_no_attempt(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")
+    write_entry("--system etcd")
+    assert cli.main(["known-anomalies"]) == 255
+    assert "Docker" in capsys.readouterr().out
+    assert not Path("store/known-anomalies/own-writes.json").exists()

@@ -1,0 +1,56 @@
+"""The programs that run on nodes: what they decide, without a kernel.
+
+These tests start a process, open a socket or take long; the others are in tests/fast.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.environments.docker.disks import describe
+from splitbrain.harness.environments.docker.host import command
+from splitbrain.harness.environments.docker.node_image import connect, disk_tool
+
+
+def probed(folder: Path, wait_ms: int) -> str:
+    words = [sys.executable, disk_tool.__file__, "probe", str(folder), str(wait_ms)]
+    done = subprocess.run(words, capture_output=True, text=True, timeout=300, check=True)
+    return str(json.loads(done.stdout)["answer"])
+
+
+def test_a_disk_is_probed_and_nothing_is_left(tmp_path: Path) -> None:
+    assert probed(tmp_path, 120_000) == "written"
+    assert probed(tmp_path / "nowhere", 120_000) == "No such file or directory"
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_write_that_does_not_come_back_is_told_as_that(tmp_path: Path) -> None:
+    os.mkfifo(tmp_path / disk_tool.PROBE)  # opening it waits for a reader
+    assert probed(tmp_path, 30) == "hangs"
+    with (tmp_path / disk_tool.PROBE).open("rb"):
+        pass
+    assert describe({"answer": "hangs", "ms": 30.0}) == "a test write: hangs"
+
+
+def test_connections_are_told_apart_by_what_comes_back() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))  # taken, and nobody listens
+        open_port, closed_port = server.getsockname()[1], closed.getsockname()[1]
+        assert connect.connect([("127.0.0.1", closed_port), ("127.0.0.1", open_port)], 5.0) == ["refused", "open"]
+        assert connect.connect([], 5.0) == []
+
+
+def test_a_program_that_fails_or_is_not_there_is_told_with_its_last_words() -> None:
+    with pytest.raises(InfrastructureError, match=r"^n1: `ls /nowhere` gave exit status 2: .*No such file"):
+        command("n1", ["ls", "/nowhere"])
+    with pytest.raises(InfrastructureError, match="n1: the program no-such-program is not on this machine"):
+        command("n1", ["no-such-program"])
+    assert command("n1", ["printf", "said"]) == "said"

@@ -1,0 +1,196 @@
+"""Whole runs of the store in worlds of other kinds: chosen on the command line, checked twice, replayed from a tape."""
+
+import json
+
+import msgspec
+import pytest
+
+from splitbrain.harness.archive.store import create_run
+from splitbrain.harness.base import registry
+from splitbrain.harness.campaigns.explore.trial import Task, explore_whole
+from splitbrain.harness.cli import main
+from splitbrain.harness.environments.simulation.environment import SimEnvironment
+from splitbrain.harness.environments.simulation.world import read_world
+from splitbrain.harness.history.faults import fault_windows
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.controller import Controller
+from splitbrain.harness.runs.simulated import run_judged
+from splitbrain.harness.testing import plan_from
+from splitbrain.system_under_test.leader_follower.server import server
+from tests.support.torture import many
+
+HARD = (
+    "scheduler=random,delay=heavy-tail,loss=0.02,survivors=subset,names=subset,torn=sector,"
+    "offset_ms=500,recovery_crashes=0.3"
+)
+FAST = ("--nodes", "3", "--time-limit", "4", "--interval", "1", "--duration", "1", "--quiet-period", "3")
+FAULTS = ("--nemesis", "partition,kill,power,pause,clock", "--combine")
+
+
+@pytest.fixture
+def judged(tmp_path, capsys):
+    """Run the command, and return its exit code and what it printed as JSON."""
+
+    def run(*words):
+        capsys.readouterr()
+        code = main(["run", "--on", "sim", *FAST, *words, "--store", str(tmp_path / "store"), "--json"])
+        return code, json.loads(capsys.readouterr().out)
+
+    return run
+
+
+@pytest.mark.parametrize("seed", [1, 2, 3])
+def test_the_store_keeps_its_promises_in_a_hard_world(seed, judged):
+    rare = ("--time-limit", "12", "--interval", "2", "--duration", "0.5")  # more often, and the cluster is mostly down
+    code, result = judged("--world", HARD, *FAULTS, *rare, "--seed", str(seed))
+    assert (code, result["outcome"]) == (0, "valid"), (result["repeat"], result["reason"])
+    assert f"--world {HARD}" in result["repeat"]
+
+
+def test_a_seed_injects_the_same_faults_whatever_the_scheduler(judged):
+    faults = []
+    for scheduler in ("fifo", "random", "pct"):
+        _, result = judged("--world", f"scheduler={scheduler}", "--nemesis", "kill,partition,pause", "--seed", "3")
+        faults.append([(fault["kind"], fault["start_ns"]) for fault in result["faults"]])
+    assert len(faults[0]) > 1
+    assert faults[0] == faults[1] == faults[2]
+
+
+@many(least=2, each=3)
+def test_the_store_keeps_its_promises_in_hard_worlds_for_many_seeds(judged, seeds):
+    for seed in seeds:
+        for scheduler in ("fifo", "random", "pct"):
+            words = ("--world", HARD.replace("scheduler=random", f"scheduler={scheduler}"), *FAULTS)
+            code, result = judged(*words, "--seed", str(seed))
+            assert result["outcome"] not in ("violation", "harness"), (result["repeat"], result["reason"])
+            assert code in (0, 2)
+
+
+def test_beyond_the_contract_promises_break(judged):
+    """Disks that lie about syncs lose acknowledged writes when the power fails."""
+    words = ("--world", "lying_syncs=1", "--nemesis", "power", "--target", "all")
+    results = [judged(*words, "--seed", str(seed))[1] for seed in range(1, 5)]
+    broken = {
+        verdict["checker"] for result in results for verdict in result["verdicts"] if verdict["answer"] == "invalid"
+    }
+    assert broken & {"linearizability", "durability"}
+
+
+def execute(plan, seed, folder, **more):
+    """The environment of a run, and its history."""
+    system, load = registry.load("systems", plan.system), registry.load("workloads", plan.workload)
+    options = {option.name: option.default for option in [*system.options, *load.options]}
+    plan = msgspec.structs.replace(plan, options=options)
+    environment = SimEnvironment(seed, read_world(plan.world), **more)
+    run = create_run(folder, plan)
+    Controller(run, plan, environment, system, load).execute()
+    return environment, run.history_path.read_bytes()
+
+
+def test_a_whole_run_replays_from_its_tape_under_another_seed(tmp_path):
+    plan = Plan(nodes=3, time_limit_s=2, interval_s=0.5, duration_s=0.5, quiet_s=1, seed=8, nemesis=("kill",))
+    environment, history = execute(plan, 8, tmp_path / "a", record_choices=True)
+    tape = environment.streams().recorded()
+    streams = {choice.stream.split("/")[0] for choice in tape.choices}
+    assert streams >= {"network", "node", "generator", "client", "start", "clock"}
+    again, replayed = execute(plan, 99, tmp_path / "b", tape=tape)
+    assert replayed == history
+    assert again.digest() == environment.digest()
+    plain, same = execute(plan, 8, tmp_path / "c")
+    assert same == history
+    assert plain.digest() == environment.digest()
+
+
+def test_a_run_that_is_the_same_twice_is_judged_as_usual(judged):
+    code, result = judged("--twice", "--nemesis", "partition,kill", "--seed", "3", "--world", "scheduler=pct")
+    assert (code, result["outcome"]) == (0, "valid"), result["reason"]
+
+
+def test_a_run_that_is_not_the_same_twice_is_an_error_that_names_the_first_difference(judged, monkeypatch):
+    count = [0]
+    real = server.Server._reply
+
+    def leaking(self, connection, answer):
+        count[0] += 1
+        real(self, connection, {**answer, "leak": "x" * (count[0] // 500)})
+
+    monkeypatch.setattr(server.Server, "_reply", leaking)
+    code, result = judged("--twice", "--nemesis", "none", "--seed", "3")
+    assert (code, result["outcome"]) == (255, "harness")
+    assert "Two runs of the same plan differ. At event" in result["reason"]
+    assert "first run" in result["reason"]
+
+
+def test_an_exploration_names_the_first_step_that_differs_though_no_client_saw_it(monkeypatch):
+    count = [0]
+    real = server.Server._reply
+
+    def leaking(self, connection, answer):
+        count[0] += 1
+        real(self, connection, {**answer, "leak": "x" * (count[0] // 100)})
+
+    monkeypatch.setattr(server.Server, "_reply", leaking)
+    plan = plan_from({"nodes": 3, "concurrency": 3, "rate": 60.0, "time_limit_s": 3.0, "quiet_s": 0.2, "seed": 3})
+    finding = explore_whole(Task(plan, twice=True))[0]
+    assert finding.differs.startswith("At event ") and "first run" in finding.differs and "n" in finding.differs
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        (("--world", "schedular=random"), "A simulated world has no 'schedular'. Did you mean 'scheduler'?"),
+        (("--world", "loss=1.5"), "The simulated world's loss must be from 0 to 1, found 1.5."),
+        (("--world", "loss"), "must be name=value, with commas between them, not 'loss'"),
+    ],
+)
+def test_an_invalid_world_is_refused_before_anything_starts(words, message, tmp_path, capsys):
+    assert main(["run", *words, "--store", str(tmp_path)]) == 254
+    assert message in capsys.readouterr().err
+    assert list(tmp_path.iterdir()) == []
+
+
+LEASE = {
+    "nodes": 3,
+    "concurrency": 6,
+    "rate": 200.0,
+    "time_limit_s": 4.0,
+    "quiet_s": 0.3,
+    "nemesis": ("partition",),
+    "target": "leader",
+    "interval_s": 0.3,
+    "duration_s": 1.2,
+    "seed": 9,
+    "options": {
+        "heartbeat_ms": 20,
+        "election_timeout_ms": 100,
+        "wait_ms": 300,
+        "read": "lease",
+        "lease": "monotonic",
+        "lease_ms": 400,
+        "drift_ppm": 1000,
+    },
+}
+
+
+def test_a_lease_holds_while_monotonic_clocks_drift_as_it_assumes_and_breaks_where_they_drift_more():
+    assert run_judged(plan_from({**LEASE, "world": {"drift_ppm": 1000.0}})).broken() == frozenset()
+    broken = run_judged(plan_from({**LEASE, "world": {"drift_ppm": 300_000.0}})).broken()
+    assert ("linearizability", "stale-read") in broken
+
+
+def test_partitions_that_are_lifted_on_slow_links_are_known_to_be_lifted():
+    plan = {"nodes": 3, "concurrency": 4, "rate": 60.0, "time_limit_s": 4.0, "quiet_s": 0.5, "combine": True}
+    kinds = {"nemesis": ("partition", "packet"), "interval_s": 0.4, "duration_s": 0.7}
+    options = {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300}
+    lifted = []
+    for seed in range(12):
+        judged = run_judged(plan_from({**plan, **kinds, "seed": seed, "options": options}))
+        windows = fault_windows(judged.history.events)
+        assert not judged.broken() and all(window.lifted_proven for window in windows), seed
+        shaped = [window for window in windows if window.kind == "packet" and "delay" in window.detail]
+        lifted += [
+            window
+            for window in windows
+            if window.kind == "partition" and any(slow.start_ns < window.stop_ns < slow.stop_ns for slow in shaped)
+        ]
+    assert lifted and all("all pass again" in " ".join(window.evidence) for window in lifted)

@@ -1,0 +1,146 @@
+"""What `splitbrain doctor` says, with and without a Docker engine."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from types import SimpleNamespace
+from typing import Any
+
+import docker.errors
+import pytest
+
+from splitbrain.harness.environments import doctor
+from splitbrain.harness.environments.docker.availability import refused
+from splitbrain.harness.environments.docker.environment import DockerEnvironment
+from splitbrain.harness.environments.docker.images import DEFAULT_BASE, MADE_BASE
+from splitbrain.harness.faults.catalogue import general_faults
+
+
+def refused_switches() -> list[str]:
+    """The options, other than faults, that this machine does not support."""
+    switches = {"--clock-by vdso": {"clock_by": "vdso"}, "--links netem": {"links": "netem"}}
+    return [words for words, switch in switches.items() if refused(switch) is not None]
+
+
+def lacking_with_loop() -> dict[str, str]:
+    """The faults that this machine cannot inject even with loop devices."""
+    return DockerEnvironment(None).lacking({"disk": "loop"})
+
+
+class FakeEngine:
+    """An engine with some images."""
+
+    def __init__(self, *present: str, platform: str = "Docker Engine - Community") -> None:
+        self.images, self._present, self._platform = self, present, platform
+
+    def version(self) -> dict[str, Any]:
+        return {"Version": "28.2.2", "ApiVersion": "1.50", "Platform": {"Name": self._platform}}
+
+    def get(self, image: str) -> SimpleNamespace:
+        if " " in image:
+            raise docker.errors.APIError("bad", explanation="invalid reference format")
+        if image not in self._present:
+            raise docker.errors.ImageNotFound("no such image")
+        return SimpleNamespace(id="sha256:1")
+
+
+def examine(monkeypatch: pytest.MonkeyPatch, engine: FakeEngine) -> dict[str, doctor.Finding]:
+    @contextmanager
+    def connect(timeout_s: float) -> Iterator[FakeEngine]:
+        yield engine
+
+    monkeypatch.setattr("splitbrain.harness.environments.docker.engine.connect", connect)
+    return {finding.capability: finding for finding in doctor.examine_docker()}
+
+
+def test_the_simulation_needs_nothing_and_comes_first(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DOCKER_HOST", "unix:///nowhere")
+    findings = doctor.examine()
+    assert (findings[0].environment, findings[0].available) == ("sim", True)
+    assert list(dict.fromkeys(finding.environment for finding in findings)) == ["sim", "docker", "local", "ssh"]
+
+
+def test_each_environment_lists_every_fault_with_a_remedy_for_the_unavailable_ones(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("splitbrain.harness.environments.local.namespaces.os.geteuid", lambda: 1000)
+    monkeypatch.setattr("splitbrain.harness.environments.local.namespaces.can_enter_user_namespace", lambda: False)
+    for environment in ("sim", "local", "ssh"):
+        findings = {finding.capability: finding for finding in doctor.examine(environment)}
+        assert findings.keys() >= general_faults().keys()
+        assert all(finding.remedy for finding in findings.values() if not finding.available)
+        assert {finding.environment for finding in findings.values()} == {environment}
+    local = {finding.capability: finding for finding in doctor.examine("local")}
+    assert local["partition"].detail == "only root can make network namespaces"
+    assert local["kill"].available
+    assert not local["power"].available
+
+
+def test_ssh_without_machines_says_how_to_name_them() -> None:
+    first = doctor.examine("ssh")[0]
+    assert (first.available, first.detail) == (False, "no machines")
+    assert first.remedy == "name them with --machines or --machines-file"
+
+
+def test_no_engine_is_one_finding_with_its_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DOCKER_HOST", "unix:///nowhere")
+    assert doctor.examine_docker() == [
+        doctor.Finding(
+            "docker",
+            "engine",
+            False,
+            "No Docker engine answers at /nowhere (No such file or directory)",
+            "Start one (systemctl start docker), or name one in DOCKER_HOST.",
+        )
+    ]
+
+
+def test_a_good_machine_can_do_all_that_the_environment_offers(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("SPLITBRAIN_BASE_IMAGE", raising=False)
+    monkeypatch.setattr("sys.platform", "linux")
+    findings = examine(monkeypatch, FakeEngine(MADE_BASE))
+    assert findings["engine"].detail == "version 28.2.2, API 1.50"
+    assert findings["base image"].detail == f"{MADE_BASE} is on this machine"
+    lacking = lacking_with_loop()
+    assert findings.keys() >= general_faults().keys()
+    assert {capability for capability, finding in findings.items() if not finding.available} == {
+        *lacking,
+        *refused_switches(),
+    }
+
+
+def test_every_missing_capability_has_a_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("SPLITBRAIN_BASE_IMAGE", raising=False)
+    findings = examine(monkeypatch, FakeEngine(platform="Docker Desktop 4.30"))
+    lacking = [capability for capability, finding in findings.items() if not finding.available]
+    faults = [kind for kind in general_faults() if kind in lacking_with_loop()]
+    assert lacking == ["way to containers", "base image", *refused_switches(), *faults]
+    assert all(findings[capability].remedy for capability in lacking)
+    assert findings["base image"].remedy.startswith(f"docker pull {DEFAULT_BASE}")
+
+
+@pytest.mark.parametrize(
+    ("image", "detail"), [("own:1", "own:1 is not on this machine yet"), ("a b", "'a b' is not a valid image name")]
+)
+def test_the_base_image_of_the_environment_is_looked_for(
+    image: str, detail: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("SPLITBRAIN_BASE_IMAGE", image)
+    finding = examine(monkeypatch, FakeEngine(DEFAULT_BASE))["base image"]
+    assert not finding.available
+    assert finding.detail.startswith(detail)
+    assert "splitbrain-base" not in finding.remedy
+
+
+@pytest.mark.parametrize("kind", ["power", "disk-full", "clock-drift", "packet"])
+def test_an_unavailable_fault_has_a_reason_and_a_remedy(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+    monkeypatch.setattr("platform.machine", lambda: "riscv64")
+    monkeypatch.setattr(
+        "splitbrain.harness.environments.docker.availability.no_queue", lambda: "the kernel cannot; change it"
+    )
+    finding = examine(monkeypatch, FakeEngine(MADE_BASE))[kind]
+    assert not finding.available
+    assert {"power": "root", "disk-full": "root", "clock-drift": "x86-64", "packet": "kernel"}[kind] in finding.detail
+    assert finding.remedy

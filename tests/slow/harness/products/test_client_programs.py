@@ -1,0 +1,218 @@
+"""Clients in any language: a misbehaving program costs one operation, and the run continues."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import sys
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from splitbrain.harness.base.errors import PlanError, SetupError
+from splitbrain.harness.cli import main
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.products.client_program import Answer, complete, lacks_result
+from splitbrain.harness.products.client_programs import ClientPrograms, ProgramClient
+from tests.support import idle_time
+
+PROGRAM = """
+import json, os, sys, time
+for line in sys.stdin:
+    op = json.loads(line)
+    answer = {"type": "ok", "operations": ["read", "write"]} if op["f"] == "open" else {"type": "ok"}
+    if op["f"] == "read":
+        answer["value"] = os.getpid()
+    sys.stderr.write(f"{op['f']} {op.get('value')}\\n")
+    if op.get("value") == "hang":
+        time.sleep(60)
+    if op.get("value") == "crash":
+        sys.exit("out of luck")
+    if op.get("value") == "nonsense":
+        print("hello")
+        answer = {"type": "perhaps"}
+    while op.get("value") == "late" and not os.path.exists(os.path.dirname(__file__) + "/timed-out"):
+        time.sleep(0.01)
+    if op.get("value") == "noise":
+        print('{"id":' + "[" * 100_000)
+        print("x" * 100_000, file=sys.stderr)
+        answer["error"] = None
+    if op.get("value") == "orphan":
+        os.system("printf 'no newline' >&2; sleep 60 &")
+        sys.exit(3)
+    if op["f"] == "open":
+        addresses = op["addresses"]
+    if op["f"] == "echo":
+        answer["value"] = {**op, "addresses": addresses}
+    print(json.dumps({"id": op["id"], **answer}), flush=True)
+"""
+CLUSTER: Any = SimpleNamespace(nodes=("n1", "n2"), address=lambda node: ("127.0.0.1", 1))
+NO_SERVER = ["--on", "running", "--addresses", "127.0.0.1:1", "--ready-command", "true", "--nemesis", "none"]
+OPTIONS = {"deadline_s": 1.1}
+PATIENT = {"deadline_s": 30.1}
+
+
+def run(
+    command: str, test: Callable[[ClientPrograms], Awaitable[None]], operations: tuple[str, ...] = ("read",)
+) -> None:
+    """Run a test with programs that are ended afterwards."""
+
+    async def run_test() -> None:
+        plan = Plan(concurrency=1, options={"client": command})
+        programs = ClientPrograms(plan, SimpleNamespace(operations=frozenset(operations)))
+        try:
+            await programs.prepare(CLUSTER, OPTIONS)
+            await test(programs)
+        finally:
+            await programs.close()
+
+    idle_time.run(run_test())
+
+
+@pytest.fixture
+def command(tmp_path: Path) -> str:
+    """A client that misbehaves in the way that the written value names."""
+    file = tmp_path / "client.py"
+    file.write_text(PROGRAM)
+    return f"{sys.executable} -I -S {file}"
+
+
+@pytest.mark.parametrize("fault", ["hang", "crash", "nonsense", "late"])
+@pytest.mark.real_time
+def test_an_operation_whose_program_fails_is_indeterminate_and_the_next_one_succeeds(
+    command: str, fault: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if fault == "late":
+        monkeypatch.setattr("splitbrain.harness.products.client_program.GRACE_S", 120)
+
+    async def test(programs: ClientPrograms) -> None:
+        client = ProgramClient(programs, CLUSTER, "n1", PATIENT if fault == "crash" else OPTIONS)
+        first = await client.invoke(Op(process=0, f="read"))
+        assert first.type == "ok"
+        done = await client.invoke(Op(process=0, f="write", value=fault))
+        assert done.type == "info"
+        assert f"write {fault}" in (done.error or "")
+        await client.close()
+        (tmp_path / "timed-out").touch()
+        if fault in ("late", "nonsense"):
+            await asyncio.sleep(0)  # a callback gives the program back
+            await asyncio.gather(*programs._tasks)  # until it has answered or was killed
+        following = ProgramClient(programs, CLUSTER, "n1", PATIENT)
+        results = [await following.invoke(Op(process=1, f="read")) for _ in range(3)]
+        assert results[-1].type == "ok"
+        assert (results[-1].value == first.value) == (fault == "late")  # a program that answered is used again
+        await following.close()
+
+    run(command, test)
+
+
+def test_a_workload_that_needs_more_than_the_program_offers_is_refused(command: str) -> None:
+    async def test(programs: ClientPrograms) -> None:
+        raise AssertionError
+
+    with pytest.raises(PlanError, match="needs enqueue"):
+        run(command, test, ("enqueue", "read"))
+
+
+@pytest.mark.real_time
+def test_a_refused_workload_is_a_bad_argument(command: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["run", *NO_SERVER, "--client", command, "--workload", "set", "--store", str(tmp_path)]) == 254
+    assert "The workload needs add" in capsys.readouterr().err
+
+
+def test_the_parse_error_precedes_the_quoted_answer() -> None:
+    with pytest.raises(SetupError, match=r"stdout: \(Invalid enum value 'OK'"):
+        invoke_all("""read line; echo '{"id": 1, "type": "OK"}'""")
+
+
+@pytest.mark.real_time
+def test_the_verdict_shows_the_message_of_a_crash(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    trace = "a long line of code " * 12 + "\n  ^^^\nTypeError\n" + "    at ask (client.mjs:1:1)\n" * 5
+    crash = f"if op['f'] in ('read', 'write') and not os.path.exists({str(tmp_path / 'crashed')!r}):"
+    crash += f" open({str(tmp_path / 'crashed')!r}, 'w').close(); sys.exit({trace!r})"
+    file = tmp_path / "client.py"
+    file.write_text(PROGRAM.replace("    answer = ", f"    {crash}\n    answer = ", 1))
+    load = ["--seed", "1", "--time-limit", "1", "--quiet-period", "0", "--op-timeout", "30", "-c", "1"]
+    main(["run", *NO_SERVER, *load, "--client", f"{sys.executable} -I -S {file}", "--store", str(tmp_path)])
+    assert "code / TypeError`" in " ".join(capsys.readouterr().out.split())
+
+
+def test_a_program_that_cannot_be_started_is_quoted() -> None:
+    async def test(programs: ClientPrograms) -> None:
+        raise AssertionError
+
+    with pytest.raises(SetupError, match="no-such-program"):
+        run("no-such-program", test)
+
+
+def invoke_all(command: str, *ops: Op) -> list[Op]:
+    """Send each operation through a new client, and return the completions."""
+    completions = []
+
+    async def test(programs: ClientPrograms) -> None:
+        for op in ops:
+            client = ProgramClient(programs, CLUSTER, "n1", PATIENT)
+            completions.append(await client.invoke(op))
+            await client.close()
+
+    run(command, test)
+    return completions
+
+
+def test_a_program_that_uses_up_its_timeout_still_has_time_to_answer(command: str) -> None:
+    [echo] = invoke_all(command, Op(process=0, f="echo"))
+    assert echo.value["timeout_ms"] <= 27_000
+
+
+def test_deep_nesting_long_lines_and_a_null_error_do_not_hide_the_answer(command: str) -> None:
+    [write] = invoke_all(command, Op(process=0, f="write", value="noise"))
+    assert write.type == "ok"
+
+
+def test_the_summary_quotes_each_kind_of_failure(command: str, caplog: pytest.LogCaptureFixture) -> None:
+    ops = Op(process=0, f="write", value="orphan"), Op(process=1, f="dequeue")
+    assert [op.type for op in invoke_all(command, *ops)] == ["info"] * 2
+    records = [record for record in caplog.records if record.name == "client program"]
+    [summary] = [record.getMessage() for record in records if record.levelname == "ERROR"]
+    assert "1 like `exit: the client program ended with status 3" in summary
+    assert 'no newline`, 1 like `nonsense: "ok" to dequeue needs a value' in summary
+
+
+def test_a_program_learns_the_new_address_of_a_node(command: str) -> None:
+    async def test(programs: ClientPrograms) -> None:
+        cluster: Any = SimpleNamespace(**vars(CLUSTER))
+        client, echo = ProgramClient(programs, cluster, "n1", PATIENT), Op(process=0, f="echo")
+        assert (await client.invoke(echo)).value["addresses"]["n1"] == "127.0.0.1:1"
+        cluster.address = lambda node: ("::1", 2)
+        assert (await client.invoke(echo)).type == "fail"
+        assert (await client.invoke(echo)).value["addresses"]["n1"] == "[::1]:2"
+
+    run(command, test)
+
+
+def test_arguments_and_results_are_not_mistaken_for_each_other() -> None:
+    write, increment = Op(process=0, f="write", value=3), Op(process=0, f="increment", value=1)
+    assert [complete(write, Answer("ok", value), "n1").value for value in (None, "OK")] == [3, 3]
+    assert [complete(increment, Answer("ok", value), "n1").value for value in (None, 8)] == [None, 8]
+    assert complete(increment, Answer("info", None), "n1").value == 1
+    assert lacks_result(increment, Answer("ok"))
+    assert lacks_result(Op(process=0, f="txn", value=[["r", "k", None]]), Answer("ok"))
+    assert lacks_result(Op(process=0, f="contains", value=1), Answer("ok"))
+    assert not lacks_result(write, Answer("ok"))
+
+
+def test_the_children_of_a_hung_program_die_with_a_killed_harness() -> None:
+    harness = """
+import asyncio, os
+from splitbrain.harness.products.client_program import ClientProgram
+async def main():
+    program = await ClientProgram.start(f"read line; exec 3>/proc/{os.getpid()}/fd/1; sleep 999 & kill -9 $PPID; wait")
+    await program.ask(99)
+asyncio.run(main())
+"""
+    # `sleep` holds the harness's stdout open, so this times out unless it dies.
+    assert subprocess.run([sys.executable, "-c", harness], stdout=subprocess.PIPE, timeout=300).returncode == -9

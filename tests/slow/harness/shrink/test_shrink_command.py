@@ -1,0 +1,105 @@
+"""`splitbrain shrink` on a real run: the result is minimal, has a story, and comes with a failing test."""
+
+import gc
+import json
+import signal
+
+import pytest
+
+from splitbrain.harness.archive.store import open_run
+from splitbrain.harness.cli import main
+from splitbrain.harness.runs.simulated import run_judged
+from splitbrain.harness.shrink import edits
+from splitbrain.harness.shrink.candidates import candidates
+from splitbrain.harness.testing import plan_from
+
+BUGGY = {
+    "without a fault": "--bug cas-outside-log --keys 1 --rate 1500 -c 8 --time-limit 0.3 --nemesis none",
+    "with a fault": "--bug read-without-confirmation --nemesis partition --target leader --interval 0.2 --duration 0.35"
+    " --rate 120 -c 6 --time-limit 2 --heartbeat-ms 20 --election-timeout-ms 100 --wait-ms 300",
+}
+
+
+@pytest.fixture(scope="module", params=BUGGY)
+def shrunk(request, tmp_path_factory):
+    store = tmp_path_factory.mktemp("store")
+    words = f"run --seed 2 --nodes 3 --quiet-period 0.3 {BUGGY[request.param]}".split()
+    assert main([*words, "--store", str(store), "--json"]) == 1
+    failing = (store / "latest").resolve()
+    with pytest.MonkeyPatch.context() as patch:  # no candidate is ended because the machine is slow
+        patch.setattr("splitbrain.harness.shrink.shrink_run.SLOWNESS_MIN", 10.0)
+        assert main(["shrink", str(failing), "--budget", "300", "--store", str(store), "--json"]) == 1
+    return open_run(store / "latest")
+
+
+def test_the_shrunk_run_is_small_and_every_element_is_needed(shrunk):
+    report = json.loads((shrunk.path / "shrunk.json").read_bytes())
+    assert report["before"]["operations"] > 100 and report["after"]["operations"] <= 6 and report["is_minimal"]
+    assert report["after"]["faults"] == min(1, report["before"]["faults"])
+    plan, wanted = shrunk.plan(), (report["guarantee"], report["anomaly"])
+    assert wanted in run_judged(plan).broken()
+    for element in (*edits.faults(plan), *edits.operations(plan)):
+        assert wanted not in run_judged(edits.without(plan, element)).broken()
+
+
+def test_the_story_lists_every_operation_and_a_conclusion(shrunk):
+    story = (shrunk.path / "story.txt").read_text()
+    assert story.count(" asks: ") == len(shrunk.plan().operations)
+    assert story.splitlines()[-1].startswith("So: ") and "leads" in story.splitlines()[0]
+
+
+def test_the_test_that_it_writes_fails_until_the_bug_is_gone(shrunk):
+    (path,) = shrunk.path.glob("test_no_*.py")
+    module = {}
+    source = path.read_text()
+    exec(compile(source, str(path), "exec"), module)
+    (test,) = [value for name, value in module.items() if name.startswith("test_no_")]
+    with pytest.raises(AssertionError):
+        test()
+    module["PLAN"]["options"]["bug"] = ""
+    test()
+
+
+def test_candidates_fail_alike_with_one_job_and_with_two(shrunk):
+    """`test_shrinking.py` shows that equal results lead to the same search steps."""
+    plan = shrunk.plan()
+    plans = [plan, *(edits.without(plan, operation) for operation in edits.operations(plan)[:3]), plan]
+    answers = []
+    for jobs in (1, 2):
+        with candidates(run_judged(plan).broken(), jobs, slowness=1000.0) as trials:
+            answers.append(trials(plans))
+    assert answers[0] == answers[1]
+    assert [failure is None for failure in answers[0]] == [False, *[True] * (len(plans) - 2), False]
+
+
+def test_a_run_over_its_budget_reports_that_and_cleans_up(capfd):
+    plan = plan_from({"nodes": 3, "time_limit_s": 30.0})
+    handlers = [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGPROF)]
+    judged = run_judged(plan, budget_s=0.1)
+    assert judged.result is None and judged.failure == "The run was not over after 0.1 processor seconds."
+    assert [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGPROF)] == handlers
+    gc.collect()
+    assert capfd.readouterr() == ("", "")
+
+
+def test_a_run_that_breaks_nothing_is_refused(tmp_path, capsys):
+    main(
+        [
+            "run",
+            "--seed",
+            "2",
+            "--time-limit",
+            "0.3",
+            "--nodes",
+            "3",
+            "--nemesis",
+            "none",
+            "--store",
+            str(tmp_path),
+            "--json",
+        ]
+    )
+    assert main(["shrink", str(tmp_path / "latest"), "--store", str(tmp_path)]) == 254
+    assert "Nothing to shrink: the run was repeated and is valid." in capsys.readouterr().err
+    assert main(["shrink", "--store", str(tmp_path)]) == 254
+    assert "which run?" in capsys.readouterr().err

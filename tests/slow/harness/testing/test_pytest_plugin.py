@@ -1,0 +1,116 @@
+"""The pytest plugin from a user's side: each test runs pytest in a subprocess."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support import ROOT
+
+EXAMPLE = ROOT / "examples" / "my_store"
+
+
+def run_pytest(folder, *words):
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--rootdir", str(folder), *words]
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=300).stdout
+
+
+def test_the_example_finds_the_bug_shrinks_it_and_finds_nothing_in_the_honest_store():
+    output = run_pytest(EXAMPLE, ".", "--splitbrain-seeds", "2")
+    assert re.search(r"FAILED test_my_store.py::test_a_read_shows_the_last_write\[seed-\d\]", output)
+    assert "FAILED test_my_store.py::test_a_read_from_the_leader" not in output
+    assert "ERROR" not in output and "passed" in output
+    (faults, operations) = map(int, re.search(r"→ (\d+) operations, (\d+) faults", output).groups()[::-1])
+    assert faults <= 3 and operations <= 10
+    assert "So: " in output and "stale" not in output.split("So: ")[0].splitlines()[-1]
+    replay = re.search(r"replay   pytest (\S+) (--splitbrain-seed \d+)", output)
+    again = run_pytest(EXAMPLE, replay[1], *replay[2].split(), "--splitbrain-no-shrink")
+    assert "1 failed" in again and "shrunk" not in again
+
+
+DEAD = """
+import pytest
+from splitbrain.harness.testing import simulate
+from splitbrain.system_under_test.leader_follower.client import StoreClient
+
+@pytest.fixture(autouse=True)
+def dead(monkeypatch):
+    async def refuse(client, op):
+        return op.fail("unreachable")
+    monkeypatch.setattr(StoreClient, "invoke", refuse)
+
+@simulate(nodes=3, time_limit_s=0.5, quiet_s=0.1, seeds=1, nemesis=())
+def test_nothing_is_broken(judged):
+    assert not judged.broken()
+"""
+
+
+def test_a_dead_system_does_not_pass(tmp_path):
+    (tmp_path / "test_it.py").write_text(DEAD)
+    output = run_pytest(tmp_path, ".")
+    assert "1 error" in output and "operations succeeded" in output
+
+
+def test_a_simulated_test_that_takes_no_run_is_refused(tmp_path):
+    (tmp_path / "test_it.py").write_text(
+        "from splitbrain.harness.testing import simulate\n\n@simulate(nodes=3)\ndef test_it():\n    pass\n"
+    )
+    assert "takes `judged`" in run_pytest(tmp_path, ".")
+
+
+ORDERED = """
+from splitbrain.harness.testing import simulate
+
+@simulate(nodes=3, time_limit_s=0.1, quiet_s=0.1, seeds=2)
+def test_it(judged):
+    raise AssertionError("order " + "-".join({f"n{number}" for number in range(12)}))
+"""
+
+
+def orders(folder, command, **environment):
+    """Run a command. Returns the set orders that its failures print, and the first replay command."""
+    excluded = ("PYTHONHASHSEED", "PYTEST_XDIST")  # of the pytest that runs this test
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith(excluded)}
+    path = f"{Path(sys.executable).parent}:{inherited['PATH']}"
+    done = subprocess.run(
+        ["sh", "-c", f"{command} -p no:cacheprovider --splitbrain-no-shrink"],
+        cwd=folder, env={**inherited, "PATH": path, **environment}, capture_output=True, text=True, timeout=300,
+    )  # fmt: skip
+    assert done.returncode == 1, done.stdout + done.stderr
+    replay = re.search(r"^replay   (.*)$", done.stdout, re.MULTILINE)
+    return set(re.findall(r"order ([n\d-]+)$", done.stdout, re.MULTILINE)), replay[1]
+
+
+@pytest.mark.parametrize(
+    ("command", "environment"),
+    [
+        ("pytest", {}),
+        ("python -m pytest -n 2", {}),
+        ("pytest", {"PYTHONHASHSEED": "7"}),
+    ],
+)
+def test_the_printed_replay_command_iterates_sets_in_the_same_order(tmp_path, command, environment):
+    """Otherwise a server that iterates over a set would behave differently in the replay."""
+    folder = tmp_path / "its tests"
+    folder.mkdir()
+    (folder / "test_it.py").write_text(ORDERED)
+    first, replay = orders(tmp_path, command, **environment)
+    again, _ = orders(tmp_path, replay)
+    assert again == first and len(first) == 1
+
+
+def test_the_command_simulates_with_one_order_of_sets(tmp_path):
+    program = (
+        "import sys; from splitbrain.harness import cli;"
+        "cli._dispatch = lambda arguments: print({f'n{number}' for number in range(12)}, arguments) or 0;"
+        "sys.exit(cli.main())"
+    )
+    shown = set()
+    for seed in ("random", "1", "2"):
+        command = [sys.executable, "-c", program, "run", "--seed", "5"]
+        environment = {**os.environ, "PYTHONHASHSEED": seed}
+        shown.add(subprocess.run(command, env=environment, capture_output=True, text=True, check=True).stdout)
+    assert len(shown) == 1 and "['run', '--seed', '5']" in shown.pop()

@@ -1,0 +1,178 @@
+"""A test that needs Docker, a browser or a corpus is skipped by name, or fails where it is required: never lost."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support import ROOT
+
+TESTS = """
+import pytest
+
+@pytest.mark.docker
+def test_containers(): pass
+
+@pytest.mark.corpus
+def test_recorded(): pass
+
+@pytest.mark.torture
+def test_for_minutes(): pass
+
+@pytest.mark.browser
+def test_that_skips_itself(): pytest.skip("no mood")
+
+@pytest.mark.docker
+@pytest.mark.xfail(reason="known")
+def test_known_to_fail(): assert False
+
+def test_plain(): pass
+"""
+
+
+def copy_hooks(folder: Path) -> None:
+    """Make the folder a project with our settings and hooks, and no tests."""
+    (folder / "tests" / "support").mkdir(parents=True, exist_ok=True)
+    for name in ("__init__.py", "conftest.py", "support/__init__.py", "support/torture.py"):
+        shutil.copy(ROOT / "tests" / name, folder / "tests" / name)
+    shutil.copy(ROOT / "pyproject.toml", folder)
+
+
+def run_pytest(folder: Path, **variables: str) -> tuple[int, str]:
+    """Exit code and output of a session with our conftest, on a machine that has a browser and nothing else."""
+    copy_hooks(folder)
+    (folder / "tests" / "test_needs.py").write_text(TESTS)
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("SPLITBRAIN_")}
+    missing = {"DOCKER_HOST": f"unix://{folder}/none", "SPLITBRAIN_CORPUS": f"{folder}/none"}
+    environment |= missing | {"SPLITBRAIN_CHROMIUM": sys.executable} | variables
+    words = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--no-fold-skipped"]
+    done = subprocess.run(words, cwd=folder, env=environment, capture_output=True, text=True, timeout=300)
+    return done.returncode, done.stdout
+
+
+@pytest.fixture(scope="module")
+def plain_session(tmp_path_factory: pytest.TempPathFactory) -> tuple[int, str]:
+    return run_pytest(tmp_path_factory.mktemp("plain"))
+
+
+@pytest.fixture(scope="module")
+def torture_session(tmp_path_factory: pytest.TempPathFactory) -> tuple[int, str]:
+    return run_pytest(tmp_path_factory.mktemp("torture"), SPLITBRAIN_TORTURE="1")
+
+
+def test_a_test_without_its_resource_is_skipped_by_name_with_the_reason(plain_session: tuple[int, str]) -> None:
+    code, printed = plain_session
+    assert code == 0
+    assert "1 passed, 4 skipped, 1 deselected" in printed
+    for name, reason in {
+        "test_containers": "no Docker engine answers",
+        "test_recorded": "no recorded histories at",
+        "test_that_skips_itself": "no mood",
+    }.items():
+        assert any(name in line and reason in line for line in printed.splitlines()), printed
+
+
+@pytest.mark.parametrize(
+    ("mark", "named"),
+    [("DOCKER", "test_containers"), ("CORPUS", "test_recorded"), ("BROWSER", "test_that_skips_itself")],
+)
+def test_a_missing_resource_fails_the_test_if_it_is_required(mark: str, named: str, tmp_path: Path) -> None:
+    code, printed = run_pytest(tmp_path, **{f"SPLITBRAIN_REQUIRE_{mark}": "1"})
+    assert code == 1
+    assert f"{mark.lower()} is required here" in printed
+    assert any("FAILED" in line or "ERROR" in line for line in printed.splitlines() if named in line), printed
+
+
+def test_torture_is_left_out_and_named(plain_session: tuple[int, str]) -> None:
+    code, printed = plain_session
+    assert code == 0
+    assert "`make torture` runs it" in printed
+    assert "test_needs.py::test_for_minutes (1 case)" in printed
+
+
+def test_the_browser_comes_last(torture_session: tuple[int, str]) -> None:
+    """The driver's event loop runs until the end of the session, and no other can run beside it."""
+    _, printed = torture_session
+    (progress,) = [line for line in printed.splitlines() if line.startswith("tests/test_needs.py")]
+    assert progress.split()[1] == "ss.s.s", "two needs, torture, the known failure's need, the plain one, the browser"
+
+
+DRAWS = """
+from itertools import islice
+
+import pytest
+from tests.support.torture import some_and_many
+
+@some_and_many(7, each=10, least=5)
+@pytest.mark.parametrize("wrong", [False, True])
+def test_random_histories(wrong, seeds):
+    drawn = list(islice(seeds, 1000))
+    seeds.note(len(drawn) // 2)
+    assert len(drawn) == len(seeds) and not (wrong and drawn[0])
+"""
+
+
+def torture_table(folder: Path, **variables: str) -> list[list[str]]:
+    """The table of a session in which one test of random histories passes and one fails, without its heading."""
+    (folder / "tests").mkdir(exist_ok=True)
+    (folder / "tests" / "test_draws.py").write_text(DRAWS)
+    _, printed = run_pytest(folder, SPLITBRAIN_TORTURE="1", **variables)
+    lines = printed.partition("mismatches  test\n")[2].splitlines()
+    return [line.split()[:4] for line in lines[:3]]
+
+
+def test_torture_draws_the_requested_number_of_histories_and_prints_a_table(tmp_path: Path) -> None:
+    test = "test_draws.py::test_random_histories"
+    assert torture_table(tmp_path, SPLITBRAIN_HISTORIES="2000") == [
+        ["2,000", "100", "0", f"{test}[False]"],
+        ["2,000", "100", "1", f"{test}[True]"],
+        ["4,000", "200", "1", "together"],
+    ]
+
+
+def test_torture_draws_fresh_histories_for_the_requested_time(tmp_path: Path) -> None:
+    assert [row[0] for row in torture_table(tmp_path, TORTURE_S="0")] == ["50", "50", "100"]
+    assert [row[0] for row in torture_table(tmp_path, TORTURE_S="600")] == ["10,000", "10,000", "20,000"]
+
+
+def test_torture_runs_when_it_is_asked_for(torture_session: tuple[int, str]) -> None:
+    code, printed = torture_session
+    assert code == 0
+    assert "2 passed, 4 skipped" in printed
+
+
+HANGS = """
+import asyncio, time
+
+def test_in_a_loop():
+    while True:
+        pass
+
+def test_asleep_under_a_broad_except():
+    try:
+        time.sleep(60)
+    except Exception:
+        pass
+
+def test_waiting_on_an_event_loop():
+    asyncio.run(asyncio.Event().wait())
+
+def test_after_them(): pass
+"""
+
+
+@pytest.mark.real_time
+def test_a_test_that_hangs_fails_and_the_next_one_runs(tmp_path: Path) -> None:
+    copy_hooks(tmp_path)
+    conftest = tmp_path / "tests" / "conftest.py"
+    conftest.write_text(conftest.read_text().replace("\nTEST_S = 600\n", "\nTEST_S = 1\n"))
+    (tmp_path / "tests" / "test_hangs.py").write_text(HANGS)
+    words = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-q"]
+    done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, timeout=300)
+    assert done.stdout.count("not over after 1 s") >= 3
+    assert "3 failed, 1 passed" in done.stdout

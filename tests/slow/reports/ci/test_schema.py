@@ -1,0 +1,44 @@
+"""docs/verdict.schema.json says what `--json` prints and what verdict.json holds.
+
+These tests start a process, open a socket or take long; the others are in tests/fast.
+"""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support import ROOT, json_schema
+
+SCHEMA = ROOT / "docs" / "verdict.schema.json"
+STORY = ROOT / "docs" / "story.schema.json"
+
+
+@pytest.fixture(scope="module")
+def schema() -> dict[str, Any]:
+    return json.loads(SCHEMA.read_text(encoding="utf-8"))
+
+
+def run_json(words: list[str], capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
+    from splitbrain.harness.cli import main
+
+    main([*words, "--json"])
+    return json.loads(capsys.readouterr().out)
+
+
+@pytest.mark.parametrize("replication", ["quorum", "async"])
+def test_the_verdict_of_a_run_fits_the_schema(
+    replication: str, schema: dict[str, Any], capsys: pytest.CaptureFixture[str], tmp_path: Path
+) -> None:
+    words = ["run", "--nemesis", "partition", "--target", "leader", "--time-limit", "10", "--seed", "11"]
+    printed = run_json([*words, "--store", str(tmp_path), "--replication", replication], capsys)
+    assert list(json_schema.problems(printed, schema, schema)) == []
+    stored = json.loads((tmp_path / "latest" / "verdict.json").read_bytes())
+    assert list(json_schema.problems(stored, schema, schema)) == []
+    assert {name: value for name, value in printed.items() if name not in ("run", "story")} == stored
+    story, layout = json.loads((tmp_path / "latest" / "story.json").read_bytes()), json.loads(STORY.read_bytes())
+    assert printed["story"] == story
+    assert list(json_schema.problems(story, layout, layout)) == []

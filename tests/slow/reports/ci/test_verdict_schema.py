@@ -1,0 +1,41 @@
+"""The schemas in docs/ match the types. `python -m splitbrain.reports.ci.schema` regenerates them."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+from splitbrain.reports.ci.schema import schema_text, story_schema, verdict_schema
+from tests.support import ROOT
+
+DOCS = ROOT / "docs"
+SCHEMAS = {"verdict": verdict_schema, "story": story_schema}
+
+
+@pytest.mark.parametrize("name", SCHEMAS)
+def test_the_file_in_docs_is_up_to_date(name: str) -> None:
+    file = DOCS / f"{name}.schema.json"
+    assert file.read_text(encoding="utf-8") == schema_text(SCHEMAS[name]()), (
+        f"run: python -m splitbrain.reports.ci.schema {name}"
+    )
+
+
+@pytest.mark.parametrize("name", SCHEMAS)
+def test_every_field_has_a_description(name: str) -> None:
+    schema = SCHEMAS[name]()
+    for part in (schema, *schema["$defs"].values()):
+        assert part["description"]
+        undocumented = [
+            name for name, field in part["properties"].items() if not field.keys() & {"description", "$ref"}
+        ]
+        assert undocumented in ([], ["operations", "ok", "fail", "info", "running"]), (
+            "the counts are told by their names"
+        )
+
+
+def test_the_module_prints_a_schema() -> None:
+    argv = [sys.executable, "-m", "splitbrain.reports.ci.schema", "story"]
+    process = subprocess.run(argv, capture_output=True, text=True, timeout=300, check=True)
+    assert process.stdout == schema_text(story_schema())

@@ -1,0 +1,104 @@
+"""Whatever a story says is in the files of its run: each time, node, value and count is derived again from them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.campaigns.planted_bugs import PlantedBugs
+from splitbrain.harness.cli import main
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs import judging
+from splitbrain.harness.runs.simulated import run_judged
+from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS, Setting
+from tests.support.story_facts import problems
+
+WEAK = {
+    "async, leader cut off": ("register", {"replication": "async"}, ("partition",), "leader"),
+    "async, leader killed": ("register", {"replication": "async"}, ("kill",), "leader"),
+    "async, halves": ("register", {"replication": "async"}, ("partition",), "random"),
+    "async sessions": ("session", {"replication": "async"}, ("partition", "pause"), "leader"),
+    "async transactions": ("txn", {"replication": "async"}, ("partition",), "leader"),
+    "async locks": ("lock", {"replication": "async"}, ("partition",), "leader"),
+    "async queues": ("queue", {"replication": "async"}, ("partition",), "leader"),
+    "async sets": ("set", {"replication": "async"}, ("partition",), "leader"),
+    "async counters": ("counter", {"replication": "async"}, ("partition",), "leader"),
+    "never synced": ("register", {"fsync": "never"}, ("power",), "majority"),
+    "reads of followers": ("register", {"read": "follower"}, ("partition",), "leader"),
+    "reads of old leaders": ("register", {"read": "leader-local"}, ("partition", "pause"), "leader"),
+}
+"""Configurations that do not promise what is asked of them: workload, options, faults, target."""
+
+
+def weak_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
+    for name, (workload, options, nemesis, target) in WEAK.items():
+        setting = Setting(workload, nemesis=nemesis, target=target, options=tuple(options.items()), time_limit_s=5.0)
+        for seed in seeds:
+            yield f"{name}, seed {seed}", PlantedBugs("leader-follower", BUGS, {name: setting}).plan(name, "", seed)
+
+
+def planted_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
+    for name, bug in BUGS.items():
+        for seed in seeds:
+            yield f"{name}, seed {seed}", PlantedBugs("leader-follower", BUGS, SETTINGS).plan(bug.setting, name, seed)
+
+
+def check_story(plan: Plan, folder: Path) -> tuple[Any, list[str]]:
+    """The outcome of a run, and what is wrong with its story."""
+    folder.mkdir()
+    run = Run(folder)
+    judged = run_judged(plan, keep=run)
+    if judged.result is None:  # a planted bug may keep the cluster from starting
+        return "failed", []
+    result, _ = judging.keep(run, judged.result)
+    return result.outcome, problems(folder) if result.outcome == "violation" else []
+
+
+@pytest.mark.parametrize("name", WEAK)
+def test_a_story_says_only_what_the_files_show(name: str, tmp_path: Path) -> None:
+    plan = next(plan for label, plan in weak_plans(range(3, 4)) if label.startswith(name))
+    outcome, wrong = check_story(plan, tmp_path / "run")
+    assert not wrong, "\n".join(wrong)
+    assert outcome in ("violation", "valid")
+    if outcome == "violation" and name.startswith("async"):
+        assert "With --replication async" in (tmp_path / "run" / "story.json").read_text(encoding="utf-8")
+
+
+@pytest.mark.torture
+def test_the_stories_of_more_than_a_hundred_failed_runs_are_true(tmp_path: Path) -> None:
+    failed, wrong = 0, {}
+    for number, (name, plan) in enumerate([*weak_plans(range(1, 13)), *planted_plans(range(1, 7))]):
+        outcome, unsupported = check_story(plan, tmp_path / str(number))
+        failed += outcome == "violation"
+        if unsupported:
+            wrong[name] = unsupported
+    assert not wrong, "\n".join(f"{name}: {problem}" for name, unsupported in wrong.items() for problem in unsupported)
+    assert failed >= 100
+
+
+def test_judging_a_run_again_gives_the_same_story(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    words = [
+        "--nemesis",
+        "partition",
+        "--target",
+        "leader",
+        "--time-limit",
+        "8",
+        "--seed",
+        "11",
+        "--replication",
+        "async",
+    ]
+    assert main(["run", *words, "--store", str(tmp_path)]) == 1
+    printed = capsys.readouterr().out
+    run = (tmp_path / "latest").resolve()
+    before = {name: (run / name).read_bytes() for name in ("story.json", "verdict.json")}
+    (run / "story.json").unlink()
+    assert main(["check", str(tmp_path / "latest")]) == 1
+    assert capsys.readouterr().out == printed
+    assert before == {name: (run / name).read_bytes() for name in before}
+    assert 6 <= len(printed.splitlines()) <= 20 and "Acknowledged writes were lost" in printed

@@ -1,0 +1,18 @@
+"""The autopilot removes silent members and adds those that return, one change at a time.
+
+These tests start a process, open a socket or take long; the others are in tests/fast.
+"""
+
+import pytest
+
+from tests.support.leader_follower.store_pump import Pump
+
+
+@pytest.mark.parametrize("election", ["raft", "paxos"])
+def test_random_schedules_keep_every_promise_while_it_changes_members(election):
+    changed = 0
+    for seed in range(12):
+        pump = Pump(seed, nodes=5, election=election, autopilot_ms=80).run()
+        pump.check_end()
+        changed += max(len(host.node.state.memberships) for host in pump.hosts.values()) - 1
+    assert changed > 20

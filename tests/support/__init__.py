@@ -1,0 +1,6 @@
+"""Code that tests share: oracles, makers of histories, and fakes. It holds no tests."""
+
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+"""The top of the project."""

@@ -1,0 +1,28 @@
+"""Runs in an archive, made for tests."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from splitbrain.harness.archive import index
+from splitbrain.harness.archive.record import Configuration, Found, Record
+
+STORE = Configuration("store", "register", "sim")
+
+
+def make_run(store: Path, day: int, anomaly: str = "lost-write", size: int = 1000) -> Record:
+    """A judged run of one day of October, with files, a folder, and a link that leads out of it."""
+    record = Record(
+        run=f"store-register/202010{day:02}T020000-00000{day % 10}",
+        at=f"2020-10-{day:02}T02:00:00+00:00",
+        configuration=STORE,
+        outcome="violation",
+        findings=(Found(anomaly, "Acknowledged writes were lost"),),
+    )
+    folder = store / record.run
+    (folder / "nodes/n1").mkdir(parents=True)
+    (folder / "nodes/n1/server.log").write_text("x" * size)
+    (folder / "plan.json").write_text("{}")
+    (folder / "outside").symlink_to(store.parent / "precious")
+    index.add(store, [record])
+    return record

@@ -1,0 +1,162 @@
+"""Pages of made runs, and a browser page that records its requests and errors."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs import judging
+from tests.support.made_runs import (
+    SECOND,
+    Anomaly,
+    History,
+    Result,
+    busy_history,
+    result_of,
+    spliced,
+    stale_history,
+    write_run,
+)
+
+BROWSERS = ("chromium", "chromium-browser", "google-chrome")
+GUTTER, EDGE = 66, 16
+FAULTS_Y, NODES_Y, LANES_Y = 68, 76, 206
+"""Where things lie on the canvas, in pixels from its top, in a run with five nodes."""
+OPERATIONS = 6000
+STORY_AT_S = 21.3
+
+
+def page_of(folder: Path, history: History, result: Result) -> Path:
+    """Store a run, write its reports, and return the path of its page."""
+    run = write_run(folder, history, result)
+    run.log("history", clock_ns=0)  # when on the wall clock it began
+    judging.write_reports(run, result)
+    return run.report_path
+
+
+def browser_path() -> str:
+    named = os.environ.get("SPLITBRAIN_CHROMIUM")
+    return named or next(path for name in BROWSERS if (path := shutil.which(name) or shutil.which(f"/usr/bin/{name}")))
+
+
+class WatchedPage:
+    """A page that records its requests and errors."""
+
+    def __init__(self, context: Any) -> None:
+        self.page = context.new_page()
+        self.page.set_default_timeout(120_000)
+        self.requests: list[str] = []
+        self.problems: list[str] = []
+        self.page.on("request", lambda request: self.requests.append(request.url))
+        self.page.on("pageerror", lambda error: self.problems.append(str(error)))
+        self.page.on("console", lambda message: self.problems.append(message.text) if message.type != "log" else None)
+        self.page.on("dialog", lambda dialog: (self.problems.append(dialog.message), dialog.dismiss()))
+
+    def open(self, path: Path, address_hash: str = "", timeline: bool = True) -> Any:
+        self.page.goto(path.as_uri() + address_hash)
+        if timeline:
+            self.page.wait_for_selector("html[data-ready]", state="attached")
+        return self.page
+
+    def until(self, expression: str) -> None:
+        """Poll until an expression is true. The page's content security policy rules out `wait_for_function`."""
+        for _ in range(1000):
+            if self.page.evaluate(expression):
+                return
+            self.page.wait_for_timeout(20)
+        pytest.fail(f"never came true: {expression}")
+
+    def stopwatch(self) -> Callable[[], float]:
+        """Return a function that reads the processor time of the page's main thread, in milliseconds."""
+        session = self.page.context.new_cdp_session(self.page)
+        session.send("Performance.enable", {"timeDomain": "threadTicks"})
+
+        def used_ms() -> float:
+            metrics = session.send("Performance.getMetrics")["metrics"]
+            return float(next(metric["value"] for metric in metrics if metric["name"] == "TaskDuration")) * 1000
+
+        return used_ms
+
+    def drawn(self) -> None:
+        """Wait for pending frames."""
+        self.page.evaluate("new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(() => done())))")
+
+    def window(self) -> tuple[float, float]:
+        """The visible time range, in microseconds."""
+        self.drawn()
+        start, stop = self.page.evaluate("document.documentElement.dataset.drawn").split()
+        return float(start), float(stop)
+
+    def window_after(self, before: tuple[float, float]) -> tuple[float, float]:
+        """Wait for the time range to change: wheel and pointer events arrive asynchronously."""
+        self.until(f"document.documentElement.dataset.drawn !== {list(before)}.join(' ')")
+        return self.window()
+
+    def kept(self, text: str | None = None) -> int:
+        """How many operations the filter keeps, after typing `text` into it."""
+        if text is not None:
+            self.page.locator("#filter").fill(text)
+        self.until("document.documentElement.dataset.filter === document.getElementById('filter').value.trim()")
+        return int(self.page.locator("#shown").inner_text().removeprefix("all ").split(" ")[0].replace(",", ""))
+
+    def details(self) -> str:
+        return str(self.page.locator("#details").inner_text())
+
+    def pixel_of(self, moment_us: float, start: float, stop: float) -> float:
+        """Where a moment lies on a plot."""
+        plot = self.page.evaluate("document.getElementById('plots').clientWidth") - GUTTER - EDGE
+        return float(GUTTER + (moment_us - start) / (stop - start) * plot)
+
+    def spot(self, moment_us: float, y: float) -> dict[str, float]:
+        """A place on the canvas, for the pointer."""
+        return {"x": self.pixel_of(moment_us, *self.window()), "y": y}
+
+    def colours(self, top: int = 0, bottom: int = 10_000) -> dict[str, int]:
+        """How many pixels of the canvas, between two heights, have which colour."""
+        self.drawn()
+        counted: dict[str, int] = self.page.evaluate(
+            """([top, bottom]) => {
+            const canvas = document.getElementById("canvas"), { width } = canvas, counts = {};
+            const height = Math.min(bottom, canvas.height) - top;
+            const copy = new OffscreenCanvas(width, height).getContext("2d", { willReadFrequently: true });
+            copy.drawImage(canvas, 0, -top);
+            const { data } = copy.getImageData(0, 0, width, height);
+            for (let at = 0; at < data.length; at += 4) {
+              if (data[at + 3] < 250) continue;
+              const parts = [data[at], data[at + 1], data[at + 2]];
+              const name = parts.map((part) => part.toString(16).padStart(2, "0")).join("");
+              counts[name] = (counts[name] ?? 0) + 1;
+            }
+            return counts; }""",
+            [top, bottom],
+        )
+        return counted
+
+
+def two_anomalies(history: History, invocations: list[int]) -> list[Anomaly]:
+    others = [op.index for op in history.events if op.type == "invoke" and op.key == "k3"][40:43]
+    return [
+        Anomaly("non-linearizable", "linearizability", "p902 read 3 after p907 had read 5.", "k17",
+                tuple(invocations), invocations[-1], "3", "register-order", {"ops": invocations}),
+        Anomaly("slow-recovery", "availability", "It took 3 s until k3 was served again.", "k3",
+                tuple(others), others[-1]),
+    ]  # fmt: skip
+
+
+Violation = tuple[Path, History, list[Anomaly]]
+
+
+def violation_in(folder: Path, operations: int, processes: int) -> Violation:
+    """The page of a busy run with two anomalies: (page, history, anomalies)."""
+    story_at_ns = int(STORY_AT_S * SECOND)
+    history, invocations = spliced(busy_history(operations, processes=processes), stale_history(), story_at_ns)
+    anomalies = two_anomalies(history, invocations)
+    plan = msgspec.to_builtins(Plan(on="docker", seed=8842, nemesis=("partition", "kill", "pause")))
+    return page_of(folder, history, result_of(history, anomalies, plan=plan)), history, anomalies

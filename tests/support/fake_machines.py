@@ -1,0 +1,195 @@
+"""Machines in memory that record what faults do to them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine
+from typing import Any
+
+from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.environments.simulation.environment import SimEnvironment
+from splitbrain.harness.faults.fault import end_repeated
+from splitbrain.harness.interfaces.protocols import LinkShape
+
+NODES = ("n1", "n2", "n3")
+
+
+class FakeMachines:
+    """All fault interfaces of three machines. The methods named in `ignored` have no effect."""
+
+    nodes = NODES
+
+    def __init__(self, *ignored: str) -> None:
+        self.ignored = set(ignored)
+        self.net = self.processes = self.disks = self.clocks = self
+        self.cuts: set[Any] = set()
+        self.reset: set[Any] = set()
+        self.port_cuts: set[Any] = set()
+        self.shaped: dict[Any, LinkShape] = {}
+        self.clogged: set[Any] = set()
+        self.states = dict.fromkeys(NODES, "running")
+        self.limited: dict[str, dict[str, float]] = {node: {"memory_used_mib": 20.0} for node in NODES}
+        self.broken: dict[str, str] = {}
+        self.damaged: list[str] = []
+        self.offsets = dict.fromkeys(NODES, 0.0)
+        self.rates = dict.fromkeys(NODES, 0)
+        self.since = dict.fromkeys(NODES, 0.0)
+        self.kills = self.probed = 0
+
+    def obeys(self, verb: str) -> bool:
+        return verb not in self.ignored
+
+    def address(self, node: str) -> tuple[str, int]:
+        return node, 7000
+
+    # net
+
+    async def cut(self, cuts: Any) -> None:
+        self.cuts = set(cuts)
+
+    async def heal(self) -> None:
+        self.cuts = set()
+
+    async def resets(self, cuts: Any) -> None:
+        if self.obeys("resets"):
+            self.reset = set(cuts)
+
+    async def cut_port(self, cuts: Any, port: int, *, reset: bool = False) -> None:
+        assert port == 7000
+        if self.obeys("cut_port"):
+            self.port_cuts = set(cuts)
+
+    async def reaches(self, source: str, destination: str) -> bool:
+        return (source, destination) not in self.cuts | self.reset | self.clogged
+
+    async def connects(self, source: str, destination: str, port: int) -> str:
+        return "silent" if (source, destination) in self.port_cuts else "open"
+
+    def shapes(self) -> frozenset[str]:
+        return frozenset(LinkShape.__struct_fields__)
+
+    async def shape(self, links: Any) -> None:
+        if self.obeys("shape"):
+            self.shaped = dict(links)
+
+    async def clog(self, links: Any) -> None:
+        if self.obeys("clog"):
+            self.clogged = set(links)
+
+    async def round_trip_ms(self, source: str, destination: str, count: int) -> list[float | None]:
+        ways = [self.shaped.get(link, LinkShape()) for link in ((source, destination), (destination, source))]
+        lost = sum(way.loss + way.corrupt for way in ways)
+        slow = sum(way.delay_ms + (84 * 8 / way.rate_kbit if way.rate_kbit else 0) for way in ways)
+        trips: list[float | None] = [0.1 + slow] * count
+        for place in range(count):
+            self.probed += 1
+            if lost and self.probed % int(1 / min(lost, 1.0)) == 0:
+                trips[place] = None
+            elif self.probed % 3 == 0 and any(way.reorder for way in ways):
+                trips[place] = 0.1
+        return trips
+
+    async def echoes(self, source: str, destination: str, count: int, over_ms: float = 0.0) -> list[int]:
+        ways = [self.shaped.get(link, LinkShape()) for link in ((source, destination), (destination, source))]
+        arrived = list(range(1, count + 1))
+        if any(way.reorder for way in ways):
+            arrived[:2] = [2, 1]
+        return arrived + ([7] if any(way.duplicate for way in ways) else [])
+
+    # processes
+
+    async def kill(self, node: str) -> None:
+        self.kills += 1
+        if self.obeys("kill"):
+            self.states[node] = "stopped"
+
+    async def stop(self, node: str) -> None:
+        await self.kill(node)
+
+    async def start(self, node: str) -> None:
+        if self.obeys("start"):
+            self.states[node] = "running"
+
+    async def pause(self, node: str) -> None:
+        self.states[node] = "paused"
+
+    async def resume(self, node: str) -> None:
+        self.states[node] = "running"
+
+    async def state(self, node: str) -> str:
+        return self.states[node]
+
+    async def limit_cpu(self, node: str, share: float) -> None:
+        if self.obeys("limit_cpu"):
+            self.limited[node]["cpu_share"] = share
+
+    async def limit_memory(self, node: str, mebibytes: int) -> None:
+        if self.obeys("limit_memory"):
+            self.limited[node]["memory_mib"] = mebibytes
+
+    async def freeze(self, node: str) -> None:
+        if self.obeys("freeze"):
+            self.limited[node]["frozen"] = 1
+
+    async def thaw(self, node: str) -> None:
+        self.limited[node]["frozen"] = 0
+
+    async def limits(self, node: str) -> dict[str, float]:
+        return dict(self.limited[node])
+
+    # disks
+
+    def breakages(self) -> frozenset[str]:
+        return frozenset({"full", "hung"})
+
+    async def power_off(self, node: str) -> int:
+        await self.kill(node)
+        return 0
+
+    async def break_disk(self, node: str, kind: str) -> str:
+        if not self.obeys("break_disk"):
+            raise InfrastructureError(f"{node}: its disk should be {kind}, but a test write: written.")
+        self.broken[node] = kind
+        self.states[node] = "stopped"
+        return f"a test write: {kind}"
+
+    async def mend_disk(self, node: str) -> str:
+        if not self.obeys("mend_disk"):
+            raise InfrastructureError(f"{node}: its disk should be well again.")
+        self.broken.pop(node, None)
+        return "a test write: written"
+
+    async def corrupt(self, node: str, path: str, kind: str, amount: int, seed: int) -> str:
+        assert self.states[node] == "stopped"
+        self.damaged.append(node)
+        return f"log-1: {kind} {amount}"
+
+    # clocks
+
+    def _now(self, node: str) -> float:
+        return self.offsets[node] + (asyncio.get_running_loop().time() - self.since[node]) * self.rates[node] * 1000
+
+    async def offset_ns(self, node: str) -> int:
+        return int(self._now(node))
+
+    async def set_offset_ns(self, node: str, offset_ns: int) -> None:
+        if self.obeys("set_offset_ns"):
+            self.since[node], self.offsets[node] = asyncio.get_running_loop().time(), offset_ns
+
+    async def set_rate_ppm(self, node: str, ppm: int) -> None:
+        if self.obeys("set_rate_ppm"):
+            self.offsets[node], self.since[node] = self._now(node), asyncio.get_running_loop().time()
+            self.rates[node] = ppm
+
+    async def freeze_clock(self, node: str, on: bool) -> None:
+        await self.set_rate_ppm(node, -1_000_000 if on else 0)
+
+
+def run_virtual(work: Coroutine[Any, Any, Any]) -> Any:
+    """Run on virtual time."""
+    loop = SimEnvironment(1).new_event_loop()
+    try:
+        return loop.run_until_complete(work)
+    finally:
+        loop.run_until_complete(end_repeated())  # a pending task would log an error in some later test
+        loop.close()

@@ -1,0 +1,45 @@
+"""A checker whose verifier does what a test wants."""
+
+from splitbrain.checkers.certificates import GaveUpError
+from splitbrain.checkers.protocol import Budget
+from splitbrain.harness.base.memory import gc_paused
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.result import Counts, Result
+from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.runs import judging
+
+EMPTY_HISTORY = History(Header(), ())
+
+
+class FakeChecker:
+    """A checker with a scripted verifier: each of `outcomes` re-checks one certificate."""
+
+    def __init__(self, name, *outcomes):
+        self.name, self.outcomes = name, outcomes
+
+    def verify(self, history, verdict):
+        return self.outcomes
+
+
+def verdict_of(*names):
+    anomalies = {name: Anomaly("x", name, "A sentence.", certificate={"ops": [1]}) for name in names}
+    verdicts = tuple(Verdict(name, "invalid", "Broken.", (anomaly,)) for name, anomaly in anomalies.items())
+    return Result("violation", "Broken.", "a file", Counts(1, 1, 0, 0), verdicts)
+
+
+def recheck(result, *checkers):
+    with gc_paused():  # a full collection would use up the budget
+        return judging.verified(EMPTY_HISTORY, result, checkers, Budget(0.2))
+
+
+def confirms():
+    return ""
+
+
+def endless(*_):
+    while True:
+        pass
+
+
+def gives_up():
+    raise GaveUpError("too much to look at")

@@ -1,0 +1,1 @@
+"""Parts of the practice store, set up for tests."""

@@ -1,0 +1,23 @@
+"""A follower of the practice store that forwards requests."""
+
+from splitbrain.system_under_test.leader_follower.core.messages import (
+    AppendRequest,
+    Forward,
+    Received,
+    Send,
+    Start,
+)
+from tests.support.leader_follower.nodes import make_node, of_type
+from tests.support.leader_follower.store_pump import MS
+
+
+def follower(**options):
+    """n1, which follows n2 in generation 4."""
+    node = make_node(**{"forward": True} | options)
+    node.handle(Start(), 0)
+    node.handle(Received("n2", AppendRequest(4, 0, 0, [], 0, 1)), MS)
+    return node
+
+
+def forwarded(effects):
+    return [effect for effect in of_type(effects, Send) if isinstance(effect.message, Forward)]

@@ -1,0 +1,137 @@
+"""Containers that the user runs with Docker Compose are as they were after a run, also if the harness was killed."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+from unittest.mock import MagicMock
+
+import docker.errors
+import pytest
+
+from splitbrain.harness.environments.compose.environment import ComposeEnvironment
+from splitbrain.harness.environments.compose.guard import restore, start_guard
+from splitbrain.harness.environments.docker.engine import connect
+from splitbrain.harness.environments.docker.images import build_node_image
+from splitbrain.harness.faults.nemesis import FaultNemesis
+from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.harness.products.product import Product
+from tests.support.containers import eventually
+
+pytestmark = pytest.mark.docker
+RUN_ID = f"test-compose-{os.getpid()}"
+SERVICES = ("a", "b")
+SERVER = ["sh", "-c", "echo started; sleep 600"]
+
+
+class Sleeper(Product):
+    """A system that does nothing."""
+
+    name = "sleeper"
+    ports = {"client": 7000}  # noqa: RUF012  # products declare their ports so
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Iterator[tuple[Any, dict[str, str], dict[str, str]]]:
+    """The engine, options that name a project, and its containers by service. The labels are those of Compose."""
+    file = tmp_path / "docker-compose.yml"
+    file.touch()
+    with connect() as client:
+        image = build_node_image(client, None, lambda: False)
+        containers = {}
+        for service in SERVICES:
+            own = {"oneoff": "False", "service": service, "project": "p", "project.config_files": str(file)}
+            labels = {f"com.docker.compose.{name}": value for name, value in own.items()}
+            made = client.containers.run(image, entrypoint=SERVER, labels=labels, detach=True, init=True)
+            containers[service] = str(made.id)
+        try:
+            yield client, {"compose_file": str(file), "service": ",".join(SERVICES)}, containers
+        finally:
+            for container in containers.values():
+                client.api.remove_container(container, force=True)
+
+
+def states(client: Any, containers: dict[str, str]) -> list[str]:
+    return [str(client.api.inspect_container(container)["State"]["Status"]) for container in containers.values()]
+
+
+def test_containers_are_restored_after_partitions_kills_and_pauses(project: Any) -> None:
+    client, options, containers = project
+
+    async def main() -> None:
+        async with ComposeEnvironment(None).cluster(Sleeper(), ("n1", "n2"), options, RUN_ID) as cluster:
+            assert cluster.net is not None and cluster.processes is not None
+            assert await cluster.net.reaches("n1", "n2")
+            await cluster.net.cut([("n1", "n2")])
+            assert not await cluster.net.reaches("n1", "n2")
+            assert await cluster.net.reaches("n2", "n1")
+            await cluster.processes.kill("n2")
+            await cluster.processes.start("n2")
+            assert not await cluster.net.reaches("n1", "n2")  # its network is new, and the cut is there again
+            await cluster.processes.pause("n1")
+            await cluster.processes.kill("n2")
+
+    asyncio.run(main())
+    assert states(client, containers) == ["running", "running"]
+    assert not client.api.containers(all=True, filters={"label": f"splitbrain.run={RUN_ID}"})  # no helper is left
+
+
+def test_a_guard_restores_them_when_the_harness_is_killed(project: Any) -> None:
+    client, _, containers = project
+    code = (
+        f"import time; from {start_guard.__module__} import restore, start_guard as s; s({list(containers.values())}); "
+    )
+    harness = subprocess.Popen([sys.executable, "-c", code + "print(1, flush=True); time.sleep(60)"], stdout=-1)
+    assert harness.stdout is not None and harness.stdout.readline()
+    client.api.pause(containers["a"])
+    client.api.kill(containers["b"])
+    harness.kill()
+    harness.wait()
+    harness.stdout.close()
+    assert eventually(lambda: states(client, containers) == ["running", "running"]), states(client, containers)
+
+
+def test_all_containers_restart_at_once(project: Any, tmp_path: Path) -> None:
+    client, options, containers = project
+    environment = ComposeEnvironment(None)
+    for container in containers.values():
+        while not client.api.logs(container):
+            asyncio.run(asyncio.sleep(0.1))
+
+    async def no_leader() -> Situation:
+        return Situation(None)
+
+    async def main() -> None:
+        cluster: Any
+        async with environment.cluster(Sleeper(), ("n1", "n2"), options, RUN_ID) as cluster:
+            assert f"the run {RUN_ID} is testing these containers" in str(environment.refused(options))
+            await cluster.collect_logs(tmp_path)
+            assert (tmp_path / "n1" / "server.log").read_text() == ""  # a crash of last week is not a finding
+            faults = [PlannedFault(kind="kill", target="all"), PlannedFault(kind="partition", target="n1")]
+            nemesis = FaultNemesis(Plan(nodes=2), faults, cluster, no_leader)
+            steps = [("start-kill", 0), ("start-partition", 1), ("stop-kill", 0), ("start-partition", 1)]
+            done = [await nemesis.invoke(Op(process=NEMESIS, f=f, value={"planned": index})) for f, index in steps]
+            assert [op.type for op in done] == ["ok", "fail", "ok", "ok"]  # a dead container's silence proves no cut
+            assert done[-1].value["proven"]
+            assert len(client.api.containers(filters={"label": f"splitbrain.run={RUN_ID}"})) == 2
+            await cluster.collect_logs(tmp_path)
+            assert (tmp_path / "n1" / "server.log").read_text() == "started\n"
+
+    assert environment.refused(options) is None
+    asyncio.run(main())
+
+
+def test_a_container_that_cannot_start_does_not_keep_the_others_down() -> None:
+    client = MagicMock()
+    client.api.inspect_container.return_value = {"State": {"Paused": False, "Running": False}}
+    client.api.start.side_effect = [docker.errors.APIError("port is taken"), None]
+    assert len(restore(client, ["a", "b"])) == 1
+    client.api.start.assert_called_with("b")
