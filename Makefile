@@ -16,9 +16,6 @@ INSTALL = $(PIP) install --quiet --require-hashes --only-binary :all: --no-deps
 COMPILE := $(BIN)/uv pip compile --quiet --no-config --system-certs --no-emit-index-url \
 	--universal --fork-strategy fewest --python-version 3.11 --generate-hashes --custom-compile-command "make lock"
 
-# The demonstration: the same faults and the same seed, with the two ways of acknowledging a write.
-DEMO := $(BIN)/splitbrain run --on sim --nemesis partition --target leader --time-limit 30 --seed 11
-
 # Hundreds of tests start a process. Without the bytecode cache, each of them would compile everything again.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -36,14 +33,7 @@ help: ## print the targets
 setup: $(VENV)/.installed ## create .venv with splitbrain and the packages of requirements.lock
 
 demo: setup ## make two simulated runs: one is valid, one finds a violation
-	@echo "── 1 of 2: the leader is cut off again and again; a write is acknowledged once a majority has it"
-	$(DEMO) --replication quorum
-	@echo
-	@echo "── 2 of 2: the same faults; a write is acknowledged once the leader has it (so this must find a violation)"
-	$(DEMO) --replication async; test $$? -eq 1
-	@echo
-	@echo "Both came out as they should: the first kept its promises, the second broke them and was caught."
-	@echo "The page of the second run: $$(cd store/latest && pwd -P)/report.html"
+	@$(BIN)/splitbrain demo
 
 test: develop ## the fast tests
 	$(PYTEST) tests/fast -n auto $(ARGS)

@@ -40,7 +40,7 @@
   script:
     - rm -f store/nights/latest.* store/nights/annotations.json # never publish the last night's reports again
     - >-
-      splitbrain summary splitbrain-jobs/* --store store --annotate gitlab
+      splitbrain runs summary splitbrain-jobs/* --store store --annotate gitlab
       --fail-on "$SPLITBRAIN_FAIL_ON" --known "$SPLITBRAIN_KNOWN" --keep "$SPLITBRAIN_KEEP"
       --store-url "$CI_JOB_URL/artifacts/file/store"
   artifacts:

@@ -132,7 +132,7 @@ jobs:
         with:
           name: seeds
           arguments: >-
-            explore --nodes 3 --concurrency 3 --rate 60 --time-limit 0.6 --quiet-period 0.3
+            hunt --nodes 3 --concurrency 3 --rate 60 --time-limit 0.6 --quiet-period 0.3
             --heartbeat-ms 20 --election-timeout-ms 100 --wait-ms 300 --nemesis partition,kill,pause,power
             --seeds 0..19999 --jobs 4
           accept: "0"

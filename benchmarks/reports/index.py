@@ -96,8 +96,8 @@ def main(runs: int, store: Path) -> None:
         record = make_record(number, number * NIGHTS // runs)
         (store / record.run).mkdir(parents=True)
         (store / record.run / index.RECORD).write_bytes(record.to_line())
-    with measure(f"splitbrain index, {runs:,} runs"):
-        command = [Path(sys.executable).with_name("splitbrain"), "index", "--store", store]
+    with measure(f"splitbrain runs index, {runs:,} runs"):
+        command = [Path(sys.executable).with_name("splitbrain"), "runs", "index", "--store", store]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
     print(f"{'index.html':<36}{(store / overview.PAGE).stat().st_size / 1e6:9.1f} MB")
     with measure(f"add a run, mean of {ADDED}", ADDED):

@@ -238,6 +238,26 @@ def open_run(path: Path) -> Run:
     return Run(path.resolve())
 
 
+def find_runs(store: Path) -> list[Path]:
+    """The run directories of a store, newest last."""
+    folders = [plan.parent for plan in store.glob("*/*/plan.json") if not plan.parent.is_symlink()]
+    return sorted(folders, key=lambda folder: folder.name)
+
+
+def latest_run(store: Path) -> Path:
+    """The directory of the run that began last.
+
+    Raises:
+        UsageError: The store has no run.
+    """
+    if (store / "latest" / "plan.json").is_file():
+        return store / "latest"
+    folders = find_runs(store)  # the link may be gone, or the file system may have no links
+    if not folders:
+        raise UsageError(f"There is no run in {store} yet. Make one with `splitbrain run`, or name a directory.")
+    return folders[-1]
+
+
 def _update_link(run: Run, link: Path, target: Path) -> None:
     """Atomically point a symbolic link at a run. On file systems without links, there is no `latest`."""
     temporary = run.path / ".latest"

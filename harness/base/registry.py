@@ -13,6 +13,7 @@ from dataclasses import is_dataclass
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
+from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import MissingDriverError, PlanError, how_to_install, nearest
 
 if TYPE_CHECKING:
@@ -29,12 +30,14 @@ def names(group: str) -> list[str]:
 
 
 def load(group: str, name: str) -> Any:
-    """Import and return the plug-in of that name.
+    """Import and return the plug-in of that name. A system may also be a Python file: see `system_files`.
 
     Raises:
         PlanError: it is not registered (with the nearest name), its module cannot be imported, or a product does not
             have the version that follows its name.
     """
+    if group == "systems" and system_files.is_file(name):
+        return system_files.load(name)
     if group == "systems" and "@" in name:
         system, _, version = name.partition("@")
         return _select_version(load(group, system), version)

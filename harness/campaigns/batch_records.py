@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def remember_exploration(folder: Run, plan: Plan, report: Mapping[str, Any]) -> None:
-    """Add the runs of `splitbrain explore`.
+    """Add the runs of `splitbrain hunt`.
 
     Args:
         folder: Its directory in the store.
@@ -53,7 +53,7 @@ def remember_exploration(folder: Run, plan: Plan, report: Mapping[str, Any]) -> 
 
 
 def remember_matrix(folder: Run, table: Table) -> None:
-    """Add the rows of `splitbrain matrix`, each of which is a configuration under faults."""
+    """Add the rows of `splitbrain run --matrix`, each of which is a configuration under faults."""
     _add_batch(folder, list(_matrix_records(folder, table)))
 
 
@@ -82,7 +82,7 @@ def _matrix_records(folder: Run, table: Table) -> Iterator[Record]:
 
 
 def remember_bugs(folder: Run, report: BugsReport) -> None:
-    """Add the searches of `splitbrain bugs`. Missed bugs and false alarms count as findings."""
+    """Add the searches of `splitbrain demo bugs`. Missed bugs and false alarms count as findings."""
     missed = "A planted bug was not found"
     records = [
         _record(

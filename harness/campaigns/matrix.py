@@ -54,7 +54,7 @@ POWER_TARGETS: Final = ("all", "leader", "random", "minority")
 
 @dataclass(frozen=True)
 class TableOptions:
-    """Which rows to run, and how: the options of `splitbrain matrix`.
+    """Which rows to run, and how: the options of `splitbrain run --matrix`.
 
     Attributes:
         system: The name of the system.
@@ -78,7 +78,7 @@ class TableOptions:
 
 
 class MatrixRunner:
-    """Runs the rows of one system's table of promises, for `splitbrain matrix`.
+    """Runs the rows of one system's table of promises, for `splitbrain run --matrix`.
 
     Raises:
         UsageError: The system makes no promises, or no row fits the options.

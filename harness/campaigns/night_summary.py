@@ -1,6 +1,6 @@
 """Ends a night: prunes the store, writes the summary in every format, and prints it.
 
-`splitbrain nightly` and `splitbrain summary` share these options and this ending.
+`splitbrain nightly` and `splitbrain runs summary` share these options and this ending.
 """
 
 from __future__ import annotations

@@ -17,50 +17,64 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from typing import Final
 
-COMMANDS: Final = {
-    "run": "run a test",
-    "check": "judge a history file or a stored run",
-    "convert": "convert a history to JSON lines or to Jepsen's EDN",
-    "matrix": "run a system's table of promises, and compare it with what happens",
-    "bugs": "check that every planted bug is found and that the correct store is not flagged",
-    "known-anomalies": "reproduce published anomalies of real products, each with a control",
-    "explore": "run one plan many times in the simulation, with different faults each time",
-    "scenario": "play scripted scenarios and check their expectations",
-    "replay": "repeat a simulated run and check that it is identical",
-    "shrink": "reduce a failing run to the few steps that matter, and write a test for it",
-    "report": "write a stored run's reports again, or print one",
-    "nightly": "run many configurations, and say in one summary what is new",
-    "summary": "write one summary over the runs of several CI jobs",
-    "compare": "compare two stored runs: findings, service, settings and versions",
-    "index": "write a page about all runs, with what is new since last night",
-    "serve": "show all runs in the browser, compare them, and mark findings as known",
-    "known": "list the findings of all runs, or mark one as known",
-    "view": "browse runs in the terminal: story, operations, timeline and logs",
-    "open": "open a run's page in the browser",
-    "list": "list systems, workloads, faults, checkers, models, environments or stored runs",
-    "doctor": "show which environments and faults work on this machine",
-    "cleanup": "remove what a killed run left behind",
-    "completion": "print a script that completes commands and options in your shell",
-    "init": "create a starter plug-in for your own system",
+GROUPS: Final = {
+    "test": {
+        "run": "test a system: once, many times, or against all its promises",
+        "hunt": "search for failures in the simulation, with new faults each run",
+        "nightly": "run many configurations, and say in one summary what is new",
+        "check": "judge a history file or a stored run, or convert it",
+    },
+    "understand": {
+        "show": "show a run in the terminal, in the browser, or as text",
+        "replay": "repeat a simulated run and check that it is identical",
+        "shrink": "reduce a failing run to the steps that matter, and write a test",
+        "runs": "list, compare and summarize stored runs, and mark known findings",
+    },
+    "set up": {
+        "demo": "see a valid run and a violation; published anomalies; planted bugs",
+        "init": "write a starter file for your own system",
+        "list": "list systems, workloads, faults, checkers, models or environments",
+        "doctor": "show which environments and faults work on this machine",
+        "cleanup": "remove what a killed run left behind",
+    },
 }
-MODULES: Final = {"list": "listing", "open": "browse", "known-anomalies": "known_anomalies"}
-"""Commands whose module has another name, since their own is that of a built-in function or has a hyphen."""
-SIMULATING: Final = frozenset({"run", "matrix", "bugs", "explore", "scenario", "replay", "shrink", "nightly"})
+COMMANDS: Final = {name: summary for group in GROUPS.values() for name, summary in group.items()}
+MODULES: Final = {"list": "listing"}
+"""Commands whose module has another name."""
+SUCCESSORS: Final = {
+    "scenario": "run SCENARIO.txt",
+    "matrix": "run SYSTEM --matrix",
+    "explore": "hunt",
+    "convert": "check HISTORY --convert-to FILE",
+    "view": "show",
+    "open": "show --web",
+    "report": "show --format FORMAT",
+    "compare": "runs compare",
+    "summary": "runs summary",
+    "known": "runs known",
+    "index": "runs index",
+    "serve": "runs serve",
+    "known-anomalies": "demo anomalies",
+    "bugs": "demo bugs",
+    "completion": "--completion SHELL",
+}
+"""Words that are not commands, and the command that does what they suggest."""
+SIMULATING: Final = frozenset({"run", "hunt", "nightly", "replay", "shrink", "demo"})
 HELP: Final = ("-h", "--help", "help")
 USAGE: Final = """usage: splitbrain COMMAND [OPTIONS]
 
-Find out whether your database loses data when the network splits or a node dies.
+Find out whether your database loses data when networks split or nodes die.
 
-  splitbrain run                                    test the built-in store in the simulation
-  splitbrain run --on docker --nemesis partition    the same on containers
-  splitbrain check history.jsonl --model register   judge any history
-
-commands:
-{commands}
+  splitbrain demo                 two simulated runs, which need nothing else
+  splitbrain run etcd             test etcd in containers
+  splitbrain run ./my_store.py    test your own system
+  splitbrain check history.jsonl  judge any history
+{groups}
 
 `splitbrain COMMAND --help` lists the options of a command.
-exit codes: 0 valid, 1 violation, 2 inconclusive or untested, 130 interrupted, 254 bad arguments,
-  255 infrastructure or harness
+`splitbrain --completion bash` (or zsh, fish) prints a script for the Tab key.
+exit codes: 0 valid, 1 violation, 2 inconclusive or untested, 130 interrupted,
+  254 bad arguments, 255 infrastructure or harness
 """
 
 
@@ -72,6 +86,8 @@ def main(argv: Sequence[str] | None = None) -> int:
             (`set_order`), and it exits soon after SIGTERM (`ending`).
     """
     arguments = list(sys.argv[1:] if argv is None else argv)
+    if len(arguments) > 1 and arguments[0] == "help":
+        arguments = [*arguments[1:], "--help"]
     if arguments[:1] and arguments[0] in HELP:
         try:
             sys.stdout.write(_usage())
@@ -108,8 +124,17 @@ def main(argv: Sequence[str] | None = None) -> int:
         return error.exit_code if isinstance(error, SplitbrainError) else 255
 
 
+def module_of(command: str) -> str:
+    """The name of the module that implements one of `COMMANDS`."""
+    return f"{__name__}.{MODULES.get(command, command)}"
+
+
 def _usage() -> str:
-    return USAGE.format(commands="\n".join(f"  {name:<15} {summary}" for name, summary in COMMANDS.items()))
+    lines = []
+    for title, commands in GROUPS.items():
+        lines += ["", f"{title}:"]
+        lines += [f"  {name:<8} {summary}" for name, summary in commands.items()]
+    return USAGE.format(groups="\n".join(lines))
 
 
 def _prepare_process(arguments: list[str]) -> None:
@@ -128,7 +153,7 @@ def _prepare_process(arguments: list[str]) -> None:
 
 
 def _dispatch(arguments: list[str]) -> int:
-    from splitbrain.harness.base.errors import UsageError, nearest
+    from splitbrain.harness.base.errors import UsageError
 
     if not arguments or arguments[0] in HELP:
         sys.stdout.write(_usage())
@@ -138,9 +163,13 @@ def _dispatch(arguments: list[str]) -> int:
 
         sys.stdout.write(f"splitbrain {version('splitbrain')}\n")
         return 0
-    name, rest = arguments[0], arguments[1:]
+    name, *rest = arguments
+    if name.partition("=")[0] == "--completion":
+        from splitbrain.harness.cli import completion
+
+        return completion.main([*name.split("=")[1:], *rest])
     if name not in COMMANDS:
-        raise UsageError(f"Unknown command {name!r}.{nearest(name, COMMANDS)}")
+        raise UsageError(_describe_unknown(name))
     if name == "check":
         # Judging uses no linear algebra, and starting NumPy's BLAS threads costs a tenth of a small check.
         import os
@@ -148,9 +177,24 @@ def _dispatch(arguments: list[str]) -> int:
         os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     from importlib import import_module
 
-    module = import_module(f"splitbrain.harness.cli.{MODULES.get(name, name)}")
-    code: int = module.main(rest)
+    code: int = import_module(module_of(name)).main(rest)
     return code
+
+
+def _describe_unknown(word: str) -> str:
+    """Say that a word is no command, and which command was probably meant."""
+    from difflib import get_close_matches
+
+    from splitbrain.harness.base import registry
+
+    unknown = f"Unknown command {word!r}."
+    if word in SUCCESSORS:
+        return f"{unknown} Use `splitbrain {SUCCESSORS[word]}`."
+    if word.partition("@")[0] in registry.names("systems") or word.endswith((".py", ".toml", ".txt")):
+        return f"{unknown} Did you mean `splitbrain run {word}`?"
+    for close in get_close_matches(word, [*COMMANDS, *SUCCESSORS], n=1):
+        return f"{unknown} Did you mean {SUCCESSORS.get(close, close)!r}?"
+    return f"{unknown} `splitbrain --help` lists the commands."
 
 
 def _print_error(sentence: str) -> None:

@@ -1,4 +1,4 @@
-"""`splitbrain bugs`: check that every planted bug is found and that the correct store is not flagged."""
+"""`splitbrain demo bugs`: check that every planted bug is found and that the correct store is not flagged."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from splitbrain.harness.plan import Plan
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain bugs`."""
+    """The parser of `splitbrain demo bugs`."""
     parser = Parser(
-        prog="splitbrain bugs",
+        prog="splitbrain demo bugs",
         description="Check that every planted bug is found and that the correct store is not flagged.",
         epilog=_EXAMPLES,
     )
@@ -75,7 +75,7 @@ def main(argv: Sequence[str]) -> int:
 
 
 _EXAMPLES: Final = """examples:
-  splitbrain bugs --list
-  splitbrain bugs --only no-fencing,token-ignored --searches 3 --correct 0
-  splitbrain bugs --json > bugs.json
+  splitbrain demo bugs --list
+  splitbrain demo bugs --only no-fencing,token-ignored --searches 3 --correct 0
+  splitbrain demo bugs --json > bugs.json
 """

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import argparse
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 from splitbrain.harness.base.errors import BudgetError
+from splitbrain.harness.cli import convert
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.runs import checking, keep, suites
@@ -57,6 +60,10 @@ def build_parser() -> Parser:
         " as many as the budget allows (all), or none (default: %(default)s)",
     )
 
+    instead = parser.add_argument_group("convert instead of judging").add_argument
+    instead("--convert-to", type=Path, metavar="FILE", help="write the history to FILE.jsonl, or to Jepsen's FILE.edn")
+    instead("--format", choices=convert.FORMATS, help="format of that file (default: from its extension)")
+
     parser.add_argument("--html", type=Path, metavar="PAGE", help="also write a page with findings and timeline")
     parser.add_argument("--details", action="store_true", help="also print what every checker says")
     arguments.add_json(parser)
@@ -71,6 +78,10 @@ def main(argv: Sequence[str]) -> int:
         return _print_list(as_json=given.json)
     if given.path is None:
         parser.error("which history? Name a file or a run directory, or add --list")
+    if given.convert_to is not None:
+        return _convert(parser, given)
+    if given.format is not None:
+        parser.error("--format needs --convert-to FILE")
     options = checking.CheckOptions.of(given)
     if given.html is not None:
         checking.validate_page(given.html, given.path)
@@ -86,6 +97,18 @@ def main(argv: Sequence[str]) -> int:
         checked = checking.undecided(given.path, str(error))
     keep.show(checked.run, checked.result, checked.story, as_json=given.json, details=given.details)
     return checked.result.exit_code
+
+
+def _convert(parser: Parser, given: argparse.Namespace) -> int:
+    for name, value in vars(given).items():
+        if name not in ("path", "convert_to", "format", "json") and value != parser.get_default(name):
+            parser.error(f"--convert-to judges nothing: leave out {arguments.flag(name)}")
+    events = convert.convert(given.path, given.convert_to, given.format)
+    if given.json:
+        arguments.print_json({"file": str(given.convert_to), "events": events})
+    else:
+        sys.stdout.write(f"{given.convert_to}: {events:,} events\n")
+    return 0
 
 
 def _print_list(*, as_json: bool) -> int:
@@ -104,5 +127,6 @@ _EXAMPLES: Final = """examples:
   splitbrain check history.edn --model cas-register --json
   splitbrain check history.jsonl --html page.html
   splitbrain check store/latest
+  splitbrain check store/latest --convert-to history.edn
   splitbrain check --list
 """

@@ -1,8 +1,4 @@
-"""`splitbrain completion`: a script that lets a shell complete commands, options and their values.
-
-    splitbrain completion bash > ~/.local/share/bash-completion/completions/splitbrain
-    splitbrain completion zsh > ~/.zfunc/_splitbrain
-    splitbrain completion fish > ~/.config/fish/completions/splitbrain.fish
+"""`splitbrain --completion SHELL`: a script that lets a shell complete commands, options and their values.
 
 The script is made from the parsers of all commands and holds everything it needs, so completing starts no Python. The
 options of `run` are those of the default system and workload.
@@ -12,58 +8,50 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from importlib import import_module
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
-from splitbrain.harness.base import registry
-from splitbrain.harness.cli import COMMANDS, MODULES
+import shtab
+
+from splitbrain.harness import cli
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import planning
 
 SHELLS: Final = ("bash", "zsh", "fish")
-
-
-def build_parser() -> Parser:
-    """The parser of `splitbrain completion`."""
-    parser = Parser(
-        prog="splitbrain completion",
-        description="Print a script that completes commands and options in your shell.",
-        epilog=f"examples:\n{(__doc__ or '').split(chr(10) * 2)[1]}\n",
-    )
-    parser.add_argument("shell", choices=SHELLS)
-    return parser
+EXAMPLES: Final = """examples:
+  splitbrain --completion bash > ~/.local/share/bash-completion/completions/splitbrain
+  splitbrain --completion zsh > ~/.zfunc/_splitbrain
+  splitbrain --completion fish > ~/.config/fish/completions/splitbrain.fish
+"""
 
 
 def main(argv: Sequence[str]) -> int:
     """Print the script; returns 0."""
-    import shtab
-
-    given = build_parser().parse_args(argv)
-    sys.stdout.write(shtab.complete(whole_parser(shtab.FILE), shell=given.shell) + "\n")
+    parser = Parser(
+        prog="splitbrain --completion",
+        description="Print a script that completes commands and options in your shell.",
+        epilog=EXAMPLES,
+    )
+    parser.add_argument("shell", choices=SHELLS, metavar="SHELL", help="bash, zsh or fish")
+    given = parser.parse_args(argv)
+    whole = argparse.ArgumentParser(prog="splitbrain")
+    whole.add_argument("--version", action="store_true", help="print the version")
+    whole.add_argument("--completion", choices=SHELLS, help="print a script for completion")
+    _add_commands(whole, cli.COMMANDS, {name: cli.module_of(name) for name in cli.COMMANDS})
+    sys.stdout.write(shtab.complete(whole, shell=given.shell) + "\n")
     return 0
 
 
-def whole_parser(files: Any) -> argparse.ArgumentParser:
-    """One parser with all commands; `files` is what marks an argument as a path."""
-    whole = argparse.ArgumentParser(prog="splitbrain")
-    commands = whole.add_subparsers(dest="command")
-    for name, summary in COMMANDS.items():
-        parser = _parser_of(name)
-        for action in parser._actions:
+def _add_commands(parent: argparse.ArgumentParser, summaries: Mapping[str, str], modules: Mapping[str, str]) -> None:
+    """Add each command with its options. A module with `COMMANDS` of its own, such as `runs`, gets those too."""
+    commands = parent.add_subparsers()
+    for name, summary in summaries.items():
+        module = import_module(modules[name])
+        own = module.build_parser() if hasattr(module, "build_parser") else argparse.ArgumentParser()
+        for action in own._actions:
             if action.type is Path:
-                action.complete = files  # type: ignore[attr-defined]  # where shtab looks for it
-        commands.add_parser(name, help=summary, parents=[parser], add_help=False)
-    return whole
-
-
-def _parser_of(command: str) -> argparse.ArgumentParser:
-    if command == "run":
-        defaults = Plan()
-        system, workload = registry.load("systems", defaults.system), registry.load("workloads", defaults.workload)
-        return planning.build_parser(system, workload)
-    module = import_module(f"splitbrain.harness.cli.{MODULES.get(command, command)}")
-    parser: argparse.ArgumentParser = module.build_parser()
-    return parser
+                action.complete = shtab.FILE  # type: ignore[union-attr]  # where shtab looks for it
+        parser = commands.add_parser(name, help=summary, parents=[own], add_help=False)
+        if inner := getattr(module, "COMMANDS", None):
+            _add_commands(parser, inner, {command: module.module_of(command) for command in inner})

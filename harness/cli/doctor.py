@@ -1,40 +1,63 @@
-"""`splitbrain doctor`: show which environments and faults work on this machine.
-
-splitbrain doctor --on docker
-splitbrain doctor --on ssh --machines root@10.0.0.1,root@10.0.0.2
-"""
+"""`splitbrain doctor`: show which environments and faults work on this machine."""
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
+from typing import Final
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import all_environments
+
+EPILOG: Final = """examples:
+  splitbrain doctor
+  splitbrain doctor docker
+  splitbrain doctor ssh --machines root@10.0.0.1,root@10.0.0.2
+
+exit codes: 255 if the named environment cannot work here, else 0
+"""
 
 
 def build_parser() -> Parser:
     """The parser of `splitbrain doctor`."""
     from splitbrain.harness.environments.ssh.environment import OPTIONS
 
-    parser = Parser(prog="splitbrain doctor", description="Show what works on this machine, and how to fix the rest.")
-    names = [name for name, kind in all_environments().items() if kind.examine]
-    parser.add_argument("--on", choices=names, help="check only this environment")
-    parser.add_argument("--json", action="store_true", help="print one JSON array")
-    arguments.add_options(parser, "machines, for --on ssh", OPTIONS)
+    parser = Parser(
+        prog="splitbrain doctor",
+        usage="splitbrain doctor [ENVIRONMENT] [OPTIONS]",
+        description="Show what works on this machine, and how to fix the rest.",
+        epilog=EPILOG,
+    )
+    names = list(all_environments())
+    parser.add_argument("environment", nargs="?", choices=names, metavar="ENVIRONMENT", help="details of: %(choices)s")
+    parser.add_argument("--on", choices=names, metavar="ENVIRONMENT", help="the same, as `run` spells it")
+    parser.add_argument("--json", action="store_true", help="print every check, as one JSON array")
+    arguments.add_options(parser, "machines, for ssh", OPTIONS)
     return parser
 
 
 def main(argv: Sequence[str]) -> int:
-    """Print findings with remedies; returns 0, since lacking something is no failure."""
-    given = build_parser().parse_args(argv)
+    """Print what works, with remedies. Returns 255 if an environment is named and cannot work, else 0."""
+    parser = build_parser()
+    given = parser.parse_args(argv)
+    if given.environment and given.on not in (None, given.environment):
+        parser.error(f"name one environment, not {given.environment} and {given.on}")
+    name = given.environment or given.on
     from splitbrain.harness.environments.doctor import examine
+    from splitbrain.reports.terminal.doctor import print_details, print_overview
 
-    findings = examine(given.on, arguments.given_options(given))
+    diagnoses = examine(name, arguments.given_options(given))
     if given.json:
-        arguments.print_json(findings)
-        return 0
-    from splitbrain.reports.terminal.report import print_findings
-
-    print_findings(findings)
+        arguments.print_json(diagnoses)
+    elif name is None:
+        print_overview(diagnoses)
+    elif diagnoses:
+        print_details(diagnoses)
+    else:
+        sys.stdout.write(f"There is nothing to check for the environment {name}.\n")
+    if name is not None and any(diagnosis.is_obstacle for diagnosis in diagnoses):
+        sys.stdout.flush()
+        raise InfrastructureError(f"The environment {name} cannot work here.")
     return 0

@@ -1,4 +1,4 @@
-"""`splitbrain known-anomalies`: reproduce published anomalies of real products, each with a control."""
+"""`splitbrain demo anomalies`: reproduce published anomalies of real products, each with a control."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 
 EPILOG: Final = """examples:
-  splitbrain known-anomalies --list
-  splitbrain known-anomalies etcd postgres-write-skew
+  splitbrain demo anomalies --list
+  splitbrain demo anomalies etcd postgres-write-skew
 
 exit codes: 0 all found and all controls valid, 1 a control showed a violation,
   2 an anomaly was not found or a control proved nothing, 255 a run failed
@@ -33,9 +33,9 @@ exit codes: 0 all found and all controls valid, 1 a control showed a violation,
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain known-anomalies`."""
+    """The parser of `splitbrain demo anomalies`."""
     parser = Parser(
-        prog="splitbrain known-anomalies",
+        prog="splitbrain demo anomalies",
         description="Reproduce published anomalies, each with a control. Resumes where it stopped.",
         epilog=EPILOG,
     )

@@ -1,4 +1,4 @@
-"""`splitbrain matrix`: run a system's table of promises, and compare it with what happens."""
+"""`splitbrain run --matrix`: run a system's table of promises, and compare it with what happens."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from splitbrain.harness.interfaces.environment_kind import all_environments
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain matrix`."""
+    """The parser of `splitbrain run --matrix`."""
     parser = Parser(
-        prog="splitbrain matrix",
+        prog="splitbrain run --matrix",
         description="Run a system's table of promises, and compare it with what happens.",
         epilog=_EXAMPLES,
     )
@@ -76,7 +76,7 @@ def main(argv: Sequence[str]) -> int:
 
 def _command(parser: Parser, given: Any) -> str:
     """The command with all options that are not at their defaults."""
-    words = ["splitbrain", "matrix", given.system]
+    words = ["splitbrain", "run", given.system, "--matrix"]
     for name in ("on", "rows", "only", "runs", "seed", "time_limit"):
         if (value := getattr(given, name)) != parser.get_default(name):
             words += [arguments.flag(name), f"{value:g}" if isinstance(value, float) else str(value)]
@@ -84,9 +84,9 @@ def _command(parser: Parser, given: Any) -> str:
 
 
 _EXAMPLES: Final = """examples:
-  splitbrain matrix leader-follower                        the whole table, simulated
-  splitbrain matrix leader-follower --dry                  list the promises, and run nothing
-  splitbrain matrix leader-follower --rows named --runs 1  check what the documents say about the store
-  splitbrain matrix leader-follower --only replication=async --json
-  splitbrain matrix leader-follower --on docker
+  splitbrain run leader-follower --matrix                        the whole table, simulated
+  splitbrain run leader-follower --matrix --dry                  list the promises, and run nothing
+  splitbrain run leader-follower --matrix --rows named --runs 1  check what the documents say about the store
+  splitbrain run leader-follower --matrix --only replication=async --json
+  splitbrain run leader-follower --matrix --on docker
 """

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness.archive.store import open_run
+from splitbrain.harness.archive.store import default_store, latest_run, open_run
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
@@ -21,8 +21,9 @@ def build_parser() -> Parser:
         description="Repeat a simulated run and check that it is identical.",
         epilog=_EXAMPLES,
     )
-    parser.add_argument("run", type=Path, help="a run directory")
+    parser.add_argument("run", type=Path, nargs="?", metavar="RUN", help="a run directory (default: the latest run)")
     parser.add_argument("--trace", nargs=2, metavar=("FORM", "FILE"), help="also write a trace: text or chrome")
+    arguments.add_store(parser)
     arguments.add_json(parser)
     return parser
 
@@ -32,7 +33,8 @@ def main(argv: Sequence[str]) -> int:
     given = build_parser().parse_args(argv)
     if given.trace and given.trace[0] not in ("text", "chrome"):
         raise UsageError(f"The form of --trace must be text or chrome, not {given.trace[0]!r}.")
-    facts, judged = replay(open_run(given.run), record=bool(given.trace))
+    run = open_run(given.run or latest_run(given.store or default_store()))
+    facts, judged = replay(run, record=bool(given.trace))
     if given.trace:
         form, file = given.trace
         try:
@@ -57,7 +59,7 @@ def main(argv: Sequence[str]) -> int:
 
 
 _EXAMPLES: Final = """examples:
-  splitbrain replay store/latest
+  splitbrain replay
   splitbrain replay store/latest --trace text trace.txt
-  splitbrain replay store/latest --trace chrome trace.json      # open it in ui.perfetto.dev
+  splitbrain replay --trace chrome trace.json    # open it in ui.perfetto.dev
 """

@@ -17,6 +17,14 @@ if TYPE_CHECKING:
 
 def main(argv: Sequence[str]) -> int:
     """Run a test; returns the exit code of its outcome."""
+    if "--matrix" in argv:
+        from splitbrain.harness.cli import matrix
+
+        return matrix.main([word for word in argv if word != "--matrix"])
+    if argv and argv[0].endswith(".txt"):
+        from splitbrain.harness.cli import scenario
+
+        return scenario.main(argv)
     given, fields = planning.parse_fields(argv)
     enter_namespace(select(fields).plan.on)
     test = resolve(fields, base_image=given.base_image)

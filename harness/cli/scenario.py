@@ -1,4 +1,4 @@
-"""`splitbrain scenario`: play scripted scenarios and check their expectations."""
+"""`splitbrain run SCENARIO.txt`: play scripted scenarios and check their expectations."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from splitbrain.harness.runs.scenarios import play_scenario
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain scenario`."""
+    """The parser of `splitbrain run SCENARIO.txt`."""
     parser = Parser(
-        prog="splitbrain scenario",
+        prog="splitbrain run",
         description="Play scripted scenarios: which client does what, what fails when, and what the result must be.",
         epilog=_EXAMPLES,
     )
@@ -51,6 +51,6 @@ def main(argv: Sequence[str]) -> int:
 
 
 _EXAMPLES: Final = """examples:
-  splitbrain scenario examples/scenarios/*.txt
-  splitbrain scenario examples/scenarios/zombie-leader.txt --on docker
+  splitbrain run examples/scenarios/*.txt
+  splitbrain run examples/scenarios/zombie-leader.txt --on docker
 """

@@ -10,8 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.archive.store import default_store
-from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.archive.store import default_store, latest_run
 from splitbrain.harness.base.output import Table
 from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.history.verdict import Anomaly
@@ -36,7 +35,13 @@ def build_parser() -> Parser:
         epilog=_EXAMPLES,
     )
     add = parser.add_argument
-    add("run", nargs="?", type=Path, help="a run directory, or a plan file that lists faults and operations")
+    add(
+        "run",
+        nargs="?",
+        type=Path,
+        metavar="RUN",
+        help="a run directory, or a plan file that lists faults and operations (default: the latest run)",
+    )
     add("--anomaly", help="the anomaly that must remain (default: any)")
     add("--budget", type=arguments.seconds, default=60.0, help="processor time for the search (default: 60 s)")
     add("--jobs", "-j", type=arguments.jobs, default=1, help="number of worker processes (default: 1)")
@@ -53,17 +58,16 @@ def main(argv: Sequence[str]) -> int:
     given = build_parser().parse_args(argv)
     if given.bugs is not None:
         return _shrink_bugs(given)
-    if given.run is None:
-        raise UsageError("splitbrain shrink: which run? Name a run directory, or add --bugs.")
+    store = given.store or default_store()
 
     def report(step: str, plan: Plan) -> None:
         faults, operations = len(plan.faults or ()), len(plan.operations or ())
         sys.stderr.write(f"  {step:<16} {operations:>6} operations {faults:>4} faults {plan.nodes:>3} nodes\n")
 
-    plan = exact_plan_of(given.run)
+    plan = exact_plan_of(given.run or latest_run(store))
     wanted = choose_anomalies(run_repeatedly(plan), given.anomaly)
     shrunk, seconds = shrink_run(plan, wanted, given.budget, given.jobs, None if given.json else report)
-    run, story, anomaly = keep_shrunk(given.store or default_store(), shrunk.plan, wanted)
+    run, story, anomaly = keep_shrunk(store, shrunk.plan, wanted)
     facts = {**_facts(anomaly, shrunk, seconds), "run": str(run.path)}
     run.write("shrunk.json", msgspec.json.format(msgspec.json.encode(facts), indent=1))
     keep.write_reports(run, run.result())  # again, since the page shows what is in shrunk.json
@@ -127,7 +131,7 @@ def _shrink_bugs(given: Any) -> int:
 
 
 _EXAMPLES: Final = """examples:
-  splitbrain shrink store/latest
+  splitbrain shrink
   splitbrain shrink store/latest --anomaly lost-write --budget 30
   splitbrain shrink --bugs no-fencing,token-ignored
 """

@@ -41,6 +41,7 @@ compose = EnvironmentKind(
     "Containers that you run with Docker Compose; they are restored after the run.",
     f"{__package__}.compose.environment:ComposeEnvironment",
     takes=("base_image",),
+    examine=f"{__package__}.doctor:examine_compose",
     attaches=True,
 )
 running = EnvironmentKind(

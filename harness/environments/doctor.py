@@ -18,7 +18,7 @@ import sys
 from collections.abc import Iterator, Mapping
 from pkgutil import resolve_name
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 import msgspec
 
@@ -32,14 +32,15 @@ if TYPE_CHECKING:
 NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
 
 
-class Finding(msgspec.Struct, frozen=True):
+class Diagnosis(msgspec.Struct, frozen=True):
     """The result of one check.
 
     Attributes:
         environment: The environment's name.
         capability: What was checked, such as "engine" or a fault.
-        detail: What the check found.
+        detail: What the check found. For a fault that works, the option that it needs, if any.
         remedy: What to do if the capability is not available.
+        kind: Without a `requirement`, the environment cannot work at all. It can without an `extra` or a `fault`.
     """
 
     environment: str
@@ -47,28 +48,34 @@ class Finding(msgspec.Struct, frozen=True):
     available: bool
     detail: str
     remedy: str = ""
+    kind: Literal["requirement", "extra", "fault"] = "requirement"
+
+    @property
+    def is_obstacle(self) -> bool:
+        """Whether this keeps the environment from working at all."""
+        return self.kind == "requirement" and not self.available
 
 
-def examine(on: str | None = None, options: Mapping[str, Any] = NOTHING) -> list[Finding]:
+def examine(on: str | None = None, options: Mapping[str, Any] = NOTHING) -> list[Diagnosis]:
     """Check the environment `on`, or all of them.
 
     Args:
         options: Options of the environments, such as the machines for `ssh`.
     """
     kinds = [kind for name, kind in all_environments().items() if kind.examine and on in (None, name)]
-    return [finding for kind in kinds for finding in resolve_name(kind.examine)(options)]
+    return [diagnosis for kind in kinds for diagnosis in resolve_name(kind.examine)(options)]
 
 
-def examine_simulation(_options: Mapping[str, Any] = NOTHING) -> list[Finding]:
+def examine_simulation(_options: Mapping[str, Any] = NOTHING) -> list[Diagnosis]:
     """The environment `sim`, which needs Python and nothing else."""
     from splitbrain.harness.environments.simulation.environment import SimEnvironment
 
     version = ".".join(str(part) for part in sys.version_info[:3])
-    runs = Finding("sim", "simulated runs", True, f"Python {version}; nothing else is needed")
+    runs = Diagnosis("sim", "simulated runs", True, f"Python {version}; nothing else is needed")
     return [runs, *_check_faults(SimEnvironment(0), {})]
 
 
-def examine_local(_options: Mapping[str, Any] = NOTHING) -> list[Finding]:
+def examine_local(_options: Mapping[str, Any] = NOTHING) -> list[Diagnosis]:
     """The environment `local`: plain processes, and network namespaces where the user can have them."""
     from splitbrain.harness.environments.local.environment import LocalEnvironment
     from splitbrain.harness.environments.local.namespaces import can_enter_user_namespace
@@ -77,7 +84,7 @@ def examine_local(_options: Mapping[str, Any] = NOTHING) -> list[Finding]:
     if environment.no_net and can_enter_user_namespace():
         environment.no_net = ""  # `run` enters one
     here = sys.platform == "linux"
-    runs = Finding(
+    runs = Diagnosis(
         "local",
         "plain processes",
         here,
@@ -87,7 +94,7 @@ def examine_local(_options: Mapping[str, Any] = NOTHING) -> list[Finding]:
     return [runs, *_check_faults(environment, {})]
 
 
-def examine_machines(options: Mapping[str, Any]) -> list[Finding]:
+def examine_machines(options: Mapping[str, Any]) -> list[Diagnosis]:
     """The environment `ssh`: each machine that is named, as it answers now, and the faults."""
     from splitbrain.harness.environments.ssh.environment import SshEnvironment, access_of, machines_of
     from splitbrain.harness.environments.ssh.inspection import inspect_machines
@@ -95,14 +102,14 @@ def examine_machines(options: Mapping[str, Any]) -> list[Finding]:
     environment = SshEnvironment()
     if (reason := environment.refused(options)) is not None:
         what, _, remedy = reason.partition("; ")
-        machines = [Finding("ssh", "machines", False, what, remedy or "correct it")]
+        machines = [Diagnosis("ssh", "machines", False, what, remedy or "correct it")]
     else:
         seen = inspect_machines(machines_of(options), access_of(options))
-        machines = [Finding("ssh", host.name, not host.lacks, host.description, host.lacks) for host in seen]
+        machines = [Diagnosis("ssh", host.name, not host.lacks, host.description, host.lacks) for host in seen]
     return [*machines, *_check_faults(environment, options)]
 
 
-def examine_docker(_options: Mapping[str, Any] = NOTHING) -> list[Finding]:
+def examine_docker(_options: Mapping[str, Any] = NOTHING) -> list[Diagnosis]:
     """The environment `docker`: engine, base image, way to the containers, faults."""
     from splitbrain.harness.environments.docker.engine import connect
     from splitbrain.harness.environments.docker.environment import DockerEnvironment
@@ -116,20 +123,37 @@ def examine_docker(_options: Mapping[str, Any] = NOTHING) -> list[Finding]:
                 *_check_faults(DockerEnvironment(None), {"disk": "loop"}),
             ]
     except InfrastructureError as error:
-        what, _, remedy = str(error).partition(". ")
-        return [Finding("docker", "engine", False, what, remedy)]
+        return [_missing_engine("docker", error)]
 
 
-def _check_engine(client: DockerClient) -> Iterator[Finding]:
+def examine_compose(_options: Mapping[str, Any] = NOTHING) -> list[Diagnosis]:
+    """The environment `compose`: the engine that runs the user's containers, and the faults."""
+    from splitbrain.harness.environments.compose.environment import ComposeEnvironment
+    from splitbrain.harness.environments.docker.engine import connect
+
+    try:
+        with connect(timeout_s=10) as client:
+            engine = [msgspec.structs.replace(check, environment="compose") for check in _check_engine(client)]
+    except InfrastructureError as error:
+        return [_missing_engine("compose", error)]
+    return [*engine, *_check_faults(ComposeEnvironment(None), {})]
+
+
+def _missing_engine(environment: str, error: InfrastructureError) -> Diagnosis:
+    what, _, remedy = str(error).partition(". ")
+    return Diagnosis(environment, "engine", False, what, remedy)
+
+
+def _check_engine(client: DockerClient) -> Iterator[Diagnosis]:
     version = client.version()
-    versions = f"version {version.get('Version', 'unknown')}, API {version.get('ApiVersion', 'unknown')}"
-    yield Finding("docker", "engine", True, versions)
+    versions = f"Docker {version.get('Version', 'unknown')}, API {version.get('ApiVersion', 'unknown')}"
+    yield Diagnosis("docker", "engine", True, versions)
     own = sys.platform == "linux" and "Docker Desktop" not in str(version.get("Platform", {}).get("Name", ""))
     host = os.environ.get("DOCKER_HOST", "")
     away = bool(host) and not host.startswith("unix://") and client.info().get("Name") != socket.gethostname()
     here = own and not away
     elsewhere = "on another machine" if away else "in a virtual machine of their own"
-    yield Finding(
+    yield Diagnosis(
         "docker",
         "way to containers",
         here,
@@ -138,30 +162,32 @@ def _check_engine(client: DockerClient) -> Iterator[Finding]:
     )
 
 
-def _check_netem() -> Finding:
+def _check_netem() -> Diagnosis:
     from splitbrain.harness.environments.docker.availability import refused
 
     problem, _, remedy = (refused({"links": "netem"}) or "").removeprefix("--links netem: ").partition("; ")
-    return Finding("docker", "--links netem", not problem, problem or "the kernel can shape links", remedy)
+    return Diagnosis("docker", "--links netem", not problem, problem or "the kernel can shape links", remedy, "extra")
 
 
-def _check_base_image(client: DockerClient, named: str | None) -> Finding:
+def _check_base_image(client: DockerClient, named: str | None) -> Diagnosis:
     from splitbrain.harness.environments.docker.images import DEFAULT_BASE, MADE_BASE, is_present
 
     candidates = [named] if named else [DEFAULT_BASE, MADE_BASE]
     try:
         present = [image for image in candidates if is_present(client, image)]
     except InfrastructureError as error:
-        return Finding("docker", "base image", False, str(error), "correct SPLITBRAIN_BASE_IMAGE")
+        return Diagnosis("docker", "base image", False, str(error), "correct SPLITBRAIN_BASE_IMAGE")
     if present:
-        return Finding("docker", "base image", True, f"{present[0]} is on this machine")
+        return Diagnosis("docker", "base image", True, f"{present[0]} is on this machine")
     remedy = f"docker pull {candidates[0]}"
     if not named and shutil.which("apt-get"):
         remedy += f", or make {MADE_BASE} with .ci/base-image where no registry can be reached"
-    return Finding("docker", "base image", False, f"{candidates[0]} is not on this machine yet", remedy)
+    return Diagnosis(
+        "docker", "base image", False, f"{candidates[0]} is not on this machine yet", remedy, "extra"
+    )  # a run pulls it
 
 
-def _check_faults(environment: Environment, options: Mapping[str, Any]) -> Iterator[Finding]:
+def _check_faults(environment: Environment, options: Mapping[str, Any]) -> Iterator[Diagnosis]:
     """Each fault, with what it needs if it works here, or the reason why it doesn't."""
     from splitbrain.harness.faults.catalogue import general_faults
 
@@ -172,9 +198,9 @@ def _check_faults(environment: Environment, options: Mapping[str, Any]) -> Itera
     for kind, fault in general_faults().items():
         if kind in lacking:
             why, _, remedy = lacking[kind].partition("; ")
-            yield Finding(environment.name, kind, False, why, remedy or otherwise)
+            yield Diagnosis(environment.name, kind, False, why, remedy or otherwise, "fault")
         elif not fault.needs - {"membership"} <= environment.faults:
-            yield Finding(environment.name, kind, False, f"the environment {environment.name} cannot do it", otherwise)
+            yield Diagnosis(environment.name, kind, False, f"not possible on {environment.name}", otherwise, "fault")
         else:
-            switch = f" (with {always[kind].rpartition('use ')[2]})" if kind in always else ""
-            yield Finding(environment.name, kind, True, fault.summary + switch)
+            switch = f"with {always[kind].rpartition('use ')[2]}" if kind in always else ""
+            yield Diagnosis(environment.name, kind, True, switch, kind="fault")

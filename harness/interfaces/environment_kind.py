@@ -53,7 +53,7 @@ class EnvironmentKind:
         takes: The arguments of its constructor.
         system_type: The class or protocol that a system must implement to run here.
         unsuitable: What to say about any other system, after its name.
-        examine: A function from the options to the findings of `splitbrain doctor`; "" if there is none.
+        examine: A function from the options to the diagnoses of `splitbrain doctor`; "" if there is none.
         clean: A function for `splitbrain cleanup`; "" if there is none. It takes a `CleanupRequest`, removes what
             killed runs left, and yields a sentence for each thing.
         is_simulated: Runs use virtual time, and the same seed gives the same run.

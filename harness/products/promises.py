@@ -5,7 +5,8 @@
         stale_reads(read=["serializable"]),
     )
 
-`splitbrain matrix etcd` runs the table and compares. When a run breaks what its options do not promise, the report says
+`splitbrain run etcd --matrix` runs the table and compares. When a run breaks what its options do not promise, the
+report says
 so, and names the option that does promise it.
 """
 

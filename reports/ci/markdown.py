@@ -1,6 +1,6 @@
 """Markdown for GitHub's step summary and for issues: verdict, proof, checkers, faults, and how to repeat it.
 
-    splitbrain report store/latest --format markdown >> "$GITHUB_STEP_SUMMARY"
+    splitbrain show store/latest --format markdown >> "$GITHUB_STEP_SUMMARY"
 
 Values from the system under test appear in the text, so every character that is special to Markdown, HTML or GitHub
 (`@name`) is escaped. GitHub drops a summary above 1 MiB; ten anomalies and fifty faults stay far below.

@@ -32,7 +32,7 @@ def render_comparison(comparison: Comparison) -> bytes:
         axis=_draw_axis(end_ns),
         figures=[_figure(figure) for figure in comparison.figures],
         changes=CHANGES,
-        command=f"splitbrain compare {shlex.quote(a.name)} {shlex.quote(b.name)}",
+        command=f"splitbrain runs compare {shlex.quote(a.name)} {shlex.quote(b.name)}",
     )
 
 

@@ -28,7 +28,7 @@ def render_night(summary: NightSummary) -> bytes:
             "interval": _draw_interval(finding.failed, finding.runs) if finding.anomaly else "",
             "story": summary.stories.get(finding.example.run),
             "compare": _format_comparison(summary.store, finding),
-            "mark": shlex.join(["splitbrain", "known", finding.id, "REASON", *files]),
+            "mark": shlex.join(["splitbrain", "runs", "known", finding.id, "REASON", *files]),
             "changes": _describe_changes(finding),
             "run": finding.example.run,
             "why": inert(finding.why, 300),
@@ -65,7 +65,7 @@ def _describe_changes(finding: Triaged) -> str:
 def _format_comparison(store: str, finding: Triaged) -> str:
     """The command that compares a finding's run with the last good one; "" unless both are stored single runs."""
     runs = [f"{store}/{one.run}" for one in (finding.good, finding.example) if one and one.page and one.kind == "run"]
-    return shlex.join(["splitbrain", "compare", *runs]) if len(runs) == 2 else ""
+    return shlex.join(["splitbrain", "runs", "compare", *runs]) if len(runs) == 2 else ""
 
 
 def _combination(combination: Combination) -> dict[str, Any]:

@@ -201,7 +201,7 @@ def draw_run(story: Story, end_ns: int, width: int, signs: Signs = UNICODE) -> l
 
 
 def draw_window(nodes: Sequence[NodeRow], axis: Axis, name_width: int) -> list[Text]:
-    """Draw nodes and their faults between the two ends of an axis, for `splitbrain view`.
+    """Draw nodes and their faults between the two ends of an axis, for `splitbrain show`.
 
     Args:
         nodes: The roles and faults of each node to draw.

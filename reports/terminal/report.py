@@ -14,9 +14,9 @@ from __future__ import annotations
 
 import shlex
 import textwrap
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rich.cells import cell_len, set_cell_size
 from rich.console import Console
@@ -46,9 +46,6 @@ from splitbrain.reports.terminal.console import screen
 from splitbrain.reports.terminal.coverage import coverage_lines, coverage_summary
 from splitbrain.reports.terminal.staleness import staleness_lines
 from splitbrain.reports.text import inert, moment_text, name_text, plain
-
-if TYPE_CHECKING:
-    from splitbrain.harness.environments.doctor import Finding
 
 WIDEST: Final = 100
 """Wider lines are hard to read."""
@@ -269,10 +266,10 @@ class _Block:
             return
         path = shlex.quote(inert(shown_path(self.run.path), 1000))
         is_latest = (default_store() / "latest").resolve() == self.run.path.resolve()
-        rows = [("splitbrain open" if is_latest else f"splitbrain open {path}", "the page")]
+        rows = [("splitbrain show --web" if is_latest else f"splitbrain show {path} --web", "the page")]
         if environment_traits(self.result.plan.get("on")).is_simulated:
             if self.result.outcome == "violation":
-                rows.append((f"splitbrain shrink {path}", "smaller"))
+                rows.append(("splitbrain shrink" if is_latest else f"splitbrain shrink {path}", "smaller"))
             again = [(f"splitbrain replay {path}", "")]
         else:
             again = [(f"splitbrain run {path}/plan.json", "")]
@@ -346,23 +343,6 @@ class _Block:
         return set_cell_size(text, max(1, width - 1)).rstrip() + ("…" if self.unicode else "~")
 
 
-def print_findings(found: Iterable[Finding], console: Console | None = None) -> None:
-    """Print the results of `splitbrain doctor` by environment, with a remedy under each missing capability."""
-    console = console or screen()
-    unicode = "utf" in console.encoding.lower()
-    rows = list(found)
-    name_width = min(28, max((len(row.capability) for row in rows), default=0))
-    environment = None
-    for row in rows:
-        if row.environment != environment:
-            environment = row.environment
-            able = sum(other.available for other in rows if other.environment == environment)
-            total = sum(other.environment == environment for other in rows)
-            console.print(Text.assemble((inert(environment, 40), "bold"), (f"  {able} of {total}", "dim")))
-        for line in _finding_lines(row, name_width, min(console.width, WIDEST), unicode):
-            console.print(line, no_wrap=True, overflow="crop")
-
-
 def print_checkers(rows: Mapping[str, Sequence[Mapping[str, str]]], console: Console | None = None) -> None:
     """Print every checker with its cost and source, and every model with its checkers."""
     console = console or screen()
@@ -381,21 +361,3 @@ def print_checkers(rows: Mapping[str, Sequence[Mapping[str, str]]], console: Con
             console.print(Text((first if number == 0 else " " * len(first)) + line), no_wrap=True, overflow="crop")
         for line in textwrap.wrap(inert(f"{row['cost']} · {row['source']}", 400), width - len(first)):
             console.print(Text(" " * len(first) + line, style="dim"), no_wrap=True, overflow="crop")
-
-
-def _finding_lines(row: Finding, name_width: int, width: int, unicode: bool) -> Iterator[Text]:
-    """The sign, the capability and how it is known; then the remedy, if one is needed."""
-    sign = ANSWER_GLYPHS["valid" if row.available else "invalid"][0 if unicode else 1]
-    lead = f"  {sign} {inert(row.capability, 60).ljust(name_width)}  "
-    indent = " " * min(len(lead), 30)
-    texts = [(lead, row.detail, "")]
-    if not row.available and row.remedy:
-        texts.append((indent + ("→ " if unicode else "> "), row.remedy, "yellow"))
-    for number, (first, text, style) in enumerate(texts):
-        shown = inert(text, 600) if unicode else plain(inert(text, 600))
-        pieces = textwrap.wrap(shown, width, initial_indent=first, subsequent_indent=indent, break_on_hyphens=False)
-        for at, piece in enumerate(pieces or [first]):
-            line = Text(piece.rstrip(), style)
-            if at == 0 and number == 0:
-                line.stylize("bold green" if row.available else "bold red", 2, 2 + len(sign))
-            yield line

@@ -1,4 +1,4 @@
-"""`splitbrain view`: stored runs in the terminal. Only `app.py` and `frame.py` need Textual.
+"""`splitbrain show`: stored runs in the terminal. Only `app.py` and `frame.py` need Textual.
 
 | file | holds |
 |---|---|

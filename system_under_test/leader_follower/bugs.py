@@ -1,10 +1,10 @@
 """Planted bugs: each is one safeguard of the store that can be switched off by name.
 
     splitbrain run --bug no-fencing --nemesis partition --target leader
-    splitbrain bugs --only no-fencing
+    splitbrain demo bugs --only no-fencing
 
 Planted bugs test the harness itself. Each entry names a safeguard, a real system that lacked it, and a setting in which
-the bug must show. `splitbrain bugs` checks that every bug is found, and that the correct store passes in the same
+the bug must show. `splitbrain demo bugs` checks that every bug is found, and that the correct store passes in the same
 settings.
 
 In the code, each bug is a condition such as `if configuration.has_bug("no-fencing")`, which is true only if the option
@@ -366,4 +366,4 @@ def refuse_unknown(names: Iterable[str]) -> None:
     """Raise ValueError for the first name that is not a planted bug."""
     for name in sorted(names):
         if name not in BUGS:
-            raise ValueError(f"there is no planted bug {name!r}; `splitbrain bugs --list` names them")
+            raise ValueError(f"there is no planted bug {name!r}; `splitbrain demo bugs --list` names them")

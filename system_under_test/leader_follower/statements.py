@@ -1,6 +1,7 @@
 """The statements of the Leader and Followers pattern, each with the runs that show it.
 
-A scenario is a named row of `splitbrain matrix leader-follower`; a statement compares figures of a few of them. The
+A scenario is a named row of `splitbrain run leader-follower --matrix`; a statement compares figures of a few of
+them. The
 settings of each scenario are those that show it best: a fixed leader and one paused follower for "one slow node blocks
 the cluster", a leader that is cut off again and again for "loses acknowledged writes on failover".
 """

@@ -59,7 +59,7 @@ HELP = {
     "autopilot_ms": "remove a member that is silent this long, and add it when it returns; 0: never",
     "forward": "followers forward writes to the leader instead of redirecting the client",
     "exactly_once": "clients retry an indeterminate write, and nodes apply it only once",
-    "bug": "comma-separated planted bugs: see `splitbrain bugs --list`",
+    "bug": "comma-separated planted bugs: see `splitbrain demo bugs --list`",
 }
 OPTIONS = tuple(Option(name, getattr(Configuration, name), text, CHOICES.get(name, ())) for name, text in HELP.items())
 """The defaults are those of `Configuration`."""

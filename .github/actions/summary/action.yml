@@ -1,4 +1,4 @@
-name: splitbrain summary
+name: Summary of splitbrain's runs
 description: Writes one summary over all jobs that used the run action, and says what is new. See docs/ci.md.
 
 inputs:
@@ -42,7 +42,7 @@ runs:
         STORE_URL: ${{ inputs.store-url }}
       run: |
         code=0
-        splitbrain summary splitbrain-jobs/* --store store --annotate github \
+        splitbrain runs summary splitbrain-jobs/* --store store --annotate github \
           --fail-on "$FAIL_ON" --known "$KNOWN" --keep "$KEEP" --store-url "$STORE_URL" || code=$?
         # A verdict fails the job only in the last step, after the store is saved.
         [ "$code" -le 2 ] || exit "$code"

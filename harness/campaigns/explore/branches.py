@@ -1,4 +1,4 @@
-"""Forks a run at promising moments, so that it continues in several ways (`splitbrain explore --branch N`).
+"""Forks a run at promising moments, so that it continues in several ways (`splitbrain hunt --branch N`).
 
 A moment is promising if a node logs something (an election, a truncated log) while the cluster is in an abstract state
 that is new in this run. There the process is forked. Each child continues with other random numbers until its run ends,

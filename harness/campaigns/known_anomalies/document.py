@@ -13,11 +13,11 @@ INTRODUCTION: Final = """# Known anomalies
 What real [products](products.md) do not promise, or once failed to keep. Each anomaly has a command that shows it, and
 a control: the safe configuration, which stays valid under the same workload and [faults](faults.md).
 
-`splitbrain known-anomalies` runs them all, or the anomalies and products that you name. It needs Docker, and commands
+`splitbrain demo anomalies` runs them all, or the anomalies and products that you name. It needs Docker, and commands
 with `--disk loop` need root. `--list` shows the stored results and runs nothing:
 
 ```console
-$ splitbrain known-anomalies etcd --list
+$ splitbrain demo anomalies etcd --list
 ```
 
 - An anomaly gets up to three attempts, with the seeds 1, 2 and 3. A seed decides the operations and the faults, but
@@ -27,7 +27,7 @@ $ splitbrain known-anomalies etcd --list
 - Each result is stored at once, with its date, and the next call resumes from there. `--fresh` starts again. A run that
   fails, for example without Docker, uses up no attempt. A result is void once its command has changed.
 
-`splitbrain known-anomalies --markdown` prints this page from the stored results. To add or change an anomaly, edit its
+`splitbrain demo anomalies --markdown` prints this page from the stored results. To add or change an anomaly, edit its
 product's file in `system_under_test/anomalies/`.
 """
 

@@ -1,4 +1,4 @@
-"""The protocol through which a system declares its promises to `splitbrain matrix`.
+"""The protocol through which a system declares its promises to `splitbrain run --matrix`.
 
 A promise is a pure function of the configuration, the fault kinds and the guarantee. If it holds, a single violation is
 a bug. If it doesn't, violations are expected.

@@ -95,12 +95,12 @@ function compareChosen() {
   if (view.chosen.length < 2) return;
   const [a, b] = [...view.chosen].sort((one, other) => one.split("/").pop().localeCompare(other.split("/").pop()));
   if (token) location.href = `/compare?${new URLSearchParams({ a, b })}`;
-  else copyCommand(byId("compare"), `splitbrain compare ${quoted(`${store}/${a}`)} ${quoted(`${store}/${b}`)} --html compare.html`);
+  else copyCommand(byId("compare"), `splitbrain runs compare ${quoted(`${store}/${a}`)} ${quoted(`${store}/${b}`)} --html compare.html`);
 }
 
 async function markKnown(id, reason, link) {
   if (!token) {
-    copyCommand(byId("mark"), `splitbrain known ${id} ${quoted(reason)}${link ? ` --link ${quoted(link)}` : ""} --store ${quoted(store)}`);
+    copyCommand(byId("mark"), `splitbrain runs known ${id} ${quoted(reason)}${link ? ` --link ${quoted(link)}` : ""} --store ${quoted(store)}`);
     return;
   }
   const answer = await fetch("/known", { method: "POST", headers: { "content-type": "application/json", "x-token": token }, body: JSON.stringify({ id, reason, link }) });

@@ -1,4 +1,4 @@
-"""`splitbrain known`: mark a finding as known, so that it no longer asks for attention."""
+"""`splitbrain runs known`: mark a finding as known, so that it no longer asks for attention."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from splitbrain.harness.runs import overview
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain known`."""
+    """The parser of `splitbrain runs known`."""
     parser = Parser(
-        prog="splitbrain known",
+        prog="splitbrain runs known",
         description="List the findings of a store, or mark one as known.",
-        epilog="example:\n  splitbrain known 3f2a91c0 'Accepted until 2.0.' --link https://example.org/17\n",
+        epilog="example:\n  splitbrain runs known 3f2a91c0 'Accepted until 2.0.' --link https://example.org/17\n",
     )
     parser.add_argument("finding", nargs="?", help="its eight digits, as the list and the pages show them")
     parser.add_argument("reason", nargs="?", help="why it is known")

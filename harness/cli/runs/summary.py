@@ -1,4 +1,4 @@
-"""`splitbrain summary`: one summary over the runs of several CI jobs."""
+"""`splitbrain runs summary`: one summary over the runs of several CI jobs."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from splitbrain.harness.interfaces.arguments import Parser
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain summary`."""
+    """The parser of `splitbrain runs summary`."""
     parser = Parser(
-        prog="splitbrain summary",
+        prog="splitbrain runs summary",
         description="Copy the runs of several jobs into one store as one night, and write its summary.",
-        epilog="example:\n  splitbrain summary jobs/* --fail-on new\n",
+        epilog="example:\n  splitbrain runs summary jobs/* --fail-on new\n",
     )
     parser.add_argument("sources", type=Path, nargs="+", metavar="STORE", help="the store that each job wrote")
     parser.add_argument("--known", type=Path, default=KNOWN, metavar="FILE", help=f"marks (default: {KNOWN})")

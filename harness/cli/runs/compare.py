@@ -1,4 +1,4 @@
-"""`splitbrain compare`: what two runs have in common, and what differs."""
+"""`splitbrain runs compare`: what two runs have in common, and what differs."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain compare`."""
+    """The parser of `splitbrain runs compare`."""
     parser = Parser(
-        prog="splitbrain compare",
+        prog="splitbrain runs compare",
         description="Compare two stored runs: findings, service, settings and versions.",
-        epilog="example:\n  splitbrain compare last-good-run store/latest --html compare.html\n",
+        epilog="example:\n  splitbrain runs compare last-good-run store/latest --html compare.html\n",
     )
     parser.add_argument("a", type=Path, metavar="A", help="a run directory, such as the last good run")
     parser.add_argument("b", type=Path, metavar="B", help="the run directory to compare with it")

@@ -1,4 +1,4 @@
-"""`splitbrain index`: one page about all runs of a store."""
+"""`splitbrain runs index`: one page about all runs of a store."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from splitbrain.harness.runs import overview, records
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain index`."""
+    """The parser of `splitbrain runs index`."""
     parser = Parser(
-        prog="splitbrain index",
+        prog="splitbrain runs index",
         description="Write store/index.html: all runs, with what is new, open, flaky, known, resolved and untested.",
     )
     parser.add_argument("--store", type=Path, help="where runs are kept (default: $SPLITBRAIN_STORE, else ./store)")
@@ -27,10 +27,15 @@ def build_parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """Write the page and print its path; returns 0."""
     given = build_parser().parse_args(argv)
-    store = given.store or default_store()
-    if given.again or not (store / index.INDEX).exists():
+    page = write_index(given.store or default_store(), given.known, again=given.again)
+    sys.stdout.write(f"{page}\n")
+    return 0
+
+
+def write_index(store: Path, known: Path | None, *, again: bool = False) -> Path:
+    """Write the page about all runs, and return its path. With `again`, first read all run directories."""
+    if again or not (store / index.INDEX).exists():
         records.complete(store)
         index.rebuild(store)
-    overview.write_overview(store, given.known)
-    sys.stdout.write(f"{store / overview.PAGE}\n")
-    return 0
+    overview.write_overview(store, known)
+    return store / overview.PAGE

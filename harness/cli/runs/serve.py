@@ -1,4 +1,4 @@
-"""`splitbrain serve`: the pages of a store on this machine, with comparisons, and marks that are written."""
+"""`splitbrain runs serve`: the pages of a store on this machine, with comparisons, and marks that are written."""
 
 from __future__ import annotations
 
@@ -32,9 +32,9 @@ class _Mark(msgspec.Struct):
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain serve`."""
+    """The parser of `splitbrain runs serve`."""
     parser = Parser(
-        prog="splitbrain serve",
+        prog="splitbrain runs serve",
         description="Show all runs in the browser, compare two, and mark findings. Only this machine can see it.",
     )
     parser.add_argument("--port", type=int, default=8000, help="(default: 8000; 0 for any that is free)")
@@ -132,7 +132,7 @@ class _Handler(BaseHTTPRequestHandler):
                 self._send(404, b"There is no such page.", "text/plain")
 
     def _compare(self, query: dict[str, list[str]]) -> None:
-        from splitbrain.harness.cli.compare import read_side
+        from splitbrain.harness.cli.runs.compare import read_side
         from splitbrain.reports.comparison import compare
         from splitbrain.reports.html.compare_page import render_comparison
 

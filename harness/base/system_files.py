@@ -1,0 +1,176 @@
+"""Loads a system from a Python file, for `splitbrain run ./my_store.py`.
+
+The plan of such a run has the file's absolute path as its `system`. A run directory may come from someone else, and
+loading a file executes it. So a file is loaded only after the user has asked to run it, which `allow` records:
+
+- in the variable SPLITBRAIN_SYSTEM_FILES, for this process and its workers;
+- in `$XDG_STATE_HOME/splitbrain/system-files`, for later commands such as `replay`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import shlex
+import sys
+import traceback
+from pathlib import Path
+from types import ModuleType
+from typing import Any, Final
+
+from splitbrain.harness.base.errors import PlanError
+
+VARIABLE: Final = "SPLITBRAIN_SYSTEM_FILES"
+"""The allowed files, one absolute path on each line."""
+
+_loaded: dict[str, Any] = {}
+
+
+def is_file(system: str) -> bool:
+    """Whether a plan's `system` is a file, and not a registered name."""
+    return system.endswith(".py")
+
+
+def short_name(system: str) -> str:
+    """A plan's `system` as it appears in titles and in the names of folders.
+
+    >>> short_name("/home/me/my_store.py"), short_name("etcd@3.5")
+    ('my_store', 'etcd@3.5')
+    """
+    return Path(system).stem if is_file(system) else system
+
+
+def allow(file: Path) -> str:
+    """Record that the user asked to run this file. Returns the `system` of its plans."""
+    path = str(file.resolve() if file.resolve().suffix == ".py" else file.absolute())
+    if len(path.splitlines()) != 1:
+        raise PlanError(f"The name of a system's file cannot have a line break: {path!r}.")
+    if path not in _allowed_for_process():
+        os.environ[VARIABLE] = "\n".join([*_allowed_for_process(), path])
+    if path not in _allowed_for_user():
+        with contextlib.suppress(OSError):  # the run works without the list; later commands say what to do
+            _list_path().parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            with _list_path().open("ab") as listed:
+                listed.write(os.fsencode(path) + b"\n")
+    return path
+
+
+def refusal(system: str) -> str:
+    """Why a plan's `system` must not be loaded; "" if it may be."""
+    if not is_file(system) or system in _allowed_for_process() or system in _allowed_for_user():
+        return ""
+    return (
+        f"The plan's system is the file {system}, which is not loaded because you have never run it here."
+        f" If you trust it, `splitbrain run {shlex.quote(system)} --dry` allows it."
+    )
+
+
+def load(system: str) -> Any:
+    """Execute a file once, and return the system that it defines.
+
+    Raises:
+        PlanError: The file is not allowed, cannot be read, raises an exception, or does not define one system.
+    """
+    if reason := refusal(system):
+        raise PlanError(reason)
+    if system not in _loaded:
+        file = Path(system)
+        try:
+            source = file.read_bytes()
+        except OSError as error:
+            raise PlanError(f"{file}: the system's file cannot be read: {error.strerror}.") from error
+        try:
+            module = _execute(file, source)
+            _loaded[system] = _find_system(file, module)
+        except PlanError:
+            raise
+        except (Exception, SystemExit) as error:
+            raise PlanError(_describe_error(file, error)) from error
+    return _loaded[system]
+
+
+def describe_failure(error: BaseException) -> str:
+    """A sentence with the line if a loaded file raised the error or called what did; "" otherwise."""
+    names = {frame.filename for frame in traceback.extract_tb(error.__traceback__)}
+    for system in _loaded:
+        if system in names:
+            return _describe_error(Path(system), error)
+    return ""
+
+
+def _execute(file: Path, source: bytes) -> ModuleType:
+    """Run the file in a package of its own, so that both `import client` and `from . import client` work."""
+    # The folder comes last, so that a file named redis.py still imports the library of that name.
+    if str(file.parent) not in sys.path:
+        sys.path.append(str(file.parent))
+    package = ModuleType(f"system_file_{hashlib.sha256(os.fsencode(file)).hexdigest()[:12]}")
+    package.__path__ = [str(file.parent)]
+    module = ModuleType(f"{package.__name__}.{file.stem}")
+    module.__file__ = str(file)
+    module.__package__ = package.__name__
+    sys.modules[package.__name__] = package
+    sys.modules[module.__name__] = module
+    exec(compile(source, file, "exec", dont_inherit=True), vars(module))  # noqa: S102 - the user asked for it
+    return module
+
+
+def _find_system(file: Path, module: ModuleType) -> Any:
+    """The module's `SYSTEM`, or else the only class of a system that it defines."""
+    system = getattr(module, "SYSTEM", None)
+    if system is None:
+        defined = [value for value in vars(module).values() if isinstance(value, type)]
+        classes = [kind for kind in defined if kind.__module__ == module.__name__ and _is_system(kind)]
+        if not classes:
+            raise PlanError(f"{file} defines no system. `splitbrain init NAME` writes a file that does.")
+        if len(classes) > 1:
+            names = ", ".join(kind.__name__ for kind in classes)
+            choice = f"SYSTEM = {classes[-1].__name__}()"
+            raise PlanError(f"{file} defines several systems ({names}). Choose one with a line such as `{choice}`.")
+        system = classes[0]
+    if not _is_system(system):
+        raise PlanError(f"{file}: SYSTEM must be an instance of a subclass of System, not {type(system).__name__}.")
+    if isinstance(system, type):
+        system = system()
+    if not getattr(system, "name", ""):
+        system.name = file.stem
+    return system
+
+
+def _is_system(value: object) -> bool:
+    """This module lies below the class `System`, so it goes by what every system has."""
+    return hasattr(value, "operations") and hasattr(value, "wait_ready")
+
+
+def _describe_error(file: Path, error: BaseException) -> str:
+    """Name the last line of the user's own code: of the file, or of a module in its folder."""
+    place = str(file)
+    for frame in traceback.extract_tb(error.__traceback__):
+        if Path(frame.filename).parent == file.parent:
+            place = f"{frame.filename}, line {frame.lineno}"
+    message = str(error)
+    if isinstance(error, SyntaxError) and error.filename:
+        place = f"{error.filename}, line {error.lineno}"
+        message = error.msg
+    return f"{place}: {type(error).__name__}: {message}".rstrip(" :.") + "."
+
+
+def _allowed_for_process() -> list[str]:
+    return os.environ.get(VARIABLE, "").splitlines()
+
+
+def _allowed_for_user() -> list[str]:
+    try:
+        return os.fsdecode(_list_path().read_bytes()).splitlines()
+    except OSError:
+        return []
+
+
+def _list_path() -> Path:
+    """Never a relative path: the current folder may be someone else's."""
+    state = Path(os.environ.get("XDG_STATE_HOME", ""))
+    if not state.is_absolute():
+        state = Path(os.path.expanduser("~/.local/state"))  # noqa: PTH111 - Path raises for a user without a home
+    if not state.is_absolute():
+        raise FileNotFoundError("the user has no home folder")
+    return state / "splitbrain" / "system-files"

@@ -1,0 +1,73 @@
+"""`splitbrain demo`: show that splitbrain finds what there is to find, and nothing else."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections.abc import Sequence
+from importlib import import_module
+from typing import Final
+
+from splitbrain.harness.archive.store import default_store, latest_run, open_run
+from splitbrain.harness.base.errors import SplitbrainError
+from splitbrain.harness.history.verdict import EXIT_CODES, Outcome
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.interfaces.arguments import Parser
+
+COMMANDS: Final = {
+    "anomalies": "reproduce published anomalies of real products, on Docker",
+    "bugs": "find the bugs that are planted in the built-in store",
+}
+FAULTS: Final = "--on sim --nemesis partition --target leader --time-limit 30 --seed 11"
+RUNS: Final[tuple[tuple[str, Outcome, str], ...]] = (
+    ("quorum", "valid", "the leader is cut off again and again; a majority acknowledges"),
+    ("async", "violation", "the same faults; the leader alone acknowledges, which must fail"),
+)
+"""The way of acknowledging a write, the outcome that it must have, and a heading."""
+
+
+def build_parser() -> Parser:
+    """The parser of `splitbrain demo` without one of `COMMANDS`."""
+    lines = [f"  splitbrain demo {name:<10} {summary}" for name, summary in COMMANDS.items()]
+    parser = Parser(
+        prog="splitbrain demo",
+        usage="splitbrain demo [anomalies | bugs] [OPTIONS]",
+        description="Make two simulated runs: one is valid, and one finds a violation.",
+        epilog="\n".join(["longer demonstrations, each with its own --help:", *lines]),
+    )
+    arguments.add_store(parser)
+    return parser
+
+
+def main(argv: Sequence[str]) -> int:
+    """Make both runs, or one of `COMMANDS`; returns 0 if all came out as it should."""
+    if argv and argv[0] in COMMANDS:
+        code: int = import_module(module_of(argv[0])).main(argv[1:])
+        return code
+    parser = build_parser()
+    parser.add_argument("name", nargs="?", choices=COMMANDS, metavar="NAME", help="anomalies or bugs, see below")
+    given = parser.parse_args(argv)
+    if given.name:  # it came after --store
+        return main([given.name, "--store", str(given.store)])
+    from splitbrain.harness.cli import run
+
+    store_option = ["--store", str(given.store)] if given.store else []
+    for number, (replication, outcome, heading) in enumerate(RUNS, 1):
+        words = [*FAULTS.split(), "--replication", replication, *store_option]
+        sys.stdout.write(f"── {number} of {len(RUNS)}: {heading}\nsplitbrain run {shlex.join(words)}\n")
+        sys.stdout.flush()
+        code = run.main(words)
+        if code == 130:  # Ctrl-C ends the demonstration, not only this run
+            return code
+        if code != EXIT_CODES[outcome]:
+            raise SplitbrainError(f"The outcome of this run should have been {outcome!r}, but it exited with {code}.")
+        sys.stdout.write("\n")
+    page = open_run(latest_run(given.store or default_store())).report_path
+    sys.stdout.write("Both came out as they should: the first kept its promises, the second broke them\n")
+    sys.stdout.write(f"and was caught. The page of the second run:\n{page}\n")
+    return 0
+
+
+def module_of(command: str) -> str:
+    """The name of the module that implements one of `COMMANDS`."""
+    return f"{__package__}.{'known_anomalies' if command == 'anomalies' else command}"

@@ -1,0 +1,46 @@
+"""`splitbrain runs list`: one line for each stored run."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from splitbrain.harness.archive.store import Run, default_store, find_runs
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.output import one_line
+from splitbrain.harness.interfaces.arguments import Parser, add_store
+
+
+def build_parser() -> Parser:
+    """The parser of `splitbrain runs list`."""
+    parser = Parser(prog="splitbrain runs list", description="List the stored runs, newest last.")
+    add_store(parser)
+    return parser
+
+
+def main(argv: Sequence[str]) -> int:
+    """Print the list; returns 0."""
+    given = build_parser().parse_args(argv)
+    print_runs(given.store or default_store())
+    return 0
+
+
+def print_runs(store: Path) -> None:
+    """Print each run's directory with its outcome."""
+    folders = find_runs(store)
+    if not folders:
+        sys.stderr.write(f"There is no run in {store} yet. Make one with `splitbrain run`.\n")
+        return
+    width = max(len(str(folder)) for folder in folders)
+    for folder in folders:
+        sys.stdout.write(one_line(f"{folder!s:<{width}}  {_describe(Run(folder))}".rstrip()) + "\n")
+
+
+def _describe(run: Run) -> str:
+    try:
+        result = run.result()
+    except UsageError:
+        return "no verdict: the run was cut off; `splitbrain check` judges what was recorded"
+    size = f"{result.duration_ns / 1e9:6.1f} s {result.counts.operations:>7} ops"
+    return f"{result.outcome:<12} {size}  seed {result.plan.get('seed')}  {result.headline}"

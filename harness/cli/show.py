@@ -1,0 +1,200 @@
+"""`splitbrain show`: a stored run in the terminal's viewer, in the browser, or as text."""
+
+from __future__ import annotations
+
+import os
+import sys
+import webbrowser
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from splitbrain.harness.archive.store import default_store, find_runs, latest_run, open_run
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.cli.runs.compare import read_side
+from splitbrain.harness.cli.runs.index import write_index
+from splitbrain.harness.cli.runs.listing import print_runs
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.runs import checking, keep, overview
+from splitbrain.harness.runs.progress import progress
+
+if TYPE_CHECKING:
+    from splitbrain.reports.viewer.app import Viewer
+    from splitbrain.reports.viewer.loaded import LoadedRun
+
+FORMATS: Final = ("terminal", "details", "markdown", "junit", "json", "files")
+DESCRIPTION: Final = """Show a stored run. In a terminal, this opens a viewer with the story, the
+operations, the timeline and the logs; ? lists its keys, and q ends it. Without
+a terminal, it prints the verdict."""
+EXAMPLES: Final = """examples:
+  splitbrain show                      the latest run
+  splitbrain show --web                its page, in the browser
+  splitbrain show --format markdown    its summary, for an issue
+  splitbrain show store                all runs of a store
+  splitbrain show history.jsonl --web  the timeline of any history
+"""
+
+
+def build_parser() -> Parser:
+    """The parser of `splitbrain show`."""
+    parser = Parser(prog="splitbrain show", description=DESCRIPTION, epilog=EXAMPLES)
+    parser.add_argument(
+        "run",
+        type=Path,
+        nargs="?",
+        metavar="RUN",
+        help="a run directory, a store, or a history file (default: the latest run)",
+    )
+    how = parser.add_mutually_exclusive_group().add_argument
+    how("--web", action="store_true", help="open the page in the browser, and print where it is")
+    how(
+        "--format",
+        choices=FORMATS,
+        metavar="FORMAT",
+        help="print the verdict (terminal), with what every checker says (details), or as markdown, junit or json;"
+        " or write the run's report files again (files)",
+    )
+    arguments.add_store(parser)
+    parser.add_argument("--known", type=Path, metavar="FILE", help="findings marked as known (default: known.toml)")
+    return parser
+
+
+def main(argv: Sequence[str]) -> int:
+    """Show the run; returns 0 whatever its verdict is, or 255 if the viewer crashed."""
+    given = build_parser().parse_args(argv)
+    store = given.store or default_store()
+    path = given.run or latest_run(store)
+    if path.is_file():
+        _show_history(path, given.format, web=given.web)
+    elif not (path / "plan.json").exists() and find_runs(path):
+        return _show_store(path, given.format, given.known, web=given.web)
+    elif given.web:
+        sys.stdout.write(f"{open_page(path)}\n")
+    elif given.format or not _has_terminal():
+        _print_run(path, given.format or "terminal")
+    else:
+        return _run_viewer(make_viewer(path, store, given.known))
+    return 0
+
+
+def _has_terminal() -> bool:
+    """Whether a full-screen viewer can be drawn, and somebody can end it."""
+    return os.environ.get("TERM") != "dumb" and all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
+
+
+def _show_history(file: Path, form: str | None, *, web: bool) -> None:
+    """Write the page of a history file into the current folder."""
+    if form not in (None, "files"):
+        raise UsageError(f"{file} is a history file. Use `splitbrain check` to print its verdict.")
+    page = Path(f"{file.stem}.html")
+    checking.validate_page(page, file)
+    with progress("reading the history") as step:
+        checking.check_for_page(file, step).write_page(page, checking.CheckOptions(file))
+    if web:
+        _open_in_browser(page)
+    sys.stdout.write(f"{page}\n")
+
+
+def _show_store(store: Path, form: str | None, known: Path | None, *, web: bool) -> int:
+    if form is not None:
+        raise UsageError(f"--format is for one run, and {store} holds many: name one, such as {latest_run(store)}.")
+    if web:
+        page = write_index(store, known)
+        _open_in_browser(page)
+        sys.stdout.write(f"{page}\n")
+    elif _has_terminal():
+        return _run_viewer(make_viewer(None, store, known))
+    else:
+        print_runs(store)
+    return 0
+
+
+def _print_run(path: Path, form: str) -> None:
+    run = open_run(path)
+    result = run.result()
+    if form == "files":
+        keep.write_reports(run, result)
+        sys.stdout.write(f"{run.report_path}\n{run.path / 'junit.xml'}\n")
+        return
+    story = keep.story_of(run, result)
+    if form == "markdown":
+        from splitbrain.reports.ci.markdown import render_markdown
+
+        sys.stdout.write(render_markdown(result, story))
+    elif form == "junit":
+        from splitbrain.reports.ci.junit import render_junit
+
+        sys.stdout.write(render_junit(result, story).decode())
+    else:
+        keep.show(run, result, story, as_json=form == "json", details=form == "details")
+
+
+# ── in the browser ───────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def open_page(path: Path) -> Path:
+    """Show the page of a run directory if there is a browser; returns the page's path."""
+    run = open_run(path)
+    if not run.report_path.is_file():
+        keep.write_reports(run, run.result())
+    _open_in_browser(run.report_path)
+    return run.report_path
+
+
+def _open_in_browser(page: Path) -> None:
+    if has_browser(os.environ, sys.platform):
+        webbrowser.open(page.absolute().as_uri())
+
+
+def has_browser(environment: Mapping[str, str], platform: str) -> bool:
+    """Whether a page can be shown to somebody: never in CI, and on Linux only on a graphical desktop."""
+    if environment.get("CI", "").lower() not in ("", "0", "false"):
+        return False
+    if environment.get("BROWSER"):
+        return True
+    return platform in ("darwin", "win32") or bool(environment.get("DISPLAY") or environment.get("WAYLAND_DISPLAY"))
+
+
+# ── in the viewer ────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _run_viewer(viewer: Viewer) -> int:
+    viewer.run()
+    return 255 if viewer.return_code else 0
+
+
+def make_viewer(run: Path | None, store: Path, known: Path | None = None) -> Viewer:
+    """Read what the first screen shows.
+
+    Args:
+        run: The run to show; None for the list of all runs in the store.
+        store: The folder of run directories.
+        known: The file with marks.
+
+    Raises:
+        UsageError: There is no such run, or the store has none.
+    """
+    from splitbrain.reports.comparison import compare
+    from splitbrain.reports.viewer.app import Commands, RunScreen, RunsScreen, Viewer
+
+    commands = Commands(load_run, lambda a, b: compare(read_side(a, Path()), read_side(b, Path())), open_page)
+    if run is not None:
+        return Viewer(RunScreen(run, commands))
+    triage = overview.triage_store(store, known)
+    if not triage.records:
+        raise UsageError(f"There is no run in {store} yet. Make one with splitbrain run, or name a directory.")
+    return Viewer(RunsScreen(store, triage, commands))
+
+
+def load_run(path: Path) -> LoadedRun:
+    """Read a run directory; of very long logs, the lines around the finding."""
+    from splitbrain.reports.story import tell
+    from splitbrain.reports.viewer.loaded import LoadedRun
+
+    run = open_run(path)
+    result = run.result()
+    stored = keep.load_stored(run, result)
+    story = tell(result, stored.known)
+    decisive_ns = next((moment.time_ns for moment in story.moments if moment.decisive), None)
+    return LoadedRun(result, story, stored.known.history, stored.lines(decisive_ns or 0), stored.trouble)

@@ -1,0 +1,98 @@
+"""Prints what `splitbrain doctor` found: all environments on one screen, or the details of one."""
+
+from __future__ import annotations
+
+import textwrap
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
+
+from rich.console import Console
+from rich.text import Text
+
+from splitbrain.reports.summary import ANSWER_GLYPHS
+from splitbrain.reports.terminal.console import screen
+from splitbrain.reports.text import inert, plain
+
+if TYPE_CHECKING:
+    from splitbrain.harness.environments.doctor import Diagnosis
+
+WIDEST: Final = 100
+LABEL_MAX: Final = 24
+OVERVIEW_LINES: Final = 2
+"""The overview shortens each text to so many lines."""
+
+
+def print_overview(diagnoses: Sequence[Diagnosis], console: Console | None = None) -> None:
+    """Print for each environment whether it works, and which faults it lacks or what to do."""
+    by_environment = defaultdict(list)
+    for diagnosis in diagnoses:
+        by_environment[diagnosis.environment].append(diagnosis)
+    table = _Table(console or screen(), list(by_environment), OVERVIEW_LINES)
+    for environment, own in by_environment.items():
+        obstacles = [diagnosis for diagnosis in own if diagnosis.is_obstacle]
+        if obstacles:
+            table.add(environment, obstacles[0].detail, available=False, remedy=obstacles[0].remedy)
+            continue
+        table.add(environment, own[0].detail, available=True)
+        faults = [diagnosis for diagnosis in own if diagnosis.kind == "fault"]
+        missing = [fault.capability for fault in faults if not fault.available]
+        if faults:
+            share = f"{len(faults) - len(missing)} of {len(faults)} faults"
+            table.add_note(f"{share}; not {', '.join(missing)}" if missing else share)
+    table.console.print()
+    table.console.print("Details of one environment: splitbrain doctor NAME", highlight=False)
+
+
+def print_details(diagnoses: Sequence[Diagnosis], console: Console | None = None) -> None:
+    """Print every check of one environment. Faults share a row if the same holds for them."""
+    checks = [diagnosis for diagnosis in diagnoses if diagnosis.kind != "fault"]
+    table = _Table(console or screen(), ["faults", *(check.capability for check in checks)], lines_max=None)
+    for check in checks:
+        table.add(check.capability, check.detail, available=check.available, remedy=check.remedy)
+    alike = defaultdict(list)
+    for fault in diagnoses:
+        if fault.kind == "fault":
+            alike[fault.available, fault.detail, fault.remedy].append(fault.capability)
+    for (available, detail, remedy), names in sorted(alike.items(), key=lambda item: (not item[0][0], item[0][1])):
+        listed = ", ".join(names)
+        table.add("faults", f"{listed}: {detail}" if detail else listed, available=available, remedy=remedy)
+
+
+class _Table:
+    """Rows of a sign, a label and a text that wraps below itself."""
+
+    def __init__(self, console: Console, labels: Sequence[str], lines_max: int | None) -> None:
+        self.console = console
+        self._is_unicode = "utf" in console.encoding.lower()
+        self._label_width = min(LABEL_MAX, max(map(len, labels), default=0))
+        self._indent = " " * (self._label_width + 4)
+        self._lines_max = lines_max
+
+    def add(self, label: str, text: str, *, available: bool, remedy: str = "") -> None:
+        sign = ANSWER_GLYPHS["valid" if available else "invalid"][0 if self._is_unicode else 1]
+        lines = self._wrap(f"{sign} {inert(label, 60):<{self._label_width}}  ", text)
+        lines[0].stylize("bold green" if available else "bold red", 0, len(sign))
+        if remedy and not available:
+            lines += self._wrap(self._indent + ("→ " if self._is_unicode else "> "), remedy, "yellow")
+        self._print(lines)
+
+    def add_note(self, text: str) -> None:
+        self._print(self._wrap(self._indent, text, "dim"))
+
+    def _wrap(self, lead: str, text: str, style: str = "") -> list[Text]:
+        text = inert(text, 1000)
+        pieces = textwrap.wrap(
+            text if self._is_unicode else plain(text),
+            min(self.console.width, WIDEST),
+            initial_indent=lead,
+            subsequent_indent=self._indent,
+            break_on_hyphens=False,
+            max_lines=self._lines_max,
+            placeholder=" ...",
+        )
+        return [Text(piece.rstrip(), style) for piece in pieces or [lead]]
+
+    def _print(self, lines: Sequence[Text]) -> None:
+        for line in lines:
+            self.console.print(line, no_wrap=True, overflow="crop")
