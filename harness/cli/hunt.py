@@ -1,4 +1,4 @@
-"""`splitbrain explore`: run one plan many times in the simulation, with different faults each time."""
+"""`splitbrain hunt`: run one plan many times in the simulation, with different faults each time."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ DEFAULT_KINDS: Final = ("partition", "kill", "pause")
 
 
 def build_parser() -> Parser:
-    """The parser of `splitbrain explore`. It leaves the options of `splitbrain run` to that command's parser."""
+    """The parser of `splitbrain hunt`. It leaves the options of `splitbrain run` to that command's parser."""
     parser = Parser(
-        prog="splitbrain explore",
-        usage="splitbrain explore [PLAN] [OPTIONS] [options of splitbrain run]",
+        prog="splitbrain hunt",
+        usage="splitbrain hunt [PLAN] [OPTIONS] [options of splitbrain run]",
         description="Run one plan many times in the simulation, with different faults each time. All options of"
         " `splitbrain run` work here, too; --nemesis says which kinds of faults the system must survive.",
         epilog=_EXAMPLES,
@@ -74,7 +74,7 @@ def main(argv: Sequence[str]) -> int:
         return _explore_bugs(given, rest)
     _, parts = planning.parse(rest, {"nemesis": DEFAULT_KINDS})
     if not find_environment(parts.plan.on).is_simulated:
-        raise UsageError("splitbrain explore works in the simulation only: use --on sim.")
+        raise UsageError("splitbrain hunt works in the simulation only: use --on sim.")
     from splitbrain.reports.terminal.exploration import Grid, summary_lines
 
     grid = Grid(sys.stderr if given.json else sys.stdout)
@@ -105,7 +105,7 @@ def main(argv: Sequence[str]) -> int:
 def _explore_bugs(given: Any, rest: Sequence[str]) -> int:
     """Print how soon each planted bug was found; returns 0 if each was, and nothing else, else 1."""
     if rest:
-        raise UsageError(f"splitbrain explore --bugs decides the plan itself: leave out {rest[0]!r}.")
+        raise UsageError(f"splitbrain hunt --bugs decides the plan itself: leave out {rest[0]!r}.")
     bugs = planted_bugs.load()
     names = bugs.choose(given.bugs)
     table = Table(
@@ -143,8 +143,8 @@ def _parse_seeds(text: str) -> tuple[int, int]:
 
 
 _EXAMPLES: Final = """examples:
-  splitbrain explore plan.toml --seeds 0..999 --jobs 4
-  splitbrain explore --bug no-fencing --nodes 3 --time-limit 3 --seeds 0..99 --first
-  splitbrain explore --nodes 3 --time-limit 1 --nemesis kill,power --single-faults
-  splitbrain explore --bugs all --seeds 1..96 --jobs 2
+  splitbrain hunt plan.toml --seeds 0..999 --jobs 4
+  splitbrain hunt --bug no-fencing --nodes 3 --time-limit 3 --seeds 0..99 --first
+  splitbrain hunt --nodes 3 --time-limit 1 --nemesis kill,power --single-faults
+  splitbrain hunt --bugs all --seeds 1..96 --jobs 2
 """

@@ -154,7 +154,7 @@ def write_result(run: Run, result: Result, limit_s: float | None = None) -> tupl
             sys.stderr.write(f"The result was not stored. {error}\n")
             return slim, _call_with_limit(limit_s, story_of, run, slim)
     except TimeIsUp:
-        sys.stderr.write(f"No time was left to write the reports; splitbrain report {run.path} does it.\n")
+        sys.stderr.write(f"No time was left to write the reports; splitbrain show {run.path} --format files does it.\n")
         return slim, story_within(None, slim, None)
 
 

@@ -64,7 +64,7 @@ def play_scenario(path: Path, scenario: Scenario, system: str, on: str, store: P
 
     history, budget = read_history(run.history_path), Budget(plan.check_budget_s)
     checkers = parts.workload.checkers(plan)
-    result = judge_run(history, plan, checkers, budget, f"splitbrain scenario {path}")
+    result = judge_run(history, plan, checkers, budget, f"splitbrain run {path}")
     result, _ = keep.write_result(run, judge.verified(history, result, checkers, budget))
     run.pack_history()
     anomalies = [

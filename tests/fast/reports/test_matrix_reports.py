@@ -46,7 +46,7 @@ def table(*runs, **more):
     return Table(
         system="made",
         on="sim",
-        command="splitbrain matrix made",
+        command="splitbrain run made --matrix",
         usual=USUAL,
         guarantees=("linearizability", "durability", "read-your-writes"),
         rows=rows,

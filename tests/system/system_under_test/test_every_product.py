@@ -58,5 +58,5 @@ def test_three_days_in_a_row_test_every_product_once() -> None:
 def test_the_anomaly_is_found_and_its_control_is_valid(
     entry: Entry, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    command = ["known-anomalies", entry.name, "--controls", "1", "--store", str(tmp_path)]
+    command = ["demo", "anomalies", entry.name, "--controls", "1", "--store", str(tmp_path)]
     assert cli.main(command) == 0, "".join(capsys.readouterr())

@@ -75,21 +75,21 @@ def test_a_job_may_use_one_store_night_after_night(tmp_path: Path) -> None:
 
 
 def test_a_job_that_left_no_run_does_not_pass(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    words = ["summary", "--store", str(tmp_path / "store"), str(job(tmp_path / "a", "01T01", "kill"))]
+    words = ["runs", "summary", "--store", str(tmp_path / "store"), str(job(tmp_path / "a", "01T01", "kill"))]
     assert (main(words), main([*words, str(tmp_path / "dead")])) == (0, 2)
     assert "dead, so its job proved nothing" in capsys.readouterr().err
 
 
 def test_an_artefact_cannot_control_the_terminal(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     files = ["--store", str(tmp_path / "store"), "--known", str(tmp_path / "known.toml")]
-    main(["summary", str(job(tmp_path / "a", "01T01", "kill\x1b", "lost\x1b[2J\n::error::forged")), *files])
-    main(["known", *files])
-    main(["known", triage(index.read(tmp_path / "store")).findings[0].id, "why", *files])
+    main(["runs", "summary", str(job(tmp_path / "a", "01T01", "kill\x1b", "lost\x1b[2J\n::error::forged")), *files])
+    main(["runs", "known", *files])
+    main(["runs", "known", triage(index.read(tmp_path / "store")).findings[0].id, "why", *files])
     printed = capsys.readouterr().out
     assert printed.count("forged") == 4 and "\x1b" not in printed and "\n::" not in printed
 
 
 def test_the_page_marks_findings_in_the_file_that_the_night_read(tmp_path: Path) -> None:
     source = job(tmp_path / "a", "01T01", "kill", "lost")
-    main(["summary", str(source), "--store", str(tmp_path / "store"), "--known", "plans/known.toml"])
+    main(["runs", "summary", str(source), "--store", str(tmp_path / "store"), "--known", "plans/known.toml"])
     assert "--known plans/known.toml" in (tmp_path / "store/nights/latest.html").read_text()

@@ -43,5 +43,5 @@ def test_the_document_agrees_with_the_entries() -> None:
     results = re.compile(r"^\*\*Seen:\*\* .*$", re.MULTILINE)
     page = (ROOT / "docs" / "known-anomalies.md").read_text(encoding="utf-8")
     expected = render_document([Results(entry) for entry in ENTRIES])
-    advice = "run the anomalies, then: splitbrain known-anomalies --markdown > docs/known-anomalies.md"
+    advice = "run the anomalies, then: splitbrain demo anomalies --markdown > docs/known-anomalies.md"
     assert results.sub("", page) == results.sub("", expected), advice

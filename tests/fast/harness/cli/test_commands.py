@@ -62,9 +62,9 @@ def test_the_initial_value_can_be_given(tmp_path):
         (["check", "nowhere.jsonl"], "nowhere.jsonl"),
         (["check"], "which history?"),
         (["run", "--workload", "regster"], "Did you mean 'register'"),
-        (["report", "nowhere"], "not a run directory"),
+        (["show", "nowhere"], "not a run directory"),
         (["list", "wokloads"], "workloads"),
-        (["explore", "--jobs", "257"], "can be at most 256 processes, not '257'"),
+        (["hunt", "--jobs", "257"], "can be at most 256 processes, not '257'"),
     ],
 )
 def test_mistakes_exit_254_with_one_sentence(argv, complaint, capsys):
@@ -101,7 +101,7 @@ def test_a_history_that_was_cut_off_is_judged_and_says_so(tmp_path, capsys):
     assert json.loads(capsys.readouterr().out)["truncated"]
 
 
-@pytest.mark.parametrize("command", [[], ["run"], ["check"], ["report"], ["list"], ["doctor"], ["cleanup"]])
+@pytest.mark.parametrize("command", [[], ["run"], ["check"], ["show"], ["list"], ["doctor"], ["cleanup"]])
 def test_help_exits_0_and_goes_to_standard_output(command, capsys):
     assert main([*command, "--help"]) == 0
     assert "usage: splitbrain" in capsys.readouterr().out
@@ -209,7 +209,7 @@ def test_transactions_without_a_name_are_judged(tmp_path, capsys):
     file = save(tmp_path, dirty, "history.json")
     assert main(["check", file]) == 1
     assert "had failed" in capsys.readouterr().out
-    assert main(["convert", file, str(tmp_path / "named.jsonl")]) == 0
+    assert main(["check", file, "--convert-to", str(tmp_path / "named.jsonl")]) == 0
     assert '"f":"txn"' in (tmp_path / "named.jsonl").read_text()
 
 
@@ -360,7 +360,7 @@ def test_a_value_that_is_nested_too_deeply_is_one_sentence(tmp_path, capsys):
 def test_convert_replaces_regular_files_only(tmp_path, capsys):
     pipe = tmp_path / "pipe.edn"
     os.mkfifo(pipe)
-    assert main(["convert", save(tmp_path, GOOD), str(pipe)]) == 254
+    assert main(["check", save(tmp_path, GOOD), "--convert-to", str(pipe)]) == 254
     assert "is not a regular file" in capsys.readouterr().err and stat.S_ISFIFO(pipe.stat().st_mode)
 
 
@@ -368,7 +368,7 @@ def test_convert_writes_to_where_a_link_leads(tmp_path):
     link, target = tmp_path / "link.edn", tmp_path / "target.edn"
     link.symlink_to(target)
     for _ in range(2):  # the first time, the link leads to nothing
-        assert main(["convert", save(tmp_path, GOOD), str(link)]) == 0
+        assert main(["check", save(tmp_path, GOOD), "--convert-to", str(link)]) == 0
         assert link.is_symlink() and target.read_text().startswith("{:index 0")
 
 
@@ -384,7 +384,7 @@ def test_a_lone_surrogate_in_edn_is_refused_with_its_line(written, tmp_path, cap
 def test_a_scenario_that_is_not_utf_8_is_refused_with_its_line(tmp_path, capsys):
     file = tmp_path / "story.scenario"
     file.write_bytes(b"\ncaf\xe9\n")
-    assert main(["scenario", str(file)]) == 254
+    assert main(["run", str(file)]) == 254
     assert "line 2: there is a byte that is not UTF-8" in capsys.readouterr().err
 
 

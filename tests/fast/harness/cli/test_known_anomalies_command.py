@@ -1,4 +1,4 @@
-"""`splitbrain known-anomalies`: what counts as found and as valid, and what the next call still has to run."""
+"""`splitbrain demo anomalies`: what counts as found and as valid, and what the next call still has to run."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def play(monkeypatch: pytest.MonkeyPatch) -> Play:
             return Trial(arguments, seed, datetime.date(2026, 1, 2), 1, outcome, "", findings, "a/run")
 
         monkeypatch.setattr(running, "run_trial", run_trial)
-        code = cli.main(["known-anomalies", *options])
+        code = cli.main(["demo", "anomalies", *options])
         assert len(runs) == len(script)
         return code, runs
 
@@ -101,7 +101,7 @@ def test_results_are_shown_without_running(play: Play, option: str, capsys: pyte
 
 
 def test_a_misspelled_name_gets_a_suggestion(capsys: pytest.CaptureFixture[str]) -> None:
-    assert cli.main(["known-anomalies", "own-write"]) == 254
+    assert cli.main(["demo", "anomalies", "own-write"]) == 254
     assert "Did you mean 'own-writes'?" in capsys.readouterr().err
 
 

@@ -115,7 +115,7 @@ def test_conversion_keeps_an_explicit_null(tmp_path):
         "".join(json.dumps(event) + "\n" for event in [*operation(0, "write", None), *operation(0, "write")])
     )
     for _ in range(2):
-        assert main(["convert", str(source), str(target)]) == 0
+        assert main(["check", str(source), "--convert-to", str(target)]) == 0
         values = [json.loads(line).get("value", "none") for line in target.read_text().splitlines()[1:]]
         assert values == [None, None, "none", None]
         source = target

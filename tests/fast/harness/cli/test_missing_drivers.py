@@ -40,4 +40,4 @@ def test_all_systems_are_still_listed(capsys: pytest.CaptureFixture[str]) -> Non
 
 def test_the_product_s_faults_do_not_hide_the_others() -> None:
     assert "kill" in general_faults()
-    assert cli.main(["matrix", "leader-follower", "--dry"]) == 0
+    assert cli.main(["run", "leader-follower", "--matrix", "--dry"]) == 0

@@ -1,4 +1,4 @@
-"""`splitbrain open`, shell completion, and times with units."""
+"""`splitbrain show --web`, shell completion, and times with units."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli import main
-from splitbrain.harness.cli.browse import has_browser
+from splitbrain.harness.cli.show import has_browser
 from splitbrain.harness.interfaces import arguments
 
 

@@ -36,7 +36,7 @@ def test_links_in_it_are_replaced_and_never_followed(run: Run, tmp_path: Path) -
         (run.path / name).unlink(missing_ok=True)
         (run.path / name).symlink_to(outside / name)
     assert main(["check", str(tmp_path / "store" / "latest")]) == 1
-    assert main(["report", str(run.path)]) == 0
+    assert main(["show", str(run.path), "--format", "files"]) == 0
     assert [(outside / name).read_text() for name in names] == ["precious"] * len(names)
     assert json.loads((run.path / "verdict.json").read_text())["outcome"] == "violation"
 
@@ -68,7 +68,7 @@ def test_a_run_that_cannot_be_written_to_is_still_judged(run: Run, capsys: pytes
 
 
 def test_a_violation_whose_history_is_damaged_is_not_compared(run: Run, capsys: pytest.CaptureFixture[str]) -> None:
-    command = ["compare", str(run.path), str(run.path)]
+    command = ["runs", "compare", str(run.path), str(run.path)]
     assert main(command) == 0
     run.history_path.write_text("damaged\n" + LOST)
     assert main(command) == 254
@@ -89,20 +89,20 @@ def test_the_page_shows_nothing_from_behind_a_link(name: str, run: Run, tmp_path
     sizes = dict.fromkeys(("operations", "faults", "clients", "nodes"), 987)
     content = json.dumps({"versions": {"password": "precious"}, "before": sizes, "after": sizes})
     (run.path / name).unlink(missing_ok=True)
-    assert main(["report", str(run.path)]) == 0
+    assert main(["show", str(run.path), "--format", "files"]) == 0
     original = run.report_path.read_bytes()
     (tmp_path / "private.json").write_text(content)
     (run.path / name).symlink_to(tmp_path / "private.json")
-    assert main(["report", str(run.path)]) == 0
+    assert main(["show", str(run.path), "--format", "files"]) == 0
     assert run.report_path.read_bytes() == original
 
 
 def test_a_report_does_not_read_logs_through_a_linked_folder(run: Run, tmp_path: Path) -> None:
     run.log("history", clock_ns=0)
-    assert main(["report", str(run.path)]) == 0
+    assert main(["show", str(run.path), "--format", "files"]) == 0
     original = run.report_path.read_bytes()
     (tmp_path / "private" / "n1").mkdir(parents=True)
     (tmp_path / "private" / "n1" / "server.log").write_text("1.5 precious\n")
     (run.path / "nodes").symlink_to(tmp_path / "private")
-    assert main(["report", str(run.path)]) == 0
+    assert main(["show", str(run.path), "--format", "files"]) == 0
     assert run.report_path.read_bytes() == original

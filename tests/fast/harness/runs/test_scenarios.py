@@ -18,7 +18,7 @@ def test_there_are_five_scenarios():
 
 @pytest.mark.parametrize("path", SCENARIOS, ids=lambda path: path.stem)
 def test_an_example_scenario_meets_its_expectations(path, tmp_path, capsys):
-    assert main(["scenario", str(path), "--store", str(tmp_path), "--json"]) == 0
+    assert main(["run", str(path), "--store", str(tmp_path), "--json"]) == 0
     (report,) = json.loads(capsys.readouterr().out)
     assert report["as_told"] and report["surprises"] == []
     assert len(report["steps"]) >= 10
@@ -30,7 +30,7 @@ def run_edited(tmp_path, capsys, old, new):
     text = next(scenario for scenario in SCENARIOS if scenario.stem == "stale-read").read_text()
     assert old in text
     path.write_text(text.replace(old, new))
-    code = main(["scenario", str(path), "--store", str(tmp_path / "store"), "--json"])
+    code = main(["run", str(path), "--store", str(tmp_path / "store"), "--json"])
     return code, json.loads(capsys.readouterr().out)[0]
 
 
@@ -53,9 +53,9 @@ def test_a_step_waits_for_an_acknowledgement(tmp_path, capsys):
         "meanwhile write x=1 by alice on A -> done\nwhen A has acknowledged, cut A from all\n"
         "read x by bob on A -> refused\nexpect nothing broken\n"
     )
-    assert main(["scenario", str(path), "--store", str(tmp_path), "--json"]) == 0, capsys.readouterr().out
+    assert main(["run", str(path), "--store", str(tmp_path), "--json"]) == 0, capsys.readouterr().out
 
 
 def test_an_unreadable_scenario_is_refused(tmp_path, capsys):
-    assert main(["scenario", str(tmp_path / "no.txt")]) == 254
+    assert main(["run", str(tmp_path / "no.txt")]) == 254
     assert "cannot be read" in capsys.readouterr().err

@@ -80,7 +80,7 @@ leader-follower / register on sim   seed 8842   41.3 s   5 operations
  state   When line 2 begins, k17 can only be 3.
  checker linearizability; weakest known broken: linearizability
  found   1 contradiction between answers, answered by a node that was cut off
- next    splitbrain open run  the page    splitbrain shrink run  smaller
+ next    splitbrain show run --web  the page    splitbrain shrink run  smaller
  again   splitbrain replay run    splitbrain check run
 """
     )
@@ -223,7 +223,7 @@ def test_a_reader_that_went_away_is_no_error(tmp_path: Path, monkeypatch: pytest
 
 @dataclass(frozen=True)
 class FakeFinding:
-    """Has the fields of `harness.environments.doctor.Finding`."""
+    """Has the fields of `harness.environments.doctor.Diagnosis`."""
 
     environment: str
     capability: str

@@ -56,7 +56,20 @@ def test_runs_use_the_world_of_their_setting():
 
 
 def test_the_command_searches_stores_and_says_what_it_found(tmp_path, capsys):
-    words = ["bugs", "--only", "cas-outside-log", "--searches", "2", "--limit", "5", "--correct", "2", "--jobs", "1"]
+    words = [
+        "demo",
+        "bugs",
+        "--only",
+        "cas-outside-log",
+        "--searches",
+        "2",
+        "--limit",
+        "5",
+        "--correct",
+        "2",
+        "--jobs",
+        "1",
+    ]
     assert main([*words, "--store", str(tmp_path), "--json"]) == 0
     report = json.loads(capsys.readouterr().out)
     assert [bug["name"] for bug in report["bugs"]] == ["cas-outside-log"]
@@ -67,9 +80,9 @@ def test_the_command_searches_stores_and_says_what_it_found(tmp_path, capsys):
 
 
 def test_the_command_lists_the_bugs_and_refuses_one_that_is_not_planted(capsys):
-    assert main(["bugs", "--list"]) == 0
+    assert main(["demo", "bugs", "--list"]) == 0
     assert [line for line in capsys.readouterr().out.splitlines() if not line.startswith(" ")] == list(BUGS)
-    assert main(["bugs", "--only", "no-fence"]) == 254
+    assert main(["demo", "bugs", "--only", "no-fence"]) == 254
     assert "no-fencing" in capsys.readouterr().err
 
 

@@ -1,4 +1,4 @@
-"""The command `splitbrain matrix`, end to end on small tables."""
+"""The command `splitbrain run --matrix`, end to end on small tables."""
 
 import json
 
@@ -18,7 +18,7 @@ def matrix(tmp_path, capsys):
 
     def run(*words):
         capsys.readouterr()
-        code = main(["matrix", "leader-follower", *FEW, *words, "--store", str(tmp_path / "store"), "--json"])
+        code = main(["run", "leader-follower", "--matrix", *FEW, *words, "--store", str(tmp_path / "store"), "--json"])
         return code, json.loads(capsys.readouterr().out)
 
     return run
@@ -73,7 +73,7 @@ def test_the_table_is_the_same_over_several_processes(matrix) -> None:
 
 def test_an_interrupted_table_is_not_reported_as_complete(matrix, monkeypatch, capsys, tmp_path) -> None:
     monkeypatch.setattr(Controller, "execute", lambda self: setattr(self, "interrupted", 1))
-    words = ["matrix", "leader-follower", *FEW, "--store", str(tmp_path / "store")]
+    words = ["run", "leader-follower", "--matrix", *FEW, "--store", str(tmp_path / "store")]
     assert main(words) == 130
     captured = capsys.readouterr()
     assert (captured.out, captured.err) == ("", "splitbrain: Interrupted.\n")
@@ -81,7 +81,7 @@ def test_an_interrupted_table_is_not_reported_as_complete(matrix, monkeypatch, c
 
 
 def test_a_dry_table_runs_nothing(tmp_path, capsys) -> None:
-    assert main(["matrix", "leader-follower", "--dry", "--store", str(tmp_path / "store")]) == 0
+    assert main(["run", "leader-follower", "--matrix", "--dry", "--store", str(tmp_path / "store")]) == 0
     out = capsys.readouterr().out
     assert "quorum with the leader cut off" in out and "holds" in out
     assert not (tmp_path / "store").exists()
@@ -97,5 +97,5 @@ def test_a_dry_table_runs_nothing(tmp_path, capsys) -> None:
     ],
 )
 def test_bad_arguments_get_one_sentence(words, message, capsys) -> None:
-    assert main(["matrix", *words]) == 254
+    assert main(["run", "--matrix", *words]) == 254
     assert message in capsys.readouterr().err

@@ -1,4 +1,4 @@
-"""`splitbrain known-anomalies`: what counts as found and as valid, and what the next call still has to run.
+"""`splitbrain demo anomalies`: what counts as found and as valid, and what the next call still has to run.
 
 These tests start a process, open a socket or take long; the others are in tests/fast.
 """
@@ -24,7 +24,7 @@ def one_entry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_real_runs_find_an_anomaly_of_the_practice_store(capsys: pytest.CaptureFixture[str]) -> None:
     common = "--workload session --nemesis none --time-limit 2"
     write_entry(f"{common} --replication async --read follower", f"{common} --read session")
-    assert cli.main(["known-anomalies", "--controls", "1"]) == 0
+    assert cli.main(["demo", "anomalies", "--controls", "1"]) == 0
     assert "missed the client's own write" in capsys.readouterr().out
 
 
@@ -33,6 +33,6 @@ def test_a_missing_engine_uses_up_no_attempt(
 ) -> None:
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")
     write_entry("--system etcd")
-    assert cli.main(["known-anomalies"]) == 255
+    assert cli.main(["demo", "anomalies"]) == 255
     assert "Docker" in capsys.readouterr().out
     assert not Path("store/known-anomalies/own-writes.json").exists()

@@ -1,4 +1,4 @@
-"""`splitbrain open`, shell completion, and times with units.
+"""`splitbrain show --web`, shell completion, and times with units.
 
 These tests start a process, open a socket or take long; the others are in tests/fast.
 """
@@ -35,11 +35,11 @@ def test_open_prints_the_path_and_starts_a_browser_except_in_ci(
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("BROWSER", "any")
     (latest_run / "report.html").unlink()
-    assert main(["open"]) == 0
+    assert main(["show", "--web"]) == 0
     assert capsys.readouterr().out == f"{latest_run / 'report.html'}\n"
     assert opened == [(latest_run / "report.html").as_uri()] and (latest_run / "report.html").is_file()
     monkeypatch.setenv("CI", "true")
-    assert main(["open", str(latest_run)]) == 0
+    assert main(["show", "--web", str(latest_run)]) == 0
     assert len(opened) == 1
 
 
@@ -47,7 +47,7 @@ def test_open_prints_the_path_and_starts_a_browser_except_in_ci(
 def test_a_completion_script_lists_every_command_and_has_valid_syntax(
     shell: str, capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
-    assert main(["completion", shell]) == 0
+    assert main(["--completion", shell]) == 0
     script = capsys.readouterr().out
     assert all(command in script for command in COMMANDS)
     assert "replication" in script and "quorum" in script
@@ -57,7 +57,7 @@ def test_a_completion_script_lists_every_command_and_has_valid_syntax(
 
 
 def test_bash_completes_the_values_of_an_option(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
-    main(["completion", "bash"])
+    main(["--completion", "bash"])
     (tmp_path / "script").write_text(capsys.readouterr().out)
     program = (
         'source "$1"; COMP_WORDS=(splitbrain run --replication ""); COMP_CWORD=3;'

@@ -15,7 +15,7 @@ from splitbrain.harness.archive import index
 from splitbrain.harness.archive.marks import read_marks
 from splitbrain.harness.archive.record import Configuration, Found, Record
 from splitbrain.harness.cli import main
-from splitbrain.harness.cli.serve import make_server
+from splitbrain.harness.cli.runs.serve import make_server
 
 
 @pytest.fixture
@@ -90,15 +90,15 @@ def test_the_page_of_a_run_cannot_read_the_token(port: int) -> None:
 
 def test_findings_are_listed_and_marked_on_the_command_line(store: Path, capsys: pytest.CaptureFixture[str]) -> None:
     files = ["--store", str(store), "--known", str(store.parent / "known.toml")]
-    assert main(["known", *files]) == 0
+    assert main(["runs", "known", *files]) == 0
     name, state = capsys.readouterr().out.split()[:2]
     assert state == "new"
-    assert main(["known", "00000000", "why", *files]) == main(["known", name, *files]) == 254
-    assert main(["known", name, "until 2.0", *files]) == 0
+    assert main(["runs", "known", "00000000", "why", *files]) == main(["runs", "known", name, *files]) == 254
+    assert main(["runs", "known", name, "until 2.0", *files]) == 0
     capsys.readouterr()
-    main(["known", *files])
+    main(["runs", "known", *files])
     assert capsys.readouterr().out.split()[:2] == [name, "known"]
-    assert main(["index", *files]) == 0
+    assert main(["runs", "index", *files]) == 0
     assert (
         "until" not in (page := (store / "index.html").read_text(encoding="utf-8")) and "Nothing needs a look" in page
     )
@@ -113,5 +113,5 @@ def test_malformed_requests_get_an_answer(port: int) -> None:
 
 
 def test_a_misspelt_store_is_not_taken_for_a_clean_one(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    main(["known", "--store", str(tmp_path / "stroe")])
+    main(["runs", "known", "--store", str(tmp_path / "stroe")])
     assert "no findings in 0 runs" in capsys.readouterr().err

@@ -45,7 +45,7 @@ class FakeEngine:
         return SimpleNamespace(id="sha256:1")
 
 
-def examine(monkeypatch: pytest.MonkeyPatch, engine: FakeEngine) -> dict[str, doctor.Finding]:
+def examine(monkeypatch: pytest.MonkeyPatch, engine: FakeEngine) -> dict[str, doctor.Diagnosis]:
     @contextmanager
     def connect(timeout_s: float) -> Iterator[FakeEngine]:
         yield engine
@@ -86,7 +86,7 @@ def test_ssh_without_machines_says_how_to_name_them() -> None:
 def test_no_engine_is_one_finding_with_its_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_HOST", "unix:///nowhere")
     assert doctor.examine_docker() == [
-        doctor.Finding(
+        doctor.Diagnosis(
             "docker",
             "engine",
             False,

@@ -29,7 +29,7 @@ def test_check_writes_a_page_beside_its_verdict(tmp_path, capsys):
 def test_report_writes_the_page_of_a_history_file(content, headline, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     Path("mine.jsonl").write_text(content)
-    assert main(["report", "mine.jsonl"]) == 0
+    assert main(["show", "mine.jsonl"]) == 0
     assert capsys.readouterr().out == "mine.html\n"
     text = Path("mine.html").read_text(encoding="utf-8")
     assert f"{headline}</h1>" in text and 'id="columns"' in text

@@ -1,4 +1,4 @@
-"""`splitbrain view`, driven by keys on a headless terminal."""
+"""`splitbrain show`, driven by keys on a headless terminal."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from textual.events import Key
 
 from splitbrain.harness.cli import main
-from splitbrain.harness.cli.view import load_run, make_viewer
+from splitbrain.harness.cli.show import load_run, make_viewer
 from splitbrain.reports.viewer.app import Viewer
 from tests.support.made_runs import result_of, stale_anomaly, stale_history, write_run
 

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.docker
 
 
 def test_the_store_keeps_its_promises_on_containers(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    words = ["matrix", "leader-follower", "--on", "docker", "--time-limit", "5"]
+    words = ["run", "leader-follower", "--matrix", "--on", "docker", "--time-limit", "5"]
     code = main([*words, "--store", str(tmp_path / "store"), "--json"])
     table = json.loads(capsys.readouterr().out)
     states = {

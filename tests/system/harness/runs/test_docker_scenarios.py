@@ -17,7 +17,7 @@ SCENARIOS = sorted((ROOT / "examples" / "scenarios").glob("*.txt"))
 
 
 def play(path: Path, on: str, store: Path, capsys: pytest.CaptureFixture[str]) -> dict[str, Any]:
-    code = main(["scenario", str(path), "--on", on, "--store", str(store), "--json"])
+    code = main(["run", str(path), "--on", on, "--store", str(store), "--json"])
     (result,) = json.loads(capsys.readouterr().out)
     assert code == 0, result["surprises"]
     return dict(result)
@@ -39,7 +39,7 @@ def test_a_story_that_containers_cannot_play_is_refused_in_a_sentence(
 ) -> None:
     path = tmp_path / "story.txt"
     path.write_text("The power goes\ncall the leader A\npower off A\nstart A\nexpect nothing broken\n")
-    assert main(["scenario", str(path), "--on", "docker", "--store", str(tmp_path)]) == 254
+    assert main(["run", str(path), "--on", "docker", "--store", str(tmp_path)]) == 254
     stderr = capsys.readouterr().err
     assert "line 3: 'power off A' cannot be played" in stderr and "--disk loop" in stderr and "Traceback" not in stderr
     assert not (tmp_path / "leader-follower-register").exists()

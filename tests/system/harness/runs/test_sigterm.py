@@ -79,7 +79,7 @@ def test_a_recorded_violation_is_still_reported(tmp_path: Path) -> None:
 @pytest.mark.docker
 def test_a_story_on_containers_is_taken_down(tmp_path: Path) -> None:
     story = ROOT / "examples" / "scenarios" / "zombie-leader.txt"
-    words = [*RUN[:3], "scenario", str(story), "--on", "docker", "--store", str(tmp_path / "store")]
+    words = [*RUN[:3], "run", str(story), "--on", "docker", "--store", str(tmp_path / "store")]
     with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as playing:
         while not (runs := list(tmp_path.glob("store/*/2*"))) or not made_by(runs[0].name):
             assert playing.poll() is None, "it ended before"

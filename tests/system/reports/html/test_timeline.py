@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.cli import main
-from splitbrain.harness.cli.view import load_run
+from splitbrain.harness.cli.show import load_run
 from splitbrain.reports.viewer.filters import select_operations
 from tests.support.browser import FAULTS_Y, LANES_Y, OPERATIONS, STORY_AT_S, page_of
 from tests.support.made_runs import MS, Anomaly, History, busy_history, result_of

@@ -81,7 +81,7 @@ def test_a_kept_branch_is_replayed_in_another_process(findings, tmp_path):
 
 
 def test_branches_are_counted_apart_from_the_runs(tmp_path, capsys):
-    command = "explore --nodes 3 --time-limit 1 --nemesis kill --heartbeat-ms 20 --election-timeout-ms 100"
+    command = "hunt --nodes 3 --time-limit 1 --nemesis kill --heartbeat-ms 20 --election-timeout-ms 100"
     assert main([*command.split(), "--seeds", "1..2", "--branch", "1", "--json", "--store", str(tmp_path)]) == 0
     report = msgspec.json.decode(capsys.readouterr().out)
     assert report["runs"] == 2 and 1 <= report["branches"] <= 6 and report["branches_failed"] == 0

@@ -1,4 +1,4 @@
-"""`splitbrain explore` on the store: equal arguments, equal findings; failures are kept; every use of a disk is hit."""
+"""`splitbrain hunt` on the store: equal arguments, equal findings; failures are kept; every use of a disk is hit."""
 
 import json
 import re
@@ -21,7 +21,7 @@ from splitbrain.harness.shrink import edits
 from splitbrain.harness.testing import plan_from
 
 SHORT = "--nodes 3 --time-limit 0.8 --quiet-period 0.4 -c 3 --rate 80 --heartbeat-ms 20 --election-timeout-ms 100"
-BUGGY = f"explore {SHORT} --wait-ms 300 --bug read-without-confirmation --nemesis partition --seeds 0..7 --json"
+BUGGY = f"hunt {SHORT} --wait-ms 300 --bug read-without-confirmation --nemesis partition --seeds 0..7 --json"
 COMMAND = "import sys; from splitbrain.harness.cli import main; sys.exit(main())"
 
 
@@ -55,7 +55,7 @@ def test_single_faults_hit_every_use_of_every_disk(tmp_path, capsys):
     words = SHORT.replace("--time-limit 0.8", "--time-limit 0.06")
     plan = plan_from({"nodes": 3, "time_limit_s": 0.06, "rate": 80.0, "concurrency": 3})
     assert {boundary.event for boundary in find_boundaries(plan)} >= {"append", "sync", "send", "sent"}
-    command = f"explore {words} --nemesis power --single-faults --seed 3 --json --store {tmp_path}"
+    command = f"hunt {words} --nemesis power --single-faults --seed 3 --json --store {tmp_path}"
     code = main([*command.split(), "--seeds", "0..5"])
     captured = capsys.readouterr()
     report = json.loads(captured.out)
@@ -68,7 +68,7 @@ def test_single_faults_hit_every_use_of_every_disk(tmp_path, capsys):
 
 def test_an_exploration_in_which_nothing_was_tested_does_not_pass(tmp_path, capsys):
     """All nodes are down from the beginning to the end."""
-    words = f"explore {SHORT} --seeds 0..1 --json --store {tmp_path}"
+    words = f"hunt {SHORT} --seeds 0..1 --json --store {tmp_path}"
     plan = tmp_path / "plan.toml"
     plan.write_text("[[faults]]\nkind = 'kill'\nat_s = 0.001\ntarget = 'all'\n")
     assert main([*words.split(), str(plan)]) == 2
@@ -76,7 +76,7 @@ def test_an_exploration_in_which_nothing_was_tested_does_not_pass(tmp_path, caps
 
 
 def test_pairs_of_faults_fill_the_remaining_runs_with_any_number_of_jobs(tmp_path, capsys):
-    words = f"explore {SHORT.replace('--time-limit 0.8', '--time-limit 0.01')} --nemesis kill --single-faults --seed 3"
+    words = f"hunt {SHORT.replace('--time-limit 0.8', '--time-limit 0.01')} --nemesis kill --single-faults --seed 3"
     reports = []
     for jobs in ("1", "2"):
         code = main([*words.split(), "--seeds", "0..51", "--jobs", jobs, "--json", "--store", str(tmp_path / jobs)])
@@ -160,7 +160,7 @@ def test_a_dask_cluster_finds_what_one_process_finds(dask_cluster, tmp_path, cap
 
 
 def test_planted_bugs_are_found_by_exploring_and_the_correct_store_shows_none(tmp_path, capsys):
-    words = "explore --bugs read-without-confirmation --seeds 1..6 --json"
+    words = "hunt --bugs read-without-confirmation --seeds 1..6 --json"
     code = main([*words.split(), "--store", str(tmp_path)])
     bug, control = json.loads(capsys.readouterr().out)
     assert code == 0 and (bug["bug"], control["bug"]) == ("read-without-confirmation", "")
@@ -169,7 +169,7 @@ def test_planted_bugs_are_found_by_exploring_and_the_correct_store_shows_none(tm
 
 
 def test_an_unreachable_dask_cluster_is_a_usage_error(tmp_path):
-    done = explore_on_dask("127.0.0.1:9", "explore --seeds 1", tmp_path)
+    done = explore_on_dask("127.0.0.1:9", "hunt --seeds 1", tmp_path)
     assert done.returncode == 254
     assert "no Dask scheduler answers at 127.0.0.1:9" in done.stderr
 
@@ -187,6 +187,6 @@ def test_an_unreachable_dask_cluster_is_a_usage_error(tmp_path):
     ],
 )
 def test_bad_arguments_get_one_sentence(words, message, tmp_path, capsys):
-    assert main(["explore", *words.split(), "--store", str(tmp_path)]) == 254
+    assert main(["hunt", *words.split(), "--store", str(tmp_path)]) == 254
     error = capsys.readouterr().err
     assert message in error and "Traceback" not in error

@@ -15,7 +15,7 @@ from splitbrain.harness.cli import main
 
 pytestmark = pytest.mark.real_time
 
-EXPLORE = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())", "explore"]
+EXPLORE = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())", "hunt"]
 EXPLORE += ["--nodes", "3", "--time-limit", "0.3", "--nemesis", "kill", "--seeds", "0..99999", "--jobs", "2"]
 TIMEOUT_S = 60
 
