@@ -109,7 +109,7 @@ class Galera(family.MysqlClients):
         while members.formed and deadline_s - loop.time() > 2 * SELF_HEALING_S:
             with suppress(SetupError):
                 return await super().wait_ready(cluster, options, SELF_HEALING_S)
-            await self._check_servers(cluster)
+            await self.check_servers(cluster)
             if not any(status.term for status in (await self.statuses(members)).values()):
                 await bootstrap(members)
                 break

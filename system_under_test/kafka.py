@@ -90,7 +90,7 @@ RUN set -ef; cd /tmp/rehearsal; {java} {" ".join(FORMAT)} server.properties; \\
     return dataclasses.replace(jars, dockerfile=jars.dockerfile + rehearsal, files=files)
 
 
-class Kafka(sb.Product):
+class Kafka(sb.System):
     summary = "replicated logs of messages, in KRaft mode"
     name, version, image = "kafka", "4.1.0", "apache/kafka:{version}"
     versions = {version: recipe(version)}

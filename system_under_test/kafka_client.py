@@ -20,10 +20,10 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 from splitbrain.harness import products as sb
+from splitbrain.harness.base.calls import call
 from splitbrain.harness.base.clock import monotonic_ns
 from splitbrain.harness.history.infer_model import KAFKA_KEYS
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.products.threads import call
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.system_under_test.kafka_metadata import TOPIC
 

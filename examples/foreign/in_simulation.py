@@ -13,9 +13,10 @@ from resp_client import RespClient
 
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.interfaces.protocols import LinkShape
+from splitbrain.harness.interfaces.system import System
 
 
-class Resp:
+class Resp(System):
     """What the simulation needs to know of a system: its port, and what to run on a node."""
 
     name = "resp"

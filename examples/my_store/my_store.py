@@ -10,6 +10,8 @@ One request per line, as JSON: {"f": "read", "key": "x"}, {"f": "write", "key": 
 import asyncio
 import json
 
+from splitbrain.harness.products import System
+
 LEADER = "n1"
 
 
@@ -72,7 +74,7 @@ class Client:
         pass
 
 
-class MyStore:
+class MyStore(System):
     """What splitbrain needs to know of it: how to start a node, how to talk to it, when it is ready."""
 
     name, port, options, operations = "my-store", 7000, (), frozenset({"read", "write"})

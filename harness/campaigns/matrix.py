@@ -19,7 +19,6 @@ from splitbrain.harness.interfaces.matrix import (
     Cell,
     Narrowed,
     Promises,
-    Promising,
     Row,
     RunReport,
     Shown,
@@ -30,6 +29,7 @@ from splitbrain.harness.interfaces.matrix import (
 )
 from splitbrain.harness.interfaces.options import named_apart
 from splitbrain.harness.interfaces.protocols import Simulated, Tunable
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.runs.suites import judged_guarantees
 
@@ -86,10 +86,10 @@ class MatrixRunner:
 
     def __init__(self, options: TableOptions, command: str) -> None:
         system = registry.load("systems", options.system)
-        if not isinstance(system, Promising):
+        if system.promises is None:
             raise UsageError(f"The system {options.system!r} does not say what it promises.")
         self.options, self.command = options, command
-        self.on = options.on or (Plan().on if isinstance(system, Simulated) else getattr(system, "on", Plan().on))
+        self.on = options.on or (Plan().on if isinstance(system, Simulated) else system.on)
         environment_kind = find_environment(self.on)
         environment = environment_kind(options.seed, None)
         self.is_simulated = environment_kind.is_simulated
@@ -181,9 +181,9 @@ def _searchable(cell: Cell) -> str:
     return f"{cell.name} | {cell.described({})} | {cell.format_faults()} | {cell.workload}"
 
 
-def _base_settings(system: Any) -> dict[str, Any]:
+def _base_settings(system: System) -> dict[str, Any]:
     """Return `BASE` with a product's defaults. One that needs slower faults gets the timing of `splitbrain run`."""
-    defaults = getattr(system, "defaults", {})
+    defaults = system.defaults
     is_slow = any(name in defaults for name in TIMING)
     base = {name: value for name, value in BASE.items() if not (is_slow and name in TIMING)}
     return base | {name: value for name, value in defaults.items() if name not in CHOSEN_BY_ROW}

@@ -6,8 +6,6 @@ simulated = EnvironmentKind(
     "The real server code in one process, on simulated network, disks and clocks, decided by the seed.",
     f"{__package__}.simulation.environment:SimEnvironment",
     takes=("seed",),
-    system_type="splitbrain.harness.interfaces.protocols:Simulated",
-    unsuitable="cannot run in the simulation",
     examine=f"{__package__}.doctor:examine_simulation",
     is_simulated=True,
 )
@@ -15,24 +13,18 @@ docker = EnvironmentKind(
     "Containers on a private network, provisioned with the Docker SDK and controlled over SSH.",
     f"{__package__}.docker.environment:DockerEnvironment",
     takes=("base_image",),
-    system_type="splitbrain.harness.products.product:Product",
-    unsuitable="has no image for containers",
     examine=f"{__package__}.doctor:examine_docker",
     clean=f"{__package__}.cleaning:clean_docker",
 )
 local = EnvironmentKind(
     "Plain processes of this machine, with network namespaces where the kernel allows.",
     f"{__package__}.local.environment:LocalEnvironment",
-    system_type="splitbrain.harness.interfaces.protocols:Launchable",
-    unsuitable="does not run as a plain process",
     examine=f"{__package__}.doctor:examine_local",
     clean=f"{__package__}.cleaning:clean_local",
 )
 ssh = EnvironmentKind(
     "Your own machines, reached with your SSH keys.",
     f"{__package__}.ssh.environment:SshEnvironment",
-    system_type="splitbrain.harness.interfaces.protocols:Installable",
-    unsuitable="cannot be installed over SSH",
     examine=f"{__package__}.doctor:examine_machines",
     clean=f"{__package__}.cleaning:clean_remote",
     is_remote=True,

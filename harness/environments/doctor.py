@@ -23,8 +23,8 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 import msgspec
 
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.interfaces.environment_kind import all_environments, find_environment
-from splitbrain.harness.interfaces.protocols import Environment, Tunable
+from splitbrain.harness.interfaces.environment_kind import Environment, all_environments, find_environment
+from splitbrain.harness.interfaces.protocols import Tunable
 
 if TYPE_CHECKING:
     from docker import DockerClient

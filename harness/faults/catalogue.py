@@ -19,6 +19,7 @@ from splitbrain.harness.faults.fault import INTERFACES, FaultKind
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import validate
 from splitbrain.harness.interfaces.protocols import ChangesMembers
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 
 NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
@@ -100,7 +101,7 @@ def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = 
             raise PlanError("A single node cannot be cut off from others, so partition cannot be injected.")
 
 
-def system_faults(system: object) -> frozenset[str]:
+def system_faults(system: System) -> frozenset[str]:
     """The entries of `FaultKind.needs` that a system satisfies."""
-    own = frozenset({f"system {system.name}"} if hasattr(system, "name") else ())
+    own = frozenset({f"system {system.name}"})
     return own | {"membership"} if isinstance(system, ChangesMembers) else own

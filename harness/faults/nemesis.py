@@ -21,7 +21,8 @@ from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.interfaces.product_protocol import GoesOffline
-from splitbrain.harness.interfaces.protocols import Cluster, System, TellsSituation
+from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import THERE, PlannedFault
 from splitbrain.harness.randomness.streams import Streams
@@ -194,11 +195,5 @@ def lifting_order(kind: FaultKind) -> tuple[bool, bool, bool, bool]:
 
 
 def situation_of(system: System, cluster: Cluster) -> Look:
-    """Return a function that queries the system's situation, or only its leader if it reports no more."""
-
-    async def ask() -> Situation:
-        if isinstance(system, TellsSituation):
-            return await system.situation(cluster)
-        return Situation(await system.leader(cluster))
-
-    return ask
+    """Return a function that asks the system who leads the cluster."""
+    return lambda: system.situation(cluster)

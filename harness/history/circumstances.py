@@ -14,8 +14,8 @@ The phase is the first of these that applies:
 
 A circumstance is (kind of fault, role, phase). A fault counts once for each role that it hit, and only if it is proven.
 
-Limits: this is what the reachable nodes reported just before the fault took effect. Only systems that implement
-`harness.interfaces.protocols.TellsSituation` have the phase "catching up".
+Limits: this is what the reachable nodes reported just before the fault took effect. Only systems with
+their own `System.situation` have the phase "catching up".
 """
 
 from __future__ import annotations

@@ -12,16 +12,47 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.interfaces.protocols import Simulated
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    import asyncio
+    from collections.abc import Mapping, Sequence
+    from contextlib import AbstractAsyncContextManager
 
-    from splitbrain.harness.interfaces.protocols import Environment, Option
+    from splitbrain.harness.interfaces.protocols import Cluster, Option
+    from splitbrain.harness.interfaces.system import System
     from splitbrain.harness.plan import Setting
+
+
+class Environment(Protocol):
+    """A place where nodes run."""
+
+    @property
+    def name(self) -> str:
+        """The name of its entry point."""
+
+    @property
+    def faults(self) -> frozenset[str]:
+        """Its fault interfaces ("net", "processes", "clocks", "disks") and their names in CAPABILITIES."""
+
+    def new_event_loop(self) -> asyncio.AbstractEventLoop:
+        """The loop on which cluster, clients, interpreter and nemesis of one run all live."""
+
+    def cluster(
+        self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
+    ) -> AbstractAsyncContextManager[Cluster]:
+        """Start `system` on the named `nodes` on entry; remove everything on exit, in reverse, also after a failure.
+
+        `options` has the system's and the environment's options by name. `run_id` labels what is created.
+        Raises InfrastructureError with what could not be provisioned and what to do about it.
+        """
+
+    def now_ns(self) -> int:
+        """Monotonic nanoseconds on this environment's clock (virtual on `sim`)."""
 
 
 @dataclass(frozen=True)
@@ -49,10 +80,8 @@ class EnvironmentKind:
 
     Attributes:
         summary: One sentence for `splitbrain list`.
-        implementation: The class that implements `harness.interfaces.protocols.Environment`.
+        implementation: The class that implements `Environment`.
         takes: The arguments of its constructor.
-        system_type: The class or protocol that a system must implement to run here.
-        unsuitable: What to say about any other system, after its name.
         examine: A function from the options to the diagnoses of `splitbrain doctor`; "" if there is none.
         clean: A function for `splitbrain cleanup`; "" if there is none. It takes a `CleanupRequest`, removes what
             killed runs left, and yields a sentence for each thing.
@@ -64,8 +93,6 @@ class EnvironmentKind:
     summary: str
     implementation: str
     takes: tuple[Literal["seed", "base_image"], ...] = ()
-    system_type: str = "builtins:object"
-    unsuitable: str = "cannot run in this environment"
     examine: str = ""
     clean: str = ""
     is_simulated: bool = False
@@ -82,8 +109,13 @@ class EnvironmentKind:
         """The command-line options that the implementation declares in its class attribute `options`."""
         return getattr(resolve_name(self.implementation), "options", ())
 
-    def can_run(self, system: object) -> bool:
-        return isinstance(system, resolve_name(self.system_type))
+    def why_unsuitable(self, system: System) -> str:
+        """Say why the system cannot run in this kind of environment, to follow its name; "" if it can."""
+        if self.is_simulated:
+            return "" if isinstance(system, Simulated) else "cannot run in the simulation"
+        if self.attaches or system.has_start:
+            return ""
+        return "does not say how a real server starts: it has no method `start`"
 
 
 def find_environment(name: str) -> EnvironmentKind:

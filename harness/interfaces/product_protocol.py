@@ -6,36 +6,46 @@ the product gets its nodes (`Node`), on which it can run programs, and the clust
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from typing import Final, Protocol, runtime_checkable
 
 from splitbrain.harness.base.errors import InfrastructureError
 
-if TYPE_CHECKING:
-    from splitbrain.harness.interfaces.protocols import Cluster
+SERVER: Final = "server"
+"""The name of the program of a system that runs only one."""
+CONNECT_S: Final = 2.0
 
 
 @dataclass(frozen=True)
 class Start:
-    """How a node starts now.
+    """How one program of a node starts now. Docker, local processes and SSH all execute it.
 
     Attributes:
-        command: The server's command line. It replaces the image's entrypoint, so that all images start alike.
-        files: Configuration files by name, as text or copied. They are written below `Node.files` before anything runs.
-        before: Commands that run to completion first, in the same image: initdb, pg_basebackup, format.
-        environment: Variables of the server and of the commands before it.
-        user: Who runs all of these; the data folder belongs to that user. "" means root.
-        shared_memory_mib: Size of /dev/shm.
+        command: The program's command line. It replaces the image's entrypoint, so that all images start alike.
+        files: Configuration files by name, as content or copied. They are written below `Node.files` before anything
+            runs, and every program of the node sees them.
+        before: Commands that run to completion first: initdb, pg_basebackup, format.
+        environment: Variables of the program and of the commands before it.
+        user: Who runs all of these; "" means root. The data folder belongs to the user of the node's first program.
+            A harness that is not root runs local processes as its own user.
+        shared_memory_mib: Size of /dev/shm in a container.
+        working_directory: "" means the image's own, and `Node.files` where there is no image.
+        ready_port: The name of a port that must accept connections before the node's next program starts.
+        restarts: Whether the program is expected to exit by itself. The harness then starts it again.
     """
 
     command: Sequence[str]
-    files: Mapping[str, str | Path] = field(default_factory=dict)
+    files: Mapping[str, str | bytes | Path] = field(default_factory=dict)
     before: Sequence[Sequence[str]] = ()
     environment: Mapping[str, str] = field(default_factory=dict)
     user: str = ""
     shared_memory_mib: int = 64
+    working_directory: str = ""
+    ready_port: str = ""
+    restarts: bool = False
 
 
 @dataclass(frozen=True)
@@ -88,8 +98,8 @@ class Node(Protocol):
 
     Attributes:
         name: "n1", "n2", ...
-        host: Its address, for other nodes and for clients.
-        ports: Port numbers by name; "client" is always there.
+        host: The address on which its programs listen, and at which other nodes and clients reach them.
+        ports: Port numbers by name; "client" is always there. Where nodes share a host, their ports differ.
         data: The folder where the server keeps its data.
         files: The folder that holds the files of `Start.files`.
         has_data: Whether an earlier start left something in `data`.
@@ -105,7 +115,7 @@ class Node(Protocol):
     members: Members
 
     async def run(self, *command: str, timeout_s: float = 10.0) -> str:
-        """Run a program of the product's image beside the server, and return its output.
+        """Run a command on the node, with the files, user and environment of its first program; return the output.
 
         Raises:
             RemoteError: The program failed. The message quotes its last lines.
@@ -113,7 +123,15 @@ class Node(Protocol):
         ...
 
     async def restart(self, *, wipe: bool = False) -> None:
-        """Kill the server and start it again. `wipe` empties the data folder in between."""
+        """Kill all programs and start them again. `wipe` empties the data folder in between."""
+        ...
+
+    async def kill(self) -> None:
+        """Kill all programs. They stay down until `start`."""
+        ...
+
+    async def start(self) -> None:
+        """Start the programs that do not run."""
         ...
 
 
@@ -131,6 +149,13 @@ class Members:
     def __getitem__(self, name: str) -> Node:
         """The node of that name."""
         return next(node for node in self.nodes if node.name == name)
+
+    def find(self, host: str, port: int) -> Node | None:
+        """Return the node that has this address. The host alone does not tell: nodes may share one."""
+        for node in self.nodes:
+            if node.host == host and port in node.ports.values():
+                return node
+        return None
 
 
 @runtime_checkable
@@ -162,14 +187,6 @@ class NamesPorts(Protocol):
 
     faulty_port: int
     """The port that the fault `port` cuts."""
-
-
-@runtime_checkable
-class Identified(Protocol):
-    """A system that can say what exactly was tested."""
-
-    async def identity(self, cluster: Cluster) -> Mapping[str, str]:
-        """`version` as the servers report it, `image` and `digest`; what is unknown is left out."""
 
 
 @runtime_checkable
@@ -206,31 +223,6 @@ class GoesOffline(Protocol):
     """The nodes that have no network now."""
 
 
-@runtime_checkable
-class ClosesClients(Protocol):
-    """A system whose clients leave something running when they are closed."""
-
-    async def close_clients(self) -> None:
-        """Stop what the clients left running. Called once, after the last operation."""
-        ...
-
-
-@runtime_checkable
-class LogsCrashes(Protocol):
-    """A system whose nodes have their own log messages for crashes."""
-
-    crash_log: str
-    """A regular expression for log lines that indicate a crash, in addition to generic ones such as "panic"."""
-
-
-@runtime_checkable
-class LogsAlarms(Protocol):
-    """A healthy system whose logs can look like a crash, such as a traceback whenever a peer is down."""
-
-    healthy_log: str
-    """A regular expression of log lines that do not mean a crash, whatever they look like."""
-
-
 @dataclass
 class Address:
     """A node of an environment that only knows where its server listens."""
@@ -244,14 +236,30 @@ class Address:
     members: Members = field(default_factory=lambda: Members(()), repr=False)
 
     async def run(self, *command: str, timeout_s: float = 10.0) -> str:
-        """Not possible here."""
-        raise InfrastructureError(f"{self.name}: this environment cannot run {command[0]} on a node; use --on docker.")
+        raise self._refusal(f"run {command[0]} on a node")
 
     async def restart(self, *, wipe: bool = False) -> None:
-        """Not possible here."""
-        raise InfrastructureError(
-            f"{self.name}: this environment cannot restart a node for a product; use --on docker."
-        )
+        raise self._refusal("restart a node for a product")
+
+    async def kill(self) -> None:
+        raise self._refusal("kill a node for a product")
+
+    async def start(self) -> None:
+        raise self._refusal("start a node for a product")
+
+    def _refusal(self, action: str) -> InfrastructureError:
+        return InfrastructureError(f"{self.name}: this environment cannot {action}; use --on docker.")
+
+
+async def is_listening(host: str, port: int) -> bool:
+    """Whether a TCP connection from this machine is accepted."""
+    try:
+        async with asyncio.timeout(CONNECT_S):
+            _, writer = await asyncio.open_connection(host, port)
+    except OSError:
+        return False
+    writer.close()
+    return True
 
 
 def members_at(addresses: Mapping[str, tuple[str, int]], ports: Mapping[str, int]) -> Members:

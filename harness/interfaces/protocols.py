@@ -13,18 +13,13 @@ Each interface has a real and a simulated implementation; the same tests run on 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, runtime_checkable
+from typing import Any, Final, Literal, Protocol, runtime_checkable
 
 import msgspec
 
-from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.randomness.streams import Random, Streams
-
-if TYPE_CHECKING:
-    import asyncio
 
 # ── clients ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -316,33 +311,6 @@ class ObservesNodes(Protocol):
         """Return the state that the running server exposes; empty if it exposes none."""
 
 
-class Environment(Protocol):
-    """A place where nodes run."""
-
-    @property
-    def name(self) -> str:
-        """The name of its entry point."""
-
-    @property
-    def faults(self) -> frozenset[str]:
-        """Its fault interfaces ("net", "processes", "clocks", "disks") and their names in CAPABILITIES."""
-
-    def new_event_loop(self) -> asyncio.AbstractEventLoop:
-        """The loop on which cluster, clients, interpreter and nemesis of one run all live."""
-
-    def cluster(
-        self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
-    ) -> AbstractAsyncContextManager[Cluster]:
-        """Start `system` on the named `nodes` on entry; remove everything on exit, in reverse, also after a failure.
-
-        `options` has the system's and the environment's options by name. `run_id` labels what is created.
-        Raises InfrastructureError with what could not be provisioned and what to do about it.
-        """
-
-    def now_ns(self) -> int:
-        """Monotonic nanoseconds on this environment's clock (virtual on `sim`)."""
-
-
 @runtime_checkable
 class Preflighted(Protocol):
     """An environment that can check its prerequisites before a run."""
@@ -427,31 +395,6 @@ class Option(msgspec.Struct, frozen=True):
     least: int = -1_000_000_000
 
 
-class System(Protocol):
-    """A system under test."""
-
-    @property
-    def name(self) -> str:
-        """The name of its entry point."""
-
-    @property
-    def operations(self) -> frozenset[str]:
-        """The `f` values that its clients understand."""
-
-    @property
-    def options(self) -> tuple[Option, ...]:
-        """Its command-line options."""
-
-    def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
-        """Return a client of `cluster` that prefers the node `home`, follows `options` and draws from `seed`."""
-
-    async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
-        """Wait until all of `cluster`, started with `options`, serves writes; raise SetupError after `timeout_s`."""
-
-    async def leader(self, cluster: Cluster) -> str | None:
-        """The current leader according to the newest generation that any node reports; None if there is none."""
-
-
 class Disk(Protocol):
     """A node's files. The simulated implementation can lose unsynced data. Paths are relative and '/'-separated."""
 
@@ -506,14 +449,6 @@ class Machine(Protocol):
 
 
 @runtime_checkable
-class Announcing(Protocol):
-    """A system whose logs report events such as elections, which triggers and reports use."""
-
-    events: Mapping[str, str]
-    """Maps each event ("elected", "deposed", ...) to a pattern for its log line (`reports/story/logs.py`)."""
-
-
-@runtime_checkable
 class Simulated(Protocol):
     """A system whose server can run inside the simulation."""
 
@@ -525,7 +460,9 @@ class Simulated(Protocol):
         When the node is killed, it is cancelled without cleanup: code after an await may never run.
         """
 
-    port: int
+    @property
+    def port(self) -> int:
+        """Where each simulated node listens."""
 
 
 @runtime_checkable
@@ -565,14 +502,6 @@ class ChangesMembers(Protocol):
 
     async def add_node(self, cluster: Cluster, node: str) -> str | None:
         """Add a node to the cluster. Returns None on success, else the system's error message."""
-
-
-@runtime_checkable
-class TellsSituation(Protocol):
-    """A system whose nodes report their roles, so that fault coverage knows which role a fault hit, and when."""
-
-    async def situation(self, cluster: Cluster) -> Situation:
-        """Ask all nodes concurrently. Nodes that do not answer are left out."""
 
 
 # ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────────

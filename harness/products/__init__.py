@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from splitbrain.harness.interfaces.product_protocol import Members, Node, Patience, Start, Status
 from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.harness.interfaces.system import Recipe, System
 from splitbrain.harness.products.faults import fail_over_fault, product_fault
 from splitbrain.harness.products.http import Http
 from splitbrain.harness.products.key_value import KeyValue, Refused
 from splitbrain.harness.products.membership import Elastic
-from splitbrain.harness.products.product import Product
 from splitbrain.harness.products.promises import Break, PromiseTable, stale_reads
-from splitbrain.harness.products.recipes import Recipe, apt, go_module, maven, wheel
+from splitbrain.harness.products.recipes import apt, go_module, maven, wheel
 from splitbrain.harness.products.sql import Sql
 
 __all__ = [
@@ -22,13 +22,13 @@ __all__ = [
     "Node",
     "Option",
     "Patience",
-    "Product",
     "PromiseTable",
     "Recipe",
     "Refused",
     "Sql",
     "Start",
     "Status",
+    "System",
     "apt",
     "fail_over_fault",
     "go_module",

@@ -19,9 +19,9 @@ from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Cluster, Option
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_program import LOG, ClientProgram, NoAnswerError, complete, lacks_result
-from splitbrain.harness.products.product import Product
 
 CLIENT: Final = Option("client", "", 'the client, a program in any language: "python3 client.py"')
 OPEN_S: Final = 30.0
@@ -220,7 +220,7 @@ class ProgramClient:
             self._programs.give_back(opening.result())
 
 
-def with_client_programs(system: Product, plan: Plan, workload: NamesOperations) -> Product:
+def with_client_programs(system: System, plan: Plan, workload: NamesOperations) -> System:
     """Return a copy of the system whose clients are programs.
 
     Args:

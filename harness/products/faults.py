@@ -11,11 +11,11 @@ from collections.abc import Callable
 from typing import Any
 
 from splitbrain.harness.base import registry
+from splitbrain.harness.base.calls import call
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, each
 from splitbrain.harness.faults.links import links_of
 from splitbrain.harness.interfaces.protocols import Net
-from splitbrain.harness.products.product import Product
-from splitbrain.harness.products.threads import call
+from splitbrain.harness.interfaces.system import System
 
 
 def product_fault(
@@ -64,7 +64,7 @@ class Command:
         lift: Callable[..., Any] | None,
         net: Net | None,
     ) -> None:
-        self._product: Product = registry.load("systems", context.plan.system)
+        self._product: System = registry.load("systems", context.plan.system)
         self._cluster, self._inject, self._lift, self._net = context.cluster, inject, lift, net
 
     async def inject(self, nodes: Nodes) -> Evidence:

@@ -24,12 +24,12 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
+from splitbrain.harness.base.calls import call
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.scans import SCANS, WRITES, select_rows
 from splitbrain.harness.interfaces.product_protocol import Members
 from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.products.product import Product
-from splitbrain.harness.products.threads import call
+from splitbrain.harness.interfaces.system import System
 
 MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that it can still tell `fail` from `info`."""
@@ -54,7 +54,7 @@ class Store(Protocol):
         """Close the connection."""
 
 
-class KeyValue(Product):
+class KeyValue(System):
     """A product that stores texts by key.
 
     Attributes:
@@ -67,7 +67,6 @@ class KeyValue(Product):
 
     operations = frozenset({"read", "write", "cas", "append", "add", "remove", "contains", "increment"})
     has_versions: bool = True
-    reads_ranges: bool = False
 
     def connect(self, node: Any, options: Mapping[str, Any], deadline_s: float) -> Any:
         """Connect to `node` with the run's `options`, and return a `Store`. Calls should end within `deadline_s`."""

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from splitbrain.harness.base.calls import call
 from splitbrain.harness.interfaces.product_protocol import Node
 from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.products.product import Product
-from splitbrain.harness.products.threads import call
+from splitbrain.harness.interfaces.system import System
 
 
-class Elastic(Product):
+class Elastic(System):
     """Implements `ChangesMembers` of `harness.interfaces.protocols`."""
 
     def list_members(self, leader: Node) -> Any:

@@ -23,9 +23,9 @@ from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.product_protocol import HasAliases, Members, Node, Patience, Start
 from splitbrain.harness.interfaces.protocols import Cluster, Option
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_programs import format_address
-from splitbrain.harness.products.product import Product
 
 Addresses = Mapping[str, tuple[str, int]]
 SSH_FOLDER: Final = "/opt/splitbrain"
@@ -76,7 +76,7 @@ def find_named_node(output: str, names: Mapping[str, Sequence[str]]) -> str | No
     return named.pop() if len(named) == 1 else None
 
 
-class OwnServer(Product):
+class OwnServer(System):
     """A product that shell commands describe. Also implements `Launchable` and `Installable` of `interfaces.protocols`.
 
     Attributes:
@@ -164,7 +164,7 @@ class OwnServer(Product):
         loop = asyncio.get_running_loop()
         deadline_s, warn_at_s = loop.time() + timeout_s, loop.time() + SILENT_S
         while missing := await self._find_missing(cluster):
-            await self._check_servers(cluster)
+            await self.check_servers(cluster)
             if loop.time() >= deadline_s:
                 raise SetupError(f"The servers were not ready after {timeout_s:g} s: {missing}.")
             if loop.time() >= warn_at_s:

@@ -19,12 +19,12 @@ import shutil
 import sys
 import tempfile
 import zipfile
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 from splitbrain.harness.base import commands
+from splitbrain.harness.interfaces.system import Recipe
 
 FETCH_S: Final = 900
 INSTALL: Final = """ARG BASE
@@ -45,21 +45,6 @@ POM: Final = """<project>
 """
 DEPENDENCY: Final = "<dependency><groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version></dependency>"
 COPY_JARS: Final = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
-
-
-@dataclass(frozen=True)
-class Recipe:
-    """How to build a product's image without a container registry.
-
-    Attributes:
-        dockerfile: Text of the Dockerfile; `ARG BASE` is a Debian. A change rebuilds the image.
-        files: Further files of the build context, by name. A change rebuilds the image, too.
-        fetch: Downloads more files into the build context. It is called only when the image is built.
-    """
-
-    dockerfile: str
-    files: Mapping[str, bytes | Path] = field(default_factory=dict)
-    fetch: Callable[[Path], None] | None = None
 
 
 def apt(*packages: str, suite: str = "bookworm", path: str = "") -> Recipe:

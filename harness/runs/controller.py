@@ -41,9 +41,11 @@ from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.holders import Holders
 from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL, STOPPED, Op
 from splitbrain.harness.history.recorder import Recorder
+from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.options import own_options
-from splitbrain.harness.interfaces.product_protocol import ClosesClients, HasOldData, Identified, Patience
-from splitbrain.harness.interfaces.protocols import Announcing, Client, Cluster, Environment, System, Taped, Traced
+from splitbrain.harness.interfaces.product_protocol import HasOldData
+from splitbrain.harness.interfaces.protocols import Client, Cluster, Taped, Traced
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.products.fresh_keys import FreshKeys
@@ -60,8 +62,6 @@ DEADLINES_S: Final = {
 }
 HASTY_LOGS_S: Final = 2.0
 """Deadline for collecting logs after SIGTERM or the second Ctrl-C."""
-PATIENCE: Final = Patience(start_s=85.0, recover_s=10.0)
-"""How long to wait for a system that doesn't say how long it takes."""
 STATES_S: Final = 30.0
 """Deadline for asking every node whether its server runs."""
 
@@ -122,7 +122,7 @@ class Controller:
 
     def __post_init__(self) -> None:
         self.settings = own_options(self.plan.options, self.system.name)
-        self.patience: Patience = getattr(self.system, "patience", PATIENCE)
+        self.patience = self.system.patience
 
     def execute(self) -> None:
         """Run all phases on the environment's event loop, including the teardown.
@@ -165,8 +165,7 @@ class Controller:
             try:
                 await self._test(cluster, streams, stop)
             finally:
-                if isinstance(self.system, ClosesClients):
-                    await self.system.close_clients()
+                await self.system.close_clients()
                 await self._collect_logs(cluster)
                 self._enter("tear down")
 
@@ -174,7 +173,7 @@ class Controller:
         self._enter("set up")
         async with _deadline("set up", self.patience.start_s + 5.0):
             await self.system.wait_ready(cluster, self.settings, self.patience.start_s)
-            if isinstance(self.system, Identified) and (identity := await self.system.identity(cluster)):
+            if identity := await self.system.identity(cluster):
                 self.run.write("product.json", msgspec.json.format(msgspec.json.encode(identity), indent=2) + b"\n")
         for observer in self.observers:
             observer.on_cluster(cluster)
@@ -220,8 +219,7 @@ class Controller:
         if all(fault.after is None for fault in faults):
             yield None
             return
-        events = self.system.events if isinstance(self.system, Announcing) else {}
-        watch = Watch(faults, events, interpreter.announce, recorder.elapsed_ns, leader)
+        watch = Watch(faults, self.system.events, interpreter.announce, recorder.elapsed_ns, leader)
         recorder.listeners.append(watch.client_event)
         watch.begin(cluster)
 

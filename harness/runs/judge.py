@@ -14,17 +14,16 @@ from splitbrain.harness.base.errors import BudgetError, PlanError, UsageError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Outcome, flat
-from splitbrain.harness.interfaces.matrix.promise import Promises, Promising
+from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
 from splitbrain.harness.interfaces.options import own_options
-from splitbrain.harness.interfaces.product_protocol import LogsAlarms, LogsCrashes
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import suites
 from splitbrain.harness.runs.command import repeat_command
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Budget
-    from splitbrain.harness.interfaces.protocols import System
+    from splitbrain.harness.interfaces.system import System
     from splitbrain.harness.runs.resolve import Test
 
 P = ParamSpec("P")
@@ -176,25 +175,25 @@ def read_within(budget: Budget, path: Path, read: Callable[P, T], *args: P.args,
 # ── what a run is judged by ──────────────────────────────────────────────────────────────────────────────────────────
 
 
-def promises_of(system: Promising, workload: str) -> Promises:
+def promises_of(declared: Promises, workload: str) -> Promises:
     """What a system promises to a workload, with the consistency models that it doesn't name itself."""
     from splitbrain.reports.promised import RunPromises
 
     try:
-        judged = suites.judged_guarantees(workload, system.promises)
+        judged = suites.judged_guarantees(workload, declared)
     except PlanError:  # the workload is not installed here
         judged = ()
-    return RunPromises.of(system.promises, judged)
+    return RunPromises.of(declared, judged)
 
 
 def with_promises(result: Result, test: Test) -> Result:
     """The result, whose headline says which broken guarantees the system doesn't promise with these options."""
     plan = test.plan
     system = test.system
-    if result.outcome != "violation" or not isinstance(system, Promising):
+    if result.outcome != "violation" or system.promises is None:
         return result
     name = plan.system.partition("@")[0]
-    promises = promises_of(system, plan.workload)
+    promises = promises_of(system.promises, plan.workload)
     chosen = {option.name: option.default for option in system.options} | own_options(plan.options, name)
     faults = frozenset(fault.kind for fault in result.faults)
     broken = dict.fromkeys(verdict.checker for verdict in flat(result.verdicts) if verdict.answer == "invalid")
@@ -235,6 +234,5 @@ def logs_of(run: Run, plan: Plan, system: System) -> tuple[list[Any], list[str]]
     unread = [node for node, names in files.items() if not names or MISSING_LOG in names]
     if len(unread) == len(files):
         return [], unread
-    pattern = f"{PATTERN}|{system.crash_log}" if isinstance(system, LogsCrashes) else PATTERN
-    healthy = system.healthy_log if isinstance(system, LogsAlarms) else ""
-    return [LogPattern(folder=folder, pattern=pattern, healthy=healthy)], unread
+    pattern = f"{PATTERN}|{system.crash_log}" if system.crash_log else PATTERN
+    return [LogPattern(folder=folder, pattern=pattern, healthy=system.healthy_log)], unread

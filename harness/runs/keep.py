@@ -23,7 +23,6 @@ from splitbrain.harness.base.errors import StoreError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.arguments import print_json
-from splitbrain.harness.interfaces.matrix.promise import Promising
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.runs.command import repeat_command
 from splitbrain.harness.runs.judge import promises_of
@@ -199,9 +198,11 @@ def load_stored(run: Run, result: Result) -> Stored:
     name = str(result.plan.get("system", ""))
     system = find_system(name)
     options = own_options(result.plan.get("options", {}), name.partition("@")[0])
-    promises = promises_of(system, str(result.plan.get("workload", ""))) if isinstance(system, Promising) else None
+    promises = None
+    if system.promises is not None:
+        promises = promises_of(system.promises, str(result.plan.get("workload", "")))
     summaries = summarize_own_faults({fault.kind for fault in result.faults})
-    return read_stored(run, result, getattr(system, "events", {}), promises, options, summaries)
+    return read_stored(run, result, system.events, promises, options, summaries)
 
 
 def story_within(limit_s: float | None, result: Result, history: History | None) -> Story:

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from splitbrain.harness.generator.steering import Steering
     from splitbrain.harness.history.op import Op
-    from splitbrain.harness.interfaces.protocols import Cluster, Environment
+    from splitbrain.harness.interfaces.environment_kind import Environment
+    from splitbrain.harness.interfaces.protocols import Cluster
 
 
 class Observer:

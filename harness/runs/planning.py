@@ -44,7 +44,7 @@ def build_parser(
         epilog=_EXAMPLES,
     )
     parser.advise = _advise_on_option
-    defaults = Plan(**getattr(system, "defaults", {}))
+    defaults = Plan(**system.defaults)
     parser.add_argument("plan", nargs="?", type=Path, help="plan file (TOML or JSON); options override it")
 
     what = parser.add_argument_group("what to test").add_argument

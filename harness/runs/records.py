@@ -15,7 +15,6 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.interfaces.matrix import Promising
 from splitbrain.harness.interfaces.options import named_apart, own_options
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.runs import judge
@@ -167,9 +166,9 @@ def is_promised(
     from splitbrain.reports.story.why import why, why_lost
 
     system = find_system(plan.system)
-    if not isinstance(system, Promising):
+    if system.promises is None:
         return None
-    promises = judge.promises_of(system, plan.workload)
+    promises = judge.promises_of(system.promises, plan.workload)
     options = own_options(plan.options, plan.system.partition("@")[0])
     if lost_from_set:
         reason = why_lost(promises, options, faults)

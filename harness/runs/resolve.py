@@ -22,6 +22,7 @@ from splitbrain.harness.faults.catalogue import system_faults, validate_faults, 
 from splitbrain.harness.faults.schedule.checking import check_lists, check_targets
 from splitbrain.harness.interfaces.arguments import flag
 from splitbrain.harness.interfaces.environment_kind import (
+    Environment,
     EnvironmentKind,
     all_environments,
     environment_traits,
@@ -32,18 +33,16 @@ from splitbrain.harness.interfaces.protocols import (
     ConfiguresWorld,
     Counted,
     EntersNamespace,
-    Environment,
     Option,
     Preflighted,
     Simulated,
-    System,
     Tunable,
 )
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.plan import Fields, build_plan
 from splitbrain.harness.products.client_programs import CLIENT, with_client_programs
 from splitbrain.harness.products.own_server import OwnServer
-from splitbrain.harness.products.product import Product
 from splitbrain.harness.runs import suites
 from splitbrain.harness.runs.command import FLAGS, THRESHOLDS
 
@@ -169,7 +168,7 @@ def find_system(name: str) -> System:
     try:
         system: System = registry.load("systems", name)
     except PlanError:
-        return Product()
+        return System()
     return system
 
 
@@ -220,7 +219,7 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
     environment = find_environment(plan.on)
 
     system_options = tuple(system.options)
-    if isinstance(system, OwnServer) or (isinstance(system, Product) and CLIENT.name in plan.options):
+    if isinstance(system, OwnServer) or CLIENT.name in plan.options:
         system_options = (*system_options, CLIENT)
         if any(option.name == "cas" for option in workload.options):
             # Few client programs support compare-and-set.
@@ -246,8 +245,6 @@ def _choose_system(fields: Fields) -> str:
 
 def _find_defaults(system: System) -> dict[str, Any]:
     """The fields of a plan for which a system has defaults of its own."""
-    if not isinstance(system, Product):
-        return {}
     defaults = {"nodes": system.nodes, **system.defaults}
     if not isinstance(system, Simulated):
         defaults["on"] = system.on
@@ -289,7 +286,7 @@ def _apply_commands(system: System, plan: Plan, workload: Workload) -> System:
     """Return the system with the plan's `--server` and `--client` commands, if the plan has any."""
     if isinstance(system, OwnServer):
         system = system.with_plan(plan)
-    if isinstance(system, Product) and plan.options.get(CLIENT.name):
+    if plan.options.get(CLIENT.name):
         system = copy.copy(system)
         system.options = (*system.options, CLIENT)
         return with_client_programs(system, plan, workload)
@@ -356,7 +353,7 @@ def _check_fit(test: Test) -> None:
         raise PlanError(
             f"The {plan.workload} workload needs the operation {missing[0]}, which {plan.system} doesn't support."
         )
-    if getattr(workload, "reads_ranges", False) and not getattr(test.system, "reads_ranges", False):
+    if getattr(workload, "reads_ranges", False) and not test.system.reads_ranges:
         raise PlanError(f"The {plan.workload} workload needs range reads, which {plan.system} doesn't support.")
     if plan.stop_on_violation and not isinstance(workload, Streamed):
         raise PlanError(f"The {plan.workload} workload is only judged after the run: leave out --stop-on-violation.")
@@ -364,8 +361,7 @@ def _check_fit(test: Test) -> None:
         raise PlanError("--stop-on-violation watches the workload's own guarantees: leave out --checkers.")
     if plan.checkers:
         suites.require_fit(plan.checkers, workload.header(plan).model, workload.operations)
-    if isinstance(test.system, Product):
-        test.system.check_plan(plan)
+    test.system.check_plan(plan)
     validate_names(plan)
     check_targets(plan, workload.operations)
 
@@ -373,8 +369,8 @@ def _check_fit(test: Test) -> None:
 def _check_environment(test: Test) -> None:
     """Refuse a test whose environment cannot run its system or inject its faults."""
     plan = test.plan
-    if not test.environment.can_run(test.system):
-        raise PlanError(f"{plan.system} {test.environment.unsuitable}.")
+    if unsuitable := test.environment.why_unsuitable(test.system):
+        raise PlanError(f"{plan.system} {unsuitable}.")
     environment = test.build_environment()
     if plan.world and not isinstance(environment, ConfiguresWorld):
         raise PlanError(f"A world can be chosen on sim only, and the plan is for {plan.on}.")

@@ -16,7 +16,7 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.history.recorder import Recorder
 from splitbrain.harness.history.verdict import flat
-from splitbrain.harness.interfaces.protocols import Environment
+from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import judge, keep
 from splitbrain.harness.runs.command import environment_options

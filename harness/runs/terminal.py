@@ -10,7 +10,8 @@ from pathlib import Path
 from splitbrain.harness.environments.progress import ReportsProgress
 from splitbrain.harness.generator.steering import Steering
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Cluster, Environment
+from splitbrain.harness.interfaces.environment_kind import Environment
+from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.command import repeat_command
 from splitbrain.harness.runs.keys import HELP, keys_pressed

@@ -1,6 +1,6 @@
 """Reads events from the nodes' logs, and converts their times to the history's clock.
 
-A system provides a regular expression for each event (`Announcing.events`). These are the
+A system provides a regular expression for each event (`System.events`). These are the
 known events and their optional named groups:
 
     elected     this node leads            generation; end_generation, end_index: where its log ended then

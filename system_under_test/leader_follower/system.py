@@ -12,7 +12,7 @@ from splitbrain import harness
 from splitbrain.harness.base.errors import SetupError
 from splitbrain.harness.history.circumstances import CATCHING_UP_MS, Situation
 from splitbrain.harness.interfaces.protocols import Client, Cluster, Machine, Option
-from splitbrain.harness.products import Members, Node, Patience, Product, Recipe, Start, Status
+from splitbrain.harness.products import Members, Node, Patience, Recipe, Start, Status, System
 
 from .bugs import BUGS, SETTINGS
 from .client import StoreClient
@@ -79,10 +79,10 @@ EVENTS = {
 """The log line of each event, for triggers and for the story of a run. reports/story/logs.py explains the groups."""
 
 
-class LeaderFollower(Product):
+class LeaderFollower(System):
     """The built-in store, as a product with its own client.
 
-    It also implements `Simulated`, `Launchable`, `Installable`, `ChangesMembers` and `Promising`.
+    It also implements `Simulated`, `Launchable`, `Installable` and `ChangesMembers`.
     """
 
     name = "leader-follower"
@@ -131,7 +131,7 @@ class LeaderFollower(Product):
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
         while (missing := _explain_not_ready(await _fetch_statuses(cluster))) is not None:
-            await self._check_servers(cluster)
+            await self.check_servers(cluster)
             if loop.time() >= deadline:
                 raise SetupError(f"The leader-follower store was not ready after {timeout_s:g} s: {missing}.")
             await asyncio.sleep(POLL_S)

@@ -11,7 +11,7 @@ from types import MappingProxyType
 from typing import Any
 
 from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.products import Members, Node, Product, Recipe, Start
+from splitbrain.harness.products import Members, Node, Recipe, Start, System
 
 SERVER = b"""
 import os, pathlib, socketserver, sys
@@ -35,7 +35,7 @@ COPY server.py /opt/counting/server.py
 """
 
 
-class CountingSystem(Product):
+class CountingSystem(System):
     name = "counting"
     ports = MappingProxyType({"client": 7100})
     data = "/var/lib/splitbrain"

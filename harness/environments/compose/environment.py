@@ -34,8 +34,8 @@ from splitbrain.harness.environments.docker.containers import RUN_LABEL
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.environments.progress import Tell, say_nothing
-from splitbrain.harness.interfaces.protocols import Cluster, Option, System, capabilities
-from splitbrain.harness.products.product import Product
+from splitbrain.harness.interfaces.protocols import Cluster, Option, capabilities
+from splitbrain.harness.interfaces.system import System
 
 LABEL: Final = "com.docker.compose"
 OPTIONS: Final = (
@@ -97,7 +97,6 @@ class ComposeEnvironment:
         Raises:
             InfrastructureError: No engine, or a container that cannot be used or restored.
         """
-        assert isinstance(system, Product), system
         with connect() as client:
             image = await asyncio.to_thread(build_node_image, client, self.base_image, lambda: False, self.tell)
             entries = dict(zip(nodes, find_containers(client, options), strict=True))

@@ -148,7 +148,9 @@ def make_node(
     return NodeContainer(node, container, address, host_key, int(details["State"]["Pid"]))
 
 
-def make_server(client: DockerClient, run_id: str, server: Server, files: Mapping[str, str | Path], folder: str) -> str:
+def make_server(
+    client: DockerClient, run_id: str, server: Server, files: Mapping[str, str | bytes | Path], folder: str
+) -> str:
     """Create a product's container without starting it, and return its id.
 
     Args:

@@ -29,8 +29,8 @@ from splitbrain.harness.environments.docker.provision import Provision, port_of
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.progress import Tell, say_nothing
 from splitbrain.harness.interfaces.options import own_options
-from splitbrain.harness.interfaces.protocols import Cluster, System, capabilities
-from splitbrain.harness.products.product import Product
+from splitbrain.harness.interfaces.protocols import Cluster, capabilities
+from splitbrain.harness.interfaces.system import System
 
 PREFLIGHT_S: Final = 10.0
 
@@ -78,10 +78,10 @@ class DockerEnvironment:
         """Get the images and start the nodes on entry; remove everything on exit.
 
         Raises:
-            PlanError: The system is not a `Product`.
+            PlanError: The system does not say how its servers start.
             InfrastructureError: The engine or an image is unavailable, or a container did not start.
         """
-        if not isinstance(system, Product):
+        if not system.has_start:
             raise PlanError(f"The system {system.name!r} has no image, so it cannot run on docker.")
         own = own_options(options, self.name)
         faulty_port = port_of(system, str(own.get("port", "")))

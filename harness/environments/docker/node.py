@@ -17,6 +17,7 @@ from typing import Any, Final
 import docker.errors
 from docker import DockerClient
 
+from splitbrain.harness.base.calls import call
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError, SetupError
 from splitbrain.harness.environments.docker.containers import NodeContainer, Server, make_server, read_file
 from splitbrain.harness.environments.docker.control import Control
@@ -28,8 +29,7 @@ from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import DATA, Volume
 from splitbrain.harness.interfaces.product_protocol import Members, Start
 from splitbrain.harness.interfaces.protocols import ProcessState
-from splitbrain.harness.products.product import Product
-from splitbrain.harness.products.threads import call
+from splitbrain.harness.interfaces.system import System
 
 FILES: Final = "/splitbrain"
 """Where a product's container has the files of `Start.files`."""
@@ -64,7 +64,7 @@ class RunContext:
     threads: Threads
     run_id: str
     control: Control
-    product: Product
+    product: System
     image: str
     options: Mapping[str, Any]
 

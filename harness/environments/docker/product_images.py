@@ -30,8 +30,7 @@ from splitbrain.harness.environments.docker.images import (
 )
 from splitbrain.harness.environments.progress import Tell
 from splitbrain.harness.interfaces.product_protocol import Image
-from splitbrain.harness.products.product import Product
-from splitbrain.harness.products.recipes import Recipe
+from splitbrain.harness.interfaces.system import Recipe, System
 
 
 @dataclass
@@ -50,7 +49,7 @@ class Images:
     given_up: GivenUp
     tell: Tell
 
-    def of_product(self, product: Product, chosen: str = "") -> Image:
+    def of_product(self, product: System, chosen: str = "") -> Image:
         """The image of a product.
 
         Args:
@@ -86,7 +85,7 @@ class Images:
         self._build(recipe, tag)
         return self._inspect(tag)
 
-    def _tag(self, product: Product, recipe: Recipe) -> str:
+    def _tag(self, product: System, recipe: Recipe) -> str:
         """The tag of the local image, with a digest of its inputs."""
         base = find_base(self.client, self.base, self.given_up, self.tell)
         packed = pack_files({**recipe.files, "Dockerfile": recipe.dockerfile.encode()})

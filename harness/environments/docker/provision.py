@@ -38,7 +38,7 @@ from splitbrain.harness.environments.docker.volume import Volume, release
 from splitbrain.harness.environments.ledger import Ledger
 from splitbrain.harness.environments.ssh import connection as ssh
 from splitbrain.harness.interfaces.product_protocol import Image
-from splitbrain.harness.products.product import Product
+from splitbrain.harness.interfaces.system import System
 
 SSH_PORT: Final = 22
 """Inside the containers, which only this machine reaches."""
@@ -57,7 +57,7 @@ class Provision:
 
     async def up(
         self,
-        product: Product,
+        product: System,
         nodes: Sequence[str],
         options: Mapping[str, Any],
         own: Mapping[str, Any],
@@ -159,7 +159,7 @@ class Provision:
             raise InfrastructureError(f"{plain(error)}.") from error
 
 
-def port_of(product: Product, name: str) -> int:
+def port_of(product: System, name: str) -> int:
     """Look up a port by name. "" means the peer port if the product has one, else the client port.
 
     Raises:

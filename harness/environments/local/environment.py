@@ -35,9 +35,9 @@ from splitbrain.harness.interfaces.protocols import (
     Net,
     Option,
     Processes,
-    System,
     capabilities,
 )
+from splitbrain.harness.interfaces.system import System
 
 LOG = "server.log"
 TAIL_BYTES = 4096

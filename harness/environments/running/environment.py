@@ -11,7 +11,8 @@ from typing import Any
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.interfaces.product_protocol import members_at
-from splitbrain.harness.interfaces.protocols import Clocks, Cluster, Disks, Net, Option, Processes, System
+from splitbrain.harness.interfaces.protocols import Clocks, Cluster, Disks, Net, Option, Processes
+from splitbrain.harness.interfaces.system import System
 
 
 class RunningEnvironment:
@@ -41,7 +42,7 @@ class RunningEnvironment:
         self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
     ) -> AsyncIterator[Cluster]:
         addresses = dict(zip(nodes, parse_addresses(options["addresses"]), strict=True))
-        yield RunningCluster(addresses, getattr(system, "ports", {}), f"{run_id}-")
+        yield RunningCluster(addresses, system.ports, f"{run_id}-")
 
 
 class RunningCluster:

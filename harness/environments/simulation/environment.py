@@ -27,7 +27,8 @@ from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.recording import EVENTS_MAX, MESSAGES_MAX, Recording
 from splitbrain.harness.environments.simulation.world import World, read_world
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Cluster, Option, Simulated, System, capabilities
+from splitbrain.harness.interfaces.protocols import Cluster, Option, Simulated, capabilities
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.randomness.tape import Tape
 

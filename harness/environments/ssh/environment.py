@@ -26,7 +26,8 @@ from splitbrain.harness.environments.ssh.fleet import Fleet
 from splitbrain.harness.environments.ssh.login import Access
 from splitbrain.harness.environments.ssh.machines import Machine, parse_machine, read_machines
 from splitbrain.harness.environments.ssh.servers import ServerProcesses
-from splitbrain.harness.interfaces.protocols import Cluster, Installable, Option, System, capabilities
+from splitbrain.harness.interfaces.protocols import Cluster, Installable, Option, capabilities
+from splitbrain.harness.interfaces.system import System
 
 THREADS_PER_MACHINE: Final = 8
 

@@ -9,7 +9,7 @@ from splitbrain.harness.faults.schedule.watch import check_triggers
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import validate, validate_end
 from splitbrain.harness.history.holders import ACQUIRE, LOCK_HOLDER
-from splitbrain.harness.interfaces.protocols import Announcing, System
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import THERE, PlannedFault
 
@@ -30,7 +30,7 @@ def check_lists(plan: Plan, system: System, *, observed: bool) -> None:
             _check_fault(plan, fault)
         except PlanError as error:
             raise PlanError(f"Fault {index + 1} of the plan: {error}") from error
-    check_triggers(plan.faults or (), system.events if isinstance(system, Announcing) else {}, observed)
+    check_triggers(plan.faults or (), system.events, observed)
     operations = system.operations
     for index, op in enumerate(plan.operations or ()):
         where = f"Operation {index + 1} of the plan"

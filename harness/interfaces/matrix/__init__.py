@@ -9,7 +9,7 @@
 
 from splitbrain.harness.interfaces.matrix.cells import Cell, Narrowed, covering, named_cells
 from splitbrain.harness.interfaces.matrix.figures import Figures, measure
-from splitbrain.harness.interfaces.matrix.promise import Promise, Promises, Promising, Scenario, Statement
+from splitbrain.harness.interfaces.matrix.promise import Promise, Promises, Scenario, Statement
 from splitbrain.harness.interfaces.matrix.table import (
     Observation,
     Row,
@@ -29,7 +29,6 @@ __all__ = [
     "Observation",
     "Promise",
     "Promises",
-    "Promising",
     "Row",
     "RunReport",
     "Scenario",

@@ -14,12 +14,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol, runtime_checkable
+from typing import Any, Protocol
 
 import msgspec
 
 from splitbrain.harness.interfaces.matrix.figures import Figures
-from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Setting
 
 Configuration = Mapping[str, Setting]
@@ -110,16 +109,3 @@ class Promises(Protocol):
             faults: The fault kinds that may occur.
             guarantee: One of `guarantees`.
         """
-
-
-@runtime_checkable
-class Promising(Protocol):
-    """A system that says what it promises."""
-
-    @property
-    def options(self) -> tuple[Option, ...]:
-        """Its options, as in `harness.interfaces.protocols.System`."""
-
-    @property
-    def promises(self) -> Promises:
-        """Its promises."""

@@ -15,7 +15,8 @@ from typing import Any, Final
 from splitbrain.harness.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.interfaces.protocols import Client, Cluster, Cut, System
+from splitbrain.harness.interfaces.protocols import Client, Cluster, Cut
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Setting
 from splitbrain.harness.runs.scenario.language import Scenario, ScenarioError, Step
 

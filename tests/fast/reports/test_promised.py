@@ -25,12 +25,12 @@ def test_a_level_is_not_promised_if_a_guarantee_that_it_implies_is_not(
     system, workload, changed, option, level
 ) -> None:
     options = {option.name: option.default for option in system.options} | changed
-    reason = why(promises_of(system, workload), options, frozenset(), level)
+    reason = why(promises_of(system.promises, workload), options, frozenset(), level)
     assert reason is not None
     assert (reason.promised, reason.option) == (option is None, option or "")
 
 
 def test_a_guarantee_that_no_level_implies_stays_as_the_system_says() -> None:
-    promises = promises_of(POSTGRES, "txn")
+    promises = promises_of(POSTGRES.promises, "txn")
     assert {*POSTGRES.promises.guarantees} < {*promises.guarantees}
     assert "unique-ids" not in promises.guarantees

@@ -14,6 +14,7 @@ from splitbrain.harness.interfaces.environment_kind import (
     environment_traits,
     find_environment,
 )
+from splitbrain.harness.interfaces.system import System
 
 
 @pytest.mark.parametrize("name", registry.names("environments"))
@@ -22,7 +23,7 @@ def test_everything_that_a_kind_names_exists(name: str) -> None:
     environment = kind(7, None)
     assert environment.name == name
     assert kind.options == environment.options
-    assert kind.can_run(object()) == kind.attaches
+    assert (kind.why_unsuitable(System()) == "") == kind.attaches
     assert not kind.examine or callable(resolve_name(kind.examine))
     assert not kind.clean or callable(resolve_name(kind.clean))
 

@@ -13,6 +13,7 @@ from splitbrain.harness.archive.store import create_run
 from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.history.op import FINAL_READS, NOT_WELL
 from splitbrain.harness.history.reader import read_history
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.workloads.register import WORKLOAD
@@ -107,7 +108,7 @@ class FakeClient:
         self.closed = True
 
 
-class FakeSystem:
+class FakeSystem(System):
     name, operations, options = "memory", frozenset({"read", "write", "cas"}), ()
 
     def __init__(self):

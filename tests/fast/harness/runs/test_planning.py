@@ -2,11 +2,11 @@
 
 import shlex
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.base.errors import PlanError, UsageError
+from splitbrain.harness.base.errors import PlanError, SplitbrainError, UsageError
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Thresholds
 from splitbrain.harness.runs import planning
 from splitbrain.harness.runs.command import repeat_command
@@ -195,35 +195,30 @@ def test_a_fault_that_an_environment_cannot_make_here_is_refused_with_the_reason
     )
 
 
-class LocalOnlySystem:
-    """A system that runs as a plain process, and nowhere else."""
+class RealOnlySystem(System):
+    """A system with real servers, which cannot be simulated."""
 
-    name, options = "plain", ()
+    name = "plain"
     operations = frozenset({"read", "write", "cas"})
-    port = 7000
 
-    def client(self): ...
-
-    def wait_ready(self): ...
-
-    def leader(self): ...
-
-    def launch(self): ...
+    def start(self, node, cluster, options): ...
 
 
 @pytest.mark.parametrize("on", ["sim", "docker", "ssh"])
 def test_advice_names_what_works_for_this_system_on_this_machine(on, monkeypatch):
-    parts = replace(parts_of("--on", on, "--seed", "1"), system=LocalOnlySystem())
+    parts = replace(parts_of("--on", on, "--seed", "1"), system=RealOnlySystem())
+    monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")
     monkeypatch.setattr("splitbrain.harness.environments.local.environment.missing", lambda: "")
-    with pytest.raises(PlanError, match=r"This works here: --on local\.$"):
+    with pytest.raises(SplitbrainError, match=r"This works here: --on local\.$"):
         preflight(parts, None)
     monkeypatch.setattr("splitbrain.harness.environments.local.environment.missing", lambda: "only root can")
-    with pytest.raises(PlanError, match=r"This works here: --on local --nemesis kill\.$"):
+    with pytest.raises(SplitbrainError, match=r"This works here: --on local --nemesis kill\.$"):
         preflight(parts, None)
 
 
 def test_there_is_no_advice_where_nothing_works():
-    nowhere = SimpleNamespace(name="nowhere", options=(), operations=LocalOnlySystem.operations)
+    nowhere = System()
+    nowhere.operations = RealOnlySystem.operations
     parts = replace(parts_of("--seed", "1"), system=nowhere)
     with pytest.raises(PlanError, match=r"cannot run in the simulation\.$"):
         preflight(parts, None)

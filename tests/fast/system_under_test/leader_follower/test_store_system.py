@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.harness.base.errors import SetupError
 from splitbrain.harness.interfaces.protocols import Simulated
-from splitbrain.harness.products import Product
+from splitbrain.harness.products import System
 from splitbrain.system_under_test.leader_follower.configuration import Configuration
 from splitbrain.system_under_test.leader_follower.system import OPTIONS, SYSTEM, _explain_not_ready
 from tests.support import idle_time
@@ -16,7 +16,7 @@ ADDRESSES = {"n1": ("10.0.0.1", 7000), "n2": ("10.0.0.2", 7000)}
 
 def test_it_has_the_capabilities_it_claims():
     assert isinstance(SYSTEM, Simulated)
-    assert isinstance(SYSTEM, Product)
+    assert isinstance(SYSTEM, System)
 
 
 def test_the_switches_default_to_what_the_server_defaults_to():

@@ -18,9 +18,9 @@ import pytest
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, SetupError
+from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.interfaces.product_protocol import Address, Image, Members
-from splitbrain.harness.products import Http, Product, Status, apt, go_module
-from splitbrain.harness.products.product import Situation
+from splitbrain.harness.products import Http, Status, System, apt, go_module
 from splitbrain.harness.runs.client_logs import logged_to
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.kafka import Kafka
@@ -32,10 +32,10 @@ pytestmark = pytest.mark.real_time
 @pytest.fixture(autouse=True)
 def long_status_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """`status` runs on a thread, which may start late on a busy machine."""
-    monkeypatch.setattr("splitbrain.harness.products.product.STATUS_S", 120)
+    monkeypatch.setattr("splitbrain.harness.interfaces.system.STATUS_S", 120)
 
 
-class FakeProduct(Product):
+class FakeProduct(System):
     """Its nodes report the given statuses."""
 
     name, ports = "told", MappingProxyType({"client": 1})

@@ -30,7 +30,7 @@ from splitbrain.harness.environments.ssh.environment import SshEnvironment
 from splitbrain.harness.faults.catalogue import general_faults
 from splitbrain.harness.interfaces.protocols import BreaksDisks, CutsPorts
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.products import Members, Node, Product, Recipe, Start, Status
+from splitbrain.harness.products import Members, Node, Recipe, Start, Status, System
 from tests.support import ROOT
 from tests.support.containers import NODES, Up, engine, eventually
 from tests.support.oracle.single_faults import SingleFaults
@@ -58,7 +58,7 @@ PROGRAM = ROOT / "tests" / "support" / "beating_server.py"
 Addresses = Mapping[str, tuple[str, int]]
 
 
-class Beating(Product):
+class Beating(System):
     name, data, ports = "beating", "/var/lib/beating", PORTS
 
     def recipe(self) -> Recipe:
@@ -353,7 +353,7 @@ COPY --from=compiler /server /server
 """
 
 
-class Static(Product):
+class Static(System):
     """A static program in an image that holds nothing else: no shell, no libraries, no list of users."""
 
     name, ports = "static", MappingProxyType({"client": 7300})

@@ -22,7 +22,7 @@ from splitbrain.harness.environments.docker.engine import connect, plain
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.node_image import probe_listener
 from splitbrain.harness.environments.docker.product_images import Images
-from splitbrain.harness.products import Product, Recipe
+from splitbrain.harness.products import Recipe, System
 
 # ── images ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -125,9 +125,9 @@ class Builder(Shelf):
         yield from self.messages
 
 
-def product(**versions: Recipe) -> Product:
+def product(**versions: Recipe) -> System:
     """A product with an official image, and recipes for some versions."""
-    made = Product()
+    made = System()
     made.name, made.version, made.image = "some-store", "1", "registry/store:{version}"
     made.versions = {name.removeprefix("v"): recipe for name, recipe in versions.items()}
     return made
@@ -167,7 +167,7 @@ def test_an_image_that_is_there_is_not_talked_about() -> None:
     assert heard == []
 
 
-def of_product(engine: Shelf, wanted: Product, chosen: str = "") -> str:
+def of_product(engine: Shelf, wanted: System, chosen: str = "") -> str:
     """The image that a product gets, without its digest."""
     found = Images(engine, None, lambda: False, lambda _step, _line: None).of_product(wanted, chosen)
     return found.name.rpartition("-")[0] if found.name.startswith("splitbrain-") else found.name

@@ -21,9 +21,9 @@ from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault
-from splitbrain.harness.products.product import Product
 from tests.support.containers import eventually
 
 pytestmark = pytest.mark.docker
@@ -32,7 +32,7 @@ SERVICES = ("a", "b")
 SERVER = ["sh", "-c", "echo started; sleep 600"]
 
 
-class Sleeper(Product):
+class Sleeper(System):
     """A system that does nothing."""
 
     name = "sleeper"

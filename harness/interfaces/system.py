@@ -1,0 +1,373 @@
+"""A system under test: one short file that says how a node starts, what it reports, and how clients talk to it.
+
+    class Etcd(KeyValue):
+        name = "etcd"
+        ports = {"client": 2379, "peer": 2380}
+        ...
+
+Products, own servers, the practice store and simulated systems all inherit from `System`. A product inherits through a
+family (`KeyValue`, `Sql`), which provides its client. The base class waits until the cluster serves, finds the leader,
+and chooses a version.
+
+`start`, `status`, `form` and `prepare` may be coroutines or plain functions. Plain functions run on a thread and may
+block.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import logging
+import re
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any, Final, Self
+
+from splitbrain.harness.base.calls import call
+from splitbrain.harness.base.errors import PlanError, SetupError
+from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.interfaces.product_protocol import (
+    SERVER,
+    HasImage,
+    HasMembers,
+    HasOldData,
+    Members,
+    Node,
+    Patience,
+    ReportsExits,
+    Status,
+    is_listening,
+    members_at,
+)
+from splitbrain.harness.interfaces.protocols import Client, Cluster, Option
+from splitbrain.harness.plan import Plan
+
+if TYPE_CHECKING:
+    from splitbrain.harness.interfaces.matrix import Promises
+
+STATUS_S: Final = 1.0
+"""How long a node may take to report its status."""
+POLL_S: Final = 0.1
+SILENT_SHARE: Final = 1 / 6
+"""After this share of the time that a new cluster may take, the user is told what is missing."""
+EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
+
+
+@dataclass(frozen=True)
+class Recipe:
+    """How to build a product's image without a container registry. `harness/products/recipes.py` makes these.
+
+    Attributes:
+        dockerfile: Text of the Dockerfile; `ARG BASE` is a Debian. A change rebuilds the image.
+        files: Further files of the build context, by name. A change rebuilds the image, too.
+        fetch: Downloads more files into the build context. It is called only when the image is built.
+    """
+
+    dockerfile: str
+    files: Mapping[str, bytes | Path] = field(default_factory=dict)
+    fetch: Callable[[Path], None] | None = None
+
+
+class System:
+    """The base class of every system under test. Every attribute has a default.
+
+    A system with `start` runs on docker, and on local and ssh where its executables are installed. A system with
+    `program` (`protocols.Simulated`) runs in the simulation.
+
+    Attributes:
+        name: The name of its entry point.
+        summary: One line for `splitbrain list systems`.
+        version: The default on docker; users write `etcd@3.4` for another.
+        versions: The versions that can be built without a container registry, and how.
+        image: The official image; `{version}` is filled in. "" if there is none.
+        data: Where a container has the node's volume. Use `Node.data`, which is right in every environment.
+        ports: Port numbers by name. "client" is required; "peer" is what the fault `port` cuts if there is one.
+        programs: The names of the programs that each node runs, in the order in which they start.
+        executables: What must be installed for local and ssh: names on PATH, or absolute paths, which may be globs.
+        search_path: Folders that local and ssh search before PATH. They may be globs, and `{version}` is filled in.
+        patience: How long the system may take to start, to elect and to recover.
+        crash_log: Regular expression of log lines that mean a crash, besides generic ones such as "panic".
+        healthy_log: Regular expression of log lines that look like a crash but are harmless.
+        events: Regular expressions of log lines, by the name of the event that they announce ("elected", "deposed").
+            Triggers wait for them, and reports tell of them (`reports/story/logs.py`).
+        options: The system's own options.
+        operations: The `f` values that its clients understand; a family sets this.
+        reads_ranges: Whether its transactions can read ranges of keys.
+        promises: What it promises in which configuration; None if it does not say.
+        nodes: The default number of nodes.
+        on: The default environment, unless the system can be simulated.
+        defaults: Fields of a plan for which the usual default does not suit this system, such as the workload.
+        requested_version: What the user wrote after "@"; "" if nothing.
+    """
+
+    name: str = ""
+    summary: str = ""
+    version: str = ""
+    versions: Mapping[str, Recipe] = EMPTY
+    image: str = ""
+    data: str = "/data"
+    ports: Mapping[str, int] = MappingProxyType({"client": 7000})
+    programs: Sequence[str] = (SERVER,)
+    executables: Sequence[str] = ()
+    search_path: Sequence[str] = ()
+    patience: Patience = Patience()
+    crash_log: str = ""
+    healthy_log: str = ""
+    events: Mapping[str, str] = EMPTY
+    options: tuple[Option, ...] = ()
+    operations: frozenset[str] = frozenset()
+    reads_ranges: bool = False
+    promises: Promises | None = None
+    nodes: int = 3
+    on: str = "docker"
+    defaults: Mapping[str, Any] = EMPTY
+    requested_version: str = ""
+
+    # ── what a system implements ─────────────────────────────────────────────────────────────────────────────────────
+
+    def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Any:
+        """Return how a node starts now: a `Start`, or one for each name in `programs`.
+
+        Called before every start of any program. It may ask the other nodes who leads.
+
+        Args:
+            node: The node that is about to start.
+            cluster: All members, and whether they have served before.
+            options: The system's options, by name.
+        """
+        raise NotImplementedError
+
+    def status(self, node: Node) -> Any:
+        """Return what the node reports about itself (`Status`). An exception means that it does not answer."""
+        raise NotImplementedError(f"{type(self).__name__} has no method `status`")
+
+    def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
+        """Return a client of `cluster` that prefers the node `home`, follows `options` and draws from `seed`."""
+        raise NotImplementedError
+
+    def check_plan(self, plan: Plan) -> None:
+        """Raise `PlanError` if the system cannot run this plan. Called before anything starts."""
+
+    def form(self, cluster: Members, options: Mapping[str, Any]) -> Any:
+        """Join the servers into a cluster, if they do not find each other by themselves.
+
+        Called once per run, when every node listens on its client port, and before any node has to lead.
+        """
+
+    def prepare(self, cluster: Members, options: Mapping[str, Any]) -> Any:
+        """Create what clients need: tables, buckets, topics. Called once per run, when the cluster first serves."""
+
+    async def close_clients(self) -> None:
+        """Stop whatever closed clients have left running. Called once, after the last operation."""
+
+    # ── what a system inherits ───────────────────────────────────────────────────────────────────────────────────────
+
+    @property
+    def port(self) -> int:
+        """Where clients connect, unless the environment chooses another port."""
+        return self.ports["client"]
+
+    @property
+    def has_start(self) -> bool:
+        """Whether it says how real servers start."""
+        return self._overrides("start")
+
+    def at(self, version: str) -> Self:
+        """Return a copy for another version: the newest known one with this prefix, or else exactly this one."""
+        if not self.versions and not self.image:
+            raise PlanError(f"The system {self.name!r} has no versions to choose from.")
+        known = [name for name in self.versions if _begins_with(name, version)]
+        if not version or not (known or self.image):
+            raise PlanError(f"There is no {self.name} {version!r}. Known: {', '.join(self.versions)}.")
+        chosen = copy.copy(self)
+        chosen.version = max(known, key=_version_key, default=version)
+        chosen.requested_version = version
+        return chosen
+
+    def recipe(self) -> Recipe | None:
+        """How this version is built where its official image cannot be pulled."""
+        return self.versions.get(self.version)
+
+    async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
+        """Return once the cluster serves with every node in it. The first time, form and prepare it.
+
+        Raises:
+            SetupError: A program exited, `form` or `prepare` failed, or something is still missing after `timeout_s`.
+        """
+        members = self.members_of(cluster)
+        loop = asyncio.get_running_loop()
+        began_s = loop.time()
+        has_warned = False
+
+        async def wait_for(find_missing: Callable[[], Awaitable[str]]) -> None:
+            nonlocal has_warned
+            while missing := await find_missing():
+                await self.check_servers(cluster)
+                waited_s = loop.time() - began_s
+                if waited_s >= timeout_s:
+                    raise SetupError(f"{self.name} was not ready after {timeout_s:g} s: {missing}.")
+                if waited_s >= timeout_s * SILENT_SHARE and not has_warned and not members.formed:
+                    logging.getLogger("servers").warning("Not ready yet, waiting up to %g s: %s.", timeout_s, missing)
+                    has_warned = True
+                await asyncio.sleep(POLL_S)
+
+        if not members.formed and await self.needs_forming(cluster):
+            await wait_for(lambda: _find_silent_nodes(members))
+            await self._form(cluster, options, timeout_s - (loop.time() - began_s))
+        await wait_for(lambda: self.find_missing(cluster))
+        if not members.formed:
+            try:
+                await call(self.prepare, members, options)
+            except Exception as error:  # a product's code may raise anything
+                raise SetupError(f"{self.name} could not be prepared: {type(error).__name__}: {error}") from error
+            members.formed = True
+
+    async def needs_forming(self, cluster: Cluster) -> bool:
+        """Whether `form` is to be called. Servers that somebody else has started may be a cluster already."""
+        if not self._overrides("form"):
+            return False
+        if isinstance(cluster, HasOldData):
+            return bool(await self.find_missing(cluster))
+        return True
+
+    async def find_missing(self, cluster: Cluster) -> str:
+        """Ask the nodes, and say in a few words why the cluster is not ready; "" if it is."""
+        return self.missing(await self.statuses(self.members_of(cluster)))
+
+    def missing(self, statuses: Mapping[str, Status]) -> str:
+        """Say in a few words why a cluster with these statuses is not healthy; "" if it is."""
+        missing = [f"{name}: {status.missing}" for name, status in statuses.items() if status.missing]
+        if missing:
+            return "; ".join(missing)
+        leaders = [name for name, status in statuses.items() if status.leads]
+        if not leaders:
+            return "no node leads"
+        if len(leaders) > 1:
+            return f"{' and '.join(leaders)} lead"
+        return ""
+
+    async def situation(self, cluster: Cluster) -> Situation:
+        """Ask the nodes which one leads, and which others still claim to.
+
+        A system without `status` overrides this method, or only `leader`.
+        """
+        if self._overrides("leader"):
+            return Situation(await self.leader(cluster))
+        return await self._situation_from_statuses(cluster)
+
+    async def leader(self, cluster: Cluster) -> str | None:
+        """The node that leads in the newest generation; None if there is none."""
+        if self._overrides("situation"):
+            return (await self.situation(cluster)).leader
+        return (await self._situation_from_statuses(cluster)).leader
+
+    async def identity(self, cluster: Cluster) -> dict[str, str]:
+        """The version that the servers report, and the image that they run; what is unknown is left out.
+
+        Raises:
+            SetupError: The user asked for one version, and another is installed.
+        """
+        if not isinstance(cluster, HasMembers):
+            return {}  # the simulation runs our own code
+        statuses = await self.statuses(cluster.members)
+        versions = sorted({status.version for status in statuses.values() if status.version})
+        known = {"product": self.name, "version": ", ".join(versions)}
+        if isinstance(cluster, HasImage):
+            known["image"] = cluster.image.name
+            known["digest"] = cluster.image.digest
+        elif not versions:
+            return {}
+        elif self.requested_version:
+            self._check_versions(versions)
+        return {name: value for name, value in known.items() if value}
+
+    def members_of(self, cluster: Cluster) -> Members:
+        """The nodes of a cluster, as this system sees them."""
+        if isinstance(cluster, HasMembers):
+            return cluster.members
+        members = members_at({node: cluster.address(node) for node in cluster.nodes}, self.ports)
+        members.formed = True
+        return members
+
+    async def statuses(self, members: Members) -> dict[str, Status]:
+        """Ask all nodes for their status, concurrently."""
+
+        async def ask(node: Node) -> Status:
+            try:
+                async with asyncio.timeout(STATUS_S):
+                    status: Status = await call(self.status, node)
+                    return status
+            except TimeoutError:
+                return Status(leads=False, missing="no answer")
+            except Exception as error:  # a client library may raise anything when a node is down
+                return Status(leads=False, missing=str(error) or type(error).__name__)
+
+        statuses = await asyncio.gather(*map(ask, members.nodes))
+        return {node.name: status for node, status in zip(members.nodes, statuses, strict=True)}
+
+    async def check_servers(self, cluster: Cluster) -> None:
+        """Raise SetupError, with the exit status and the last log lines, if a program has ended by itself."""
+        if not isinstance(cluster, ReportsExits):
+            return
+        exits = await asyncio.gather(*(cluster.exited(node) for node in cluster.nodes))
+        reasons = [reason for reason in exits if reason is not None]
+        if reasons:
+            raise SetupError("; ".join(reasons))
+
+    # ── helpers ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _overrides(self, method: str) -> bool:
+        return getattr(type(self), method) is not getattr(System, method)
+
+    async def _form(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
+        time_limit = asyncio.timeout(timeout_s)
+        try:
+            async with time_limit:
+                await call(self.form, self.members_of(cluster), options)
+        except SetupError:
+            raise
+        except Exception as error:  # a product's code may raise anything
+            await self.check_servers(cluster)
+            if time_limit.expired():
+                raise SetupError(f"{self.name} did not form a cluster within {timeout_s:.0f} s.") from error
+            raise SetupError(f"{self.name} could not form a cluster: {type(error).__name__}: {error}") from error
+
+    async def _situation_from_statuses(self, cluster: Cluster) -> Situation:
+        statuses = await self.statuses(self.members_of(cluster))
+        claims = sorted((status.term, name) for name, status in statuses.items() if status.leads)
+        if not claims:
+            return Situation(None)
+        *replaced, leader = [name for _, name in claims]
+        return Situation(leader, frozenset(replaced))
+
+    def _check_versions(self, reported: Sequence[str]) -> None:
+        """Without an image, whatever is installed runs. The run must not carry the name of another version."""
+        for text in reported:
+            numbers = re.findall(r"\d+(?:\.\d+)*", text)
+            if not any(_begins_with(number, self.requested_version) for number in numbers):
+                raise SetupError(
+                    f"The servers are {self.name} {text}, not {self.requested_version}: leave out"
+                    f" @{self.requested_version}, install that version, or use --on docker."
+                )
+
+
+async def _find_silent_nodes(members: Members) -> str:
+    """Say which nodes do not listen on their client port; "" if all do."""
+    answers = await asyncio.gather(*(is_listening(node.host, node.ports["client"]) for node in members.nodes))
+    reasons = []
+    for node, listens in zip(members.nodes, answers, strict=True):
+        if not listens:
+            reasons.append(f"{node.name}: nothing listens at {node.host}:{node.ports['client']}")
+    return "; ".join(reasons)
+
+
+def _begins_with(version: str, prefix: str) -> bool:
+    """Compare whole parts: 3.5.16 begins with 3.5, but not with 3.5.1."""
+    wanted = prefix.split(".")
+    return version.split(".")[: len(wanted)] == wanted
+
+
+def _version_key(version: str) -> list[int]:
+    return [int(part) for part in version.split(".") if part.isdecimal()]
