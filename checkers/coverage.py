@@ -61,6 +61,7 @@ class Coverage:
         nodes: The number of nodes.
         time_limit_s: When clients stop sending operations, until the final reads.
         sessions: Whether sessions are meant to hop between nodes.
+        scripted: Whether a scenario decided when clients send. Its pauses are no outages.
         unread_logs: The nodes whose log could not be read.
     """
 
@@ -68,6 +69,7 @@ class Coverage:
     nodes: int = 0
     time_limit_s: float = math.inf
     sessions: bool = False
+    scripted: bool = False
     unread_logs: tuple[str, ...] = ()
     name: str = "coverage"
 
@@ -86,7 +88,7 @@ class Coverage:
                 *_check_successes(operations),
                 *_check_writes(history),
                 *(_check_faults(history, self.faults, windows, during) if self.faults else ()),
-                *self._check_service(history, windows),
+                *(() if self.scripted else self._check_service(history, windows)),
                 *_check_recovery(history),
                 *(_check_sessions(*hops) if self.sessions else ()),
             ]

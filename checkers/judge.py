@@ -63,6 +63,7 @@ def judge_run(
     *,
     unchecked: Sequence[str] = (),
     unread_logs: Sequence[str] = (),
+    scripted: bool = False,
 ) -> Result:
     """Judge one of our runs, including whether it tested anything.
 
@@ -74,12 +75,14 @@ def judge_run(
         repeat: the command that repeats the run.
         unchecked: guarantees that the workload is usually judged by, and this run is not.
         unread_logs: nodes whose log could not be read.
+        scripted: whether a scenario supplied the main phase.
     """
     coverage = Coverage(
         faults=_kinds_that_must_happen(plan),
         nodes=plan.nodes,
         time_limit_s=plan.time_limit_s,
-        sessions=plan.workload == "session" and plan.nodes > 1,
+        sessions=plan.workload == "session" and plan.nodes > 1 and not scripted,
+        scripted=scripted,
         unread_logs=tuple(unread_logs),
     )
     bounds = plan.thresholds

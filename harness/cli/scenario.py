@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from dataclasses import asdict
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from splitbrain.harness.archive.store import default_store
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.keep import begin_run, keep
+from splitbrain.harness.runs.resolve import require_available
+from splitbrain.harness.runs.scenario.expectations import compare_with_scenario, resolve_scenario
 from splitbrain.harness.runs.scenario.language import read_scenario
-from splitbrain.harness.runs.scenarios import play_scenario
 
 
 def build_parser() -> Parser:
@@ -31,23 +35,33 @@ def build_parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Play them all; returns 0 if everything happened as expected, else 1."""
+    """Play them all; returns 0 if everything happened as written, 1 after a surprise, 2 if a run proves nothing."""
     given = build_parser().parse_args(argv)
-    scenarios = [(path, read_scenario(path)) for path in given.files]
-    results = []
-    for path, scenario in scenarios:
-        played = play_scenario(path, scenario, given.system, given.on, given.store or default_store())
-        results.append({"file": str(path), "title": scenario.title, **played})
+    store = given.store or default_store()
+    tests = [resolve_scenario(read_scenario(path), given.system, given.on) for path in given.files]
+    require_available(tests[0])
+    results: list[dict[str, Any]] = []
+    for path, test in zip(given.files, tests, strict=True):
+        assert test.scenario is not None
+        finished = execute(test, begin_run(test, store), record="messages")
+        folder = keep(finished, store).run.path
+        played = compare_with_scenario(finished)
+        facts = {"file": str(path), "title": test.scenario.title, "as_told": played.exit_code == 0, "run": str(folder)}
+        results.append(facts | asdict(played))
         if given.json:
             continue
-        lines = [f"{'✓' if played['as_told'] else '✗'} {scenario.title}", *played["steps"]]
-        lines += [f"  So: {sentence}" for sentence in played["sentences"]]
-        lines += [f"  ✗ {surprise}" for surprise in played["surprises"]]
-        sys.stdout.write("\n".join([*lines, f"  run  {played['run']}", "\n"]))
+        sign = {0: "✓", 1: "✗"}.get(played.exit_code, "?")
+        lines = [f"{sign} {test.scenario.title}", *played.steps]
+        lines += [f"  So: {sentence}" for sentence in played.sentences]
+        lines += [f"  ✗ {surprise}" for surprise in played.surprises]
+        if played.reason:
+            lines.append(f"  ? {played.verdict}: {played.reason}")
+        sys.stdout.write("\n".join([*lines, f"  run  {folder}", "\n"]))
         sys.stdout.flush()
     if given.json:
         arguments.print_json(results)
-    return 0 if all(result["as_told"] for result in results) else 1
+    codes: set[int] = {result["exit_code"] for result in results}
+    return 1 if 1 in codes else max(codes)
 
 
 _EXAMPLES: Final = """examples:

@@ -208,7 +208,7 @@ def _check_run(run: Run, options: CheckOptions, progress: Progress) -> Checked:
     from splitbrain.harness.runs.resolve import resolve_stored
 
     plan = run.plan()
-    test = resolve_stored(plan)
+    test = resolve_stored(run)
     if not run.history_path.is_file():
         raise HistoryError(f"{run.history_path}: the run recorded no history.")
     budget = Budget(options.budget or plan.check_budget_s, listener=progress)

@@ -20,6 +20,7 @@ import sys
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final, Protocol, runtime_checkable
 
 import msgspec
@@ -52,6 +53,8 @@ from splitbrain.harness.products.fresh_keys import FreshKeys
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.harness.runs.observer import Observer, find_steering
+from splitbrain.harness.runs.scenario.language import Scenario
+from splitbrain.harness.runs.scenario.play import Playback, Player
 
 DEADLINES_S: Final = {
     "provision": 900.0,
@@ -95,6 +98,7 @@ class Controller:
         plan, environment, system, load: What to run, and where.
         observers: Follow the run.
         watch: Called with every event of the main phase. If it returns a violation's description, the phase ends.
+        scenario: Supplies the main phase instead of the workload; `playback` says what happened at its steps.
         interrupted: How often the user pressed Ctrl-C.
         abandoned: Whether the run had to end at once.
         overdue: Whether its event loop was stopped, because the processor time was over.
@@ -111,6 +115,8 @@ class Controller:
     load: Load
     observers: Sequence[Observer] = ()
     watch: Callable[[Op], str | None] | None = None
+    scenario: Scenario | None = None
+    playback: Playback = field(default_factory=Playback)
     violation: str = ""
     interrupted: int = 0
     abandoned: bool = False
@@ -192,9 +198,15 @@ class Controller:
         self.started_ns = self.environment.now_ns()
         self.run.log("history", clock_ns=self.started_ns)  # relates the times of the nodes' logs to the history
         interpreter = self._create_interpreter(recorder, cluster, fault_nemesis, streams)
-        triggers = self._watch_triggers(faults, leader, cluster, recorder, interpreter)
         try:
-            await self._drive(cluster, interpreter, recorder, faults, fault_nemesis, triggers, stop)
+            if self.scenario is not None:
+                await self._play(self._create_player(self.scenario, recorder, cluster, streams), interpreter, stop)
+                await self._finish(cluster, interpreter, recorder)
+            else:
+                triggers = self._watch_triggers(faults, leader, cluster, recorder, interpreter)
+                await self._follow_workload(interpreter, faults, fault_nemesis, triggers, stop)
+                final_index = await self._finish(cluster, interpreter, recorder)
+                self.exact = exact_plan(self.plan, faults, recorder.events, final_index)
         finally:
             await interpreter.close()
             if self.abandoned:
@@ -236,33 +248,52 @@ class Controller:
             if polling is not None:
                 polling.cancel()
 
-    async def _drive(
+    async def _follow_workload(
         self,
-        cluster: Cluster,
         interpreter: Interpreter,
-        recorder: Recorder,
         faults: Sequence[PlannedFault],
         fault_nemesis: FaultNemesis,
         triggers: AbstractAsyncContextManager[Watch | None],
         stop: asyncio.Event,
     ) -> None:
+        """Run the main phase with the workload's operations and the plan's faults. Then heal."""
         plan = self.plan
-        self._enter("main")
         slack_s = plan.op_timeout_s + 120.0
-        try:
-            async with _deadline("main", 2 * plan.time_limit_s + slack_s), triggers as watch:
-                await interpreter.run(_main_phase(plan, self.load, faults, find_steering(self.observers)), stop=stop)
-        finally:
-            self.watch = None
-            if stop.is_set():
-                why = f"{STOPPED}{self.violation}" if self.violation else "the main phase ended early"
-                recorder.record(Op(process=NEMESIS, type="info", f=INTERRUPTED, value=why))
+        async with self._main(2 * plan.time_limit_s + slack_s, stop), triggers as watch:
+            await interpreter.run(_main_phase(plan, self.load, faults, find_steering(self.observers)), stop=stop)
         self._enter("heal")
         async with _deadline("heal", DEADLINES_S["heal"]):
             if watch is not None and (overdue := fault_nemesis.overdue_ops(watch.struck)):
                 await interpreter.run(phases(*overdue))
             await interpreter.run(phases(*fault_nemesis.lifting_ops()))
             await fault_nemesis.heal()
+
+    async def _play(self, player: Player, interpreter: Interpreter, stop: asyncio.Event) -> None:
+        """Run the main phase with the steps of a scenario. Then heal."""
+        async with self._main(player.longest_s(), stop):
+            await player.play(stop)
+        interpreter.skip_processes(player.processes)
+        self._enter("heal")
+        async with _deadline("heal", DEADLINES_S["heal"]):
+            await player.heal()
+
+    @asynccontextmanager
+    async def _main(self, deadline_s: float, stop: asyncio.Event) -> AsyncIterator[None]:
+        """The main phase. If it is stopped early, the history says why."""
+        assert self.recorder is not None
+        self._enter("main")
+        try:
+            async with _deadline("main", deadline_s):
+                yield
+        finally:
+            self.watch = None
+            if stop.is_set():
+                why = f"{STOPPED}{self.violation}" if self.violation else "the main phase ended early"
+                self.recorder.record(Op(process=NEMESIS, type="info", f=INTERRUPTED, value=why))
+
+    async def _finish(self, cluster: Cluster, interpreter: Interpreter, recorder: Recorder) -> int:
+        """Wait until the healed cluster is quiet, and do the final reads. Returns the index of their first event."""
+        plan = self.plan
         await self._recover(cluster, recorder)
         self._enter("quiet")
         await asyncio.sleep(plan.quiet_s)
@@ -275,7 +306,7 @@ class Controller:
             else:
                 reads = self.load.final_reads(plan, recorder.events)
             await interpreter.run(clients(reads))
-        self.exact = exact_plan(plan, faults, recorder.events, final_index)
+        return final_index
 
     async def _recover(self, cluster: Cluster, recorder: Recorder) -> None:
         """Wait until the system is ready again. If it isn't in time, record that and go on.
@@ -306,14 +337,28 @@ class Controller:
         if self.violation:
             stop.set()
 
+    def _open_client(self, cluster: Cluster, streams: Streams, home: str, process: int) -> Client:
+        options = self.settings | {"deadline_s": self.plan.op_timeout_s}
+        seed = streams.stream(f"client/{process}").getrandbits(32)
+        client = self.system.client(cluster, home, options, seed)
+        return FreshKeys(client, cluster.key_prefix) if isinstance(cluster, HasOldData) else client
+
+    def _create_player(self, scenario: Scenario, recorder: Recorder, cluster: Cluster, streams: Streams) -> Player:
+        return Player(
+            scenario=scenario,
+            system=self.system,
+            cluster=cluster,
+            recorder=recorder,
+            open_client=partial(self._open_client, cluster, streams),
+            answers=AnswerCheck(self.load.header(self.plan)),
+            playback=self.playback,
+        )
+
     def _create_interpreter(
         self, recorder: Recorder, cluster: Cluster, fault_nemesis: FaultNemesis, streams: Streams
     ) -> Interpreter:
         def open_client(worker: int, process: int) -> Client:
-            options = self.settings | {"deadline_s": self.plan.op_timeout_s}
-            seed = streams.stream(f"client/{process}").getrandbits(32)
-            client = self.system.client(cluster, _home(cluster, worker), options, seed)
-            return FreshKeys(client, cluster.key_prefix) if isinstance(cluster, HasOldData) else client
+            return self._open_client(cluster, streams, _home(cluster, worker), process)
 
         return Interpreter(
             recorder,

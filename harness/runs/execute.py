@@ -40,6 +40,7 @@ from splitbrain.harness.runs.judge import Failure, read_and_judge, result_of_fai
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.processor_limit import discard_quietly, limit_processor_time
 from splitbrain.harness.runs.resolve import Test
+from splitbrain.harness.runs.scenario.language import ScenarioError
 
 Detail = Literal["nothing", "messages", "everything"]
 """What a simulation records besides the history: messages for the report's page, or everything for a trace."""
@@ -67,7 +68,7 @@ def execute(
 
     Raises:
         RunInterrupted: The user ended the run. It is a KeyboardInterrupt.
-        PlanError: The plan has a mistake that shows only while it runs.
+        UsageError: The plan or the scenario has a mistake that shows only while it runs.
     """
     folder.mkdir(parents=True, exist_ok=True)
     run = Run(folder)
@@ -80,7 +81,14 @@ def execute(
         observer.on_start(environment)
 
     controller = Controller(
-        run, test.plan, environment, test.system, test.workload, observers, watch=_build_watch(test)
+        run=run,
+        plan=test.plan,
+        environment=environment,
+        system=test.system,
+        load=test.workload,
+        observers=observers,
+        watch=_build_watch(test),
+        scenario=test.scenario,
     )
     failure = _drive(controller, processor_limit_s)
     interrupted = controller.interrupted > 0
@@ -89,10 +97,12 @@ def execute(
 
     if controller.overdue:
         assert failure is not None
-        finished = FinishedRun(test, run, result_of_failure(test.plan, failure))
+        finished = FinishedRun(test, run, result_of_failure(test, failure))
     else:
         finished = _judge(test, run, failure, observers)
-        finished = replace(finished, exact=controller.exact, started_ns=controller.started_ns)
+        finished = replace(
+            finished, exact=controller.exact, playback=controller.playback, started_ns=controller.started_ns
+        )
         if isinstance(environment, SimEnvironment) and finished.history is not None:
             finished = _add_simulation(finished, environment)
     if failure is not None and test.environment.is_simulated:
@@ -144,7 +154,7 @@ def _drive(controller: Controller, processor_limit_s: float | None) -> Failure |
             if isinstance(controller.environment, Preflighted):
                 controller.environment.preflight()
             controller.execute()
-        except UnsupportedWorkloadError as mistake:
+        except (UnsupportedWorkloadError, ScenarioError) as mistake:
             controller.run.log("failed", reason=str(mistake))
             raise
         except Exception as raised:  # even after a bug of ours, the recorded history is judged
@@ -192,12 +202,12 @@ def _judge_within(test: Test, run: Run, failure: Failure | None, budget: Budget)
     try:
         history, result = read_and_judge(test, run.path, budget, failure=failure)
     except BudgetError as error:
-        result = result_of_failure(test.plan, failure or Failure("inconclusive", str(error)))
+        result = result_of_failure(test, failure or Failure("inconclusive", str(error)))
         return FinishedRun(
             test, run, msgspec.structs.replace(result, headline="The history could not be read in time.")
         )
     except HistoryError as error:
-        result = result_of_failure(test.plan, failure or Failure("harness", str(error)))
+        result = result_of_failure(test, failure or Failure("harness", str(error)))
         return FinishedRun(test, run, msgspec.structs.replace(result, headline="The history could not be read."))
     return FinishedRun(test, run, result, history)
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.base import output
 from splitbrain.harness.history.verdict import Anomaly, flat
+from splitbrain.harness.runs.scenario.play import Playback
 
 if TYPE_CHECKING:
     from splitbrain.harness.archive.store import Run
@@ -28,7 +29,8 @@ class FinishedRun:
         run: The directory that it wrote to.
         result: The verdict. If the run itself failed, its outcome is "infrastructure" or "harness".
         history: What was recorded; None if nothing was, or if the run exceeded its processor time.
-        exact: The plan with all faults and operations listed; None unless the run reached its end.
+        exact: The plan with all faults and operations listed; None if the run failed or played a scenario.
+        playback: What happened at the steps of the test's scenario, if it has one.
         started_ns: The environment's clock when the history began.
 
     Only a simulated run has these:
@@ -44,6 +46,7 @@ class FinishedRun:
     result: Result
     history: History | None = None
     exact: Plan | None = None
+    playback: Playback = field(default_factory=Playback)
     started_ns: int = 0
     digest: str = ""
     history_digest: str = ""

@@ -19,7 +19,6 @@ from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import suites
-from splitbrain.harness.runs.command import repeat_command
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Budget
@@ -72,22 +71,31 @@ def read_and_judge(
     run = Run(folder)
     plan = test.plan
     if not run.history_path.exists():
-        return None, result_of_failure(plan, failure or Failure("harness", "The run recorded no history."))
+        return None, result_of_failure(test, failure or Failure("harness", "The run recorded no history."))
     budget = budget or Budget(plan.check_budget_s)
     history = read_within(budget, run.history_path, read_history, run.history_path)
     logs, unread = logs_of(run, plan, test.system)
     checkers = [*test.checkers, *logs]
     unchecked = find_unchecked(test)
-    result = judge_run(history, plan, checkers, budget, repeat_command(plan), unchecked=unchecked, unread_logs=unread)
+    result = judge_run(
+        history,
+        plan,
+        checkers,
+        budget,
+        test.repeat_command(),
+        unchecked=unchecked,
+        unread_logs=unread,
+        scripted=test.scenario is not None,
+    )
     result = verified(history, result, checkers, budget, extent)
     return history, with_promises(with_failure(result, failure), test)
 
 
-def result_of_failure(plan: Plan, failure: Failure) -> Result:
+def result_of_failure(test: Test, failure: Failure) -> Result:
     """The result of a run that left nothing to judge."""
     from splitbrain.checkers.judge import failed_result
 
-    return failed_result(plan, failure.outcome, failure.reason, repeat_command(plan))
+    return failed_result(test.plan, failure.outcome, failure.reason, test.repeat_command())
 
 
 def with_failure(result: Result, failure: Failure | None) -> Result:

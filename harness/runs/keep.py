@@ -24,7 +24,6 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.arguments import print_json
 from splitbrain.harness.interfaces.options import own_options
-from splitbrain.harness.runs.command import repeat_command
 from splitbrain.harness.runs.judge import promises_of
 
 if TYPE_CHECKING:
@@ -62,9 +61,12 @@ def begin_run(test: Test, store: Path) -> Path:
         StoreError: The directory cannot be made.
     """
     from splitbrain.harness.runs.pages import current_versions
+    from splitbrain.harness.runs.scenario import language
 
     run = create_run(store, test.plan)
-    run.log("run", repeat=repeat_command(test.plan), versions=current_versions(test.system))
+    if test.scenario is not None:
+        run.write(language.FILE, test.scenario.text.encode())
+    run.log("run", repeat=test.repeat_command(), versions=current_versions(test.system))
     return run.path
 
 

@@ -10,12 +10,14 @@ The others get the system's defaults. A `Plan` has all its fields set, so only i
 from __future__ import annotations
 
 import copy
+import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SplitbrainError, nearest
 from splitbrain.harness.faults.catalogue import system_faults, validate_faults, validate_names
@@ -44,7 +46,8 @@ from splitbrain.harness.plan.plan import Fields, build_plan
 from splitbrain.harness.products.client_programs import CLIENT, with_client_programs
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.runs import suites
-from splitbrain.harness.runs.command import FLAGS, THRESHOLDS
+from splitbrain.harness.runs.command import FLAGS, THRESHOLDS, repeat_command
+from splitbrain.harness.runs.scenario.language import FILE, Scenario, read_stored_scenario
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Checker
@@ -67,6 +70,7 @@ class Test:
         system, workload, environment: What the plan names.
         checkers: The checkers of the guarantees.
         base_image: For docker: the image that node images are built from.
+        scenario: Supplies the main phase instead of the workload and the plan's faults (`scenario/expectations.py`).
     """
 
     __test__ = False  # pytest must not collect this class
@@ -77,6 +81,13 @@ class Test:
     environment: EnvironmentKind
     checkers: tuple[Checker, ...]
     base_image: str | None = None
+    scenario: Scenario | None = None
+
+    def repeat_command(self) -> str:
+        """The command that runs this test again."""
+        if self.scenario is None:
+            return repeat_command(self.plan)
+        return shlex.join(["splitbrain", "run", FILE, "--system", self.plan.system, "--on", self.plan.on])
 
     def build_environment(self) -> Environment:
         """Return a new environment with the plan's seed and world. It has not started anything."""
@@ -147,12 +158,13 @@ def resolve(
     return test
 
 
-def resolve_stored(plan: Plan) -> Test:
+def resolve_stored(run: Run) -> Test:
     """Return the test of a stored run, to judge it again. It may not be able to run here, so that is not checked.
 
     Raises:
         PlanError: Its workload or one of its checkers is not installed.
     """
+    plan = run.plan()
     workload = registry.load("workloads", plan.workload)
     return Test(
         plan=plan,
@@ -160,6 +172,7 @@ def resolve_stored(plan: Plan) -> Test:
         workload=workload,
         environment=environment_traits(plan.on),
         checkers=_choose_checkers(plan, workload),
+        scenario=read_stored_scenario(run),
     )
 
 

@@ -12,8 +12,6 @@ from splitbrain.harness.generator.steering import Steering
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.command import repeat_command
 from splitbrain.harness.runs.keys import HELP, keys_pressed
 from splitbrain.harness.runs.log_tails import following_logs
 from splitbrain.harness.runs.observer import Observer
@@ -33,7 +31,7 @@ def observe_in_terminal(test: Test, folder: Path, *, quiet: bool) -> Iterator[li
         quiet: Whether to show nothing on standard error, unless Ctrl-\\ asks for the open operations.
     """
     with ExitStack() as cleanup:
-        display = _Display(test.plan, folder, cleanup, quiet=quiet)
+        display = _Display(test, folder, cleanup, quiet=quiet)
         observers: list[Observer] = [display]
         if sys.stderr.isatty() and not quiet:
             observers.append(_LogTails(display, cleanup))
@@ -47,14 +45,15 @@ class _Display(Observer):
 
     panel: LivePanel
 
-    def __init__(self, plan: Plan, folder: Path, cleanup: ExitStack, *, quiet: bool) -> None:
-        self._plan = plan
+    def __init__(self, test: Test, folder: Path, cleanup: ExitStack, *, quiet: bool) -> None:
+        self._test = test
+        self._plan = test.plan
         self._folder = folder
         self._cleanup = cleanup
         self._quiet = quiet
 
     def on_start(self, environment: Environment) -> None:
-        header = [f"repeat  {repeat_command(self._plan)}", f"run     {self._folder}"]
+        header = [f"repeat  {self._test.repeat_command()}", f"run     {self._folder}"]
         self.panel = LivePanel(self._plan, environment.now_ns, header=header, quiet=self._quiet)
         self._cleanup.enter_context(self.panel)
         self._cleanup.enter_context(answering(self.panel.under_way, self._plan.concurrency, self.panel.say))

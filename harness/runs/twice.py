@@ -16,7 +16,7 @@ from splitbrain.harness.runs.judge import Failure, with_failure
 
 def run_again(first: FinishedRun) -> FinishedRun:
     """Repeat a run that recorded everything. Return the first run; if the two differ, as a failed one."""
-    if first.recording is None or first.exact is None:  # it has failed already
+    if first.recording is None or first.result.outcome in ("infrastructure", "harness"):
         return first
     with scratch_folder() as folder:
         second = execute(first.test, folder, record="everything")

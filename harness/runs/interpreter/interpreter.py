@@ -123,6 +123,12 @@ class Interpreter:
         if flusher.done() and not flusher.cancelled() and (error := flusher.exception()) is not None:
             raise error
 
+    def skip_processes(self, count: int) -> None:
+        """Give no worker a process number below `count`: a scenario has used these."""
+        for thread in range(self._ctx.table.concurrency):
+            while self._ctx.processes[thread] < count:
+                self._ctx = self._ctx.retired(thread)
+
     async def close(self) -> None:
         """Cancel all workers, which close their clients. Wait at most `CLOSE_TIMEOUT_S` for them."""
         for worker in self._workers.values():

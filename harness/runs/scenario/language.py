@@ -35,11 +35,14 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Final
 
+from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import UsageError, nearest
 from splitbrain.harness.interfaces.arguments import parse_truth
 from splitbrain.harness.plan import Setting
 
 NO_CHOICES: Final[Mapping[str, Sequence[str]]] = MappingProxyType({})
+FILE: Final = "scenario.txt"
+"""The copy of a scenario in the directory of its run."""
 NAME: Final = r"[A-Za-z][\w-]*"
 
 FORMS: Final = {
@@ -100,8 +103,17 @@ class Step:
 
 @dataclass(frozen=True)
 class Scenario:
-    """A parsed scenario file. `title` is its first line, and `options` holds its `with` lines as text."""
+    """A parsed scenario file.
 
+    Attributes:
+        name: The file, for error messages.
+        text: All of it. A run stores it, so that it can be replayed.
+        title: Its first line.
+        options: Its `with` lines, as text.
+    """
+
+    name: str
+    text: str
     title: str
     steps: tuple[Step, ...]
     nodes: int = 3
@@ -137,13 +149,15 @@ def parse(text: str, name: str = "scenario") -> Scenario:
     if not any(step.kind == "expect" for step in steps):
         raise ScenarioError(f"{name}: there is no `expect`; say what is broken in the end, or `expect nothing broken`.")
     return Scenario(
-        lines[0][1],
-        tuple(steps),
-        int(settings.get("nodes", "3")),
-        settings.get("workload", "register"),
-        int(settings.get("seed", "1")),
-        int(settings.get("timeout", "2000 ms").split()[0]) / 1000,
-        options,
+        name=name,
+        text=text,
+        title=lines[0][1],
+        steps=tuple(steps),
+        nodes=int(settings.get("nodes", "3")),
+        workload=settings.get("workload", "register"),
+        seed=int(settings.get("seed", "1")),
+        timeout_s=int(settings.get("timeout", "2000 ms").split()[0]) / 1000,
+        options=options,
     )
 
 
@@ -160,6 +174,12 @@ def read_scenario(path: Path) -> Scenario:
     except UnicodeDecodeError as error:
         line = error.object.count(b"\n", 0, error.start) + 1
         raise UsageError(f"{path}, line {line}: there is a byte that is not UTF-8.") from error
+
+
+def read_stored_scenario(run: Run) -> Scenario | None:
+    """The scenario that a stored run played; None if it followed a workload."""
+    file = run.file(FILE)
+    return read_scenario(file) if file.is_file() else None
 
 
 def _parse_setting(line: str, where: str) -> dict[str, str] | None:

@@ -1,6 +1,7 @@
-"""Runs a scenario on a cluster, and records a history as any other run does.
+"""Plays the steps of a scenario as the main phase of a run. The controller does all other phases as usual.
 
-Each client is one process. An unexpected outcome doesn't stop the scenario, because later steps often explain it.
+Each client is one process, until an operation of it ends as unknown. An unexpected outcome doesn't stop the
+scenario, because later steps often explain it.
 
 Limits: `elect` and `when NODE is elected` poll for the leader every 10 ms, and may miss one that leads for less.
 """
@@ -8,16 +9,17 @@ Limits: `elect` and `when NODE is elected` poll for the leader every 10 ms, and 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 from splitbrain.harness.base.errors import InfrastructureError, PlanError
+from splitbrain.harness.history.answers import AnswerCheck
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.recorder import Recorder
 from splitbrain.harness.interfaces.protocols import Client, Cluster, Cut
 from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.plan import Setting
 from splitbrain.harness.runs.scenario.language import Scenario, ScenarioError, Step
 
 POLL_S: Final = 0.01
@@ -32,52 +34,102 @@ KINDS: Final = {
     "pause": ("pause", True),
     "resume": ("pause", False),
     "clock": ("clock", True),
+    "reset clock": ("clock", False),
 }
 """For each step: the kind of fault, and whether the step starts (True) or ends it."""
+LIFTING_STEPS: Final = {
+    "kill": "start",
+    "power": "start",
+    "pause": "resume",
+    "partition": "heal",
+    "clock": "reset clock",
+}
+"""For each kind of fault: the step that lifts it after the last line. No scenario can say "reset clock"."""
 OUTCOMES: Final = {"ok": "done", "fail": "refused", "info": "unknown"}
+
+
+class _Stopped(Exception):  # noqa: N818 - nothing went wrong
+    """The user has ended the main phase."""
+
+
+@dataclass
+class Playback:
+    """What happened at the steps of a scenario.
+
+    Attributes:
+        steps: When each step began, in nanoseconds, and its text with its outcome.
+        surprises: A sentence for each step with an unexpected outcome.
+        outcomes: The line number and outcome of each read and write, such as (7, "done").
+    """
+
+    steps: list[tuple[int, str]] = field(default_factory=list)
+    surprises: list[str] = field(default_factory=list)
+    outcomes: list[tuple[int, str]] = field(default_factory=list)
 
 
 @dataclass
 class Player:
-    """One run of a scenario.
+    """The main phase of one run of a scenario.
 
     Attributes:
-        surprises: A sentence for each step with an unexpected outcome.
-        log: A line for each step, with its outcome.
-        outcomes: The line number and outcome of each read and write, such as (7, "done").
+        open_client: Opens a client with this home node, for this process.
+        answers: Turns malformed answers into `info`.
+        processes: How many process numbers the clients have used.
     """
 
     scenario: Scenario
     system: System
     cluster: Cluster
-    settings: Mapping[str, Setting]
     recorder: Recorder
-    surprises: list[str] = field(default_factory=list)
-    log: list[str] = field(default_factory=list)
-    outcomes: list[tuple[int, str]] = field(default_factory=list)
+    open_client: Callable[[str, int], Client]
+    answers: AnswerCheck
+    playback: Playback
+    processes: int = 0
     _clients: dict[str, tuple[int, Client]] = field(default_factory=dict)
+    _opened: list[Client] = field(default_factory=list)
+    _busy: set[int] = field(default_factory=set)
     _names: dict[str, str] = field(default_factory=dict)
     _cuts: set[Cut] = field(default_factory=set)
+    _offsets_ns: dict[str, int] = field(default_factory=dict)
     _running: list[asyncio.Task[None]] = field(default_factory=list)
     _acknowledged: dict[str, int] = field(default_factory=dict)
     _last_leader: str | None = None
     _active_faults: list[dict[str, Any]] = field(default_factory=list)
     _fault_count: int = 0
 
-    async def play(self) -> None:
-        """Run all steps, then close the clients and heal the network."""
+    def longest_s(self) -> float:
+        """How long the steps can take: each may wait for an event, and then for a leader or an answer."""
+        steps = self.scenario.steps
+        waits_s = sum(int(step.words["amount"]) / 1000 for step in steps if step.kind == "wait")
+        return waits_s + len(steps) * (2 * PATIENCE_S + self.scenario.timeout_s)
+
+    async def play(self, stop: asyncio.Event) -> None:
+        """Run the steps, until `stop` is set. Then close the clients."""
+        self._stop = stop
         self._last_leader = await self.system.leader(self.cluster)
         try:
-            for step in self.scenario.steps:
-                await self._run_step(step)
+            with suppress(_Stopped):
+                for step in self.scenario.steps:
+                    self._leave_if_stopped()
+                    await self._run_step(step)
             await self._join()
         finally:
             for task in self._running:
                 task.cancel()
-            for _, client in self._clients.values():
+            for client in self._opened:
                 await client.close()
-            if self.cluster.net is not None:
-                await self.cluster.net.heal()
+
+    async def heal(self) -> None:
+        """Lift the faults that the scenario has left in force. Nodes come back first, so that the rest reaches them."""
+        for kind, lifting in LIFTING_STEPS.items():
+            nodes = sorted({fault["nodes"][0] for fault in self._active_faults if fault["kind"] == kind})
+            for node in nodes[:1] if kind == "partition" else nodes:
+                words = {} if kind == "partition" else {"node": node}
+                await self._run_fault(Step(kind=lifting, words=words, line=0, text=lifting))
+
+    def _leave_if_stopped(self) -> None:
+        if self._stop.is_set():
+            raise _Stopped
 
     async def _run_step(self, step: Step) -> None:
         if step.when is not None:
@@ -92,7 +144,7 @@ class Player:
         begun_ns = self.recorder.elapsed_ns()
         await self._act(step)
         if step.kind != "expect":
-            self.log.append(f"{begun_ns / 1e9:8.3f} s  {step.text}")
+            self.playback.steps.append((begun_ns, step.text))
 
     async def _act(self, step: Step) -> None:
         words = step.words
@@ -100,7 +152,9 @@ class Player:
             case "call":
                 self._names[words["name"]] = await self._choose_node(words["whom"])
             case "wait":
-                await asyncio.sleep(int(words["amount"]) / 1000)
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(int(words["amount"]) / 1000):
+                        await self._stop.wait()
             case "elect":
                 await self._wait_until(self._has_new_leader, "a new leader")
             case "join":
@@ -116,31 +170,46 @@ class Player:
         words = step.words
         node = self._node(words["node"]) if "node" in words else None
         process, client = self._client(words["client"], node)
+        if process in self._busy:
+            raise ScenarioError(
+                f"{self.scenario.name}, line {step.line}: {words['client']} still waits for an answer. "
+                "Use `join` first, or another client."
+            )
         value = _parse_value(words["value"]) if "value" in words else None
-        op = Op(process=process, f=step.kind, key=words["key"], value=value, node=node)
-        call = self.recorder.record(op)
-        try:
-            async with asyncio.timeout(self.scenario.timeout_s):
-                completion = await client.invoke(call)
-        except TimeoutError:
-            completion = call.info("timeout")
+        call = self.recorder.record(Op(process=process, f=step.kind, key=words["key"], value=value, node=node))
+        self._busy.add(process)
+        completion = self.answers.sanitize(call, await self._invoke(client, call))
         self.recorder.record(completion)
+        self._busy.remove(process)
+        if completion.type == "info":
+            del self._clients[words["client"]]  # its operation may still happen, so a new process takes its place
         if completion.type == "ok" and completion.node is not None:
             self._acknowledged[completion.node] = self._acknowledged.get(completion.node, 0) + 1
+
         outcome = _format_outcome(completion)
-        self.outcomes.append((step.line, outcome))
+        self.playback.outcomes.append((step.line, outcome))
         source = f" (says {self._alias_of(completion.node)})" if completion.node else ""
         request = step.text.partition("->")[0].strip()
-        self.log.append(f"{(call.time or 0) / 1e9:8.3f} s  {request:<46} -> {outcome}{source}")
+        self.playback.steps.append((call.time or 0, f"{request:<46} -> {outcome}{source}"))
         if step.expected is not None and outcome != step.expected:
             why = f" ({completion.error})" if completion.error else ""
-            self.surprises.append(f"line {step.line}: {step.text!r} came out as {outcome}{why}")
+            self.playback.surprises.append(f"line {step.line}: {step.text!r} came out as {outcome}{why}")
+
+    async def _invoke(self, client: Client, call: Op) -> Op:
+        try:
+            async with asyncio.timeout(self.scenario.timeout_s):
+                return await client.invoke(call)
+        except TimeoutError:
+            return call.info("timeout")
+        except Exception as error:  # a client library may raise anything when a node is down
+            return call.info(f"{type(error).__name__}: {error}"[:300])
 
     def _client(self, name: str, node: str | None) -> tuple[int, Client]:
         if name not in self._clients:
-            home = node or self.cluster.nodes[0]
-            process = len(self._clients)
-            self._clients[name] = process, self.system.client(self.cluster, home, self.settings, process)
+            client = self.open_client(node or self.cluster.nodes[0], self.processes)
+            self._clients[name] = self.processes, client
+            self._opened.append(client)
+            self.processes += 1
         return self._clients[name]
 
     async def _join(self) -> None:
@@ -203,6 +272,7 @@ class Player:
         loop = asyncio.get_running_loop()
         end_s = loop.time() + PATIENCE_S
         while not await condition():
+            self._leave_if_stopped()
             if loop.time() > end_s:
                 raise InfrastructureError(f"The scenario timed out after {PATIENCE_S:g} s while waiting for {goal}.")
             await asyncio.sleep(POLL_S)
@@ -235,7 +305,11 @@ class Player:
                 await self._cut(step, node)
             case "clock":
                 clocks = _require(cluster.clocks, step)
-                await clocks.set_offset_ns(node, await clocks.offset_ns(node) + int(step.words["amount"]) * 1_000_000)
+                offset_ns = await clocks.offset_ns(node)
+                self._offsets_ns.setdefault(node, offset_ns)
+                await clocks.set_offset_ns(node, offset_ns + int(step.words["amount"]) * 1_000_000)
+            case "reset clock":
+                await _require(cluster.clocks, step).set_offset_ns(node, self._offsets_ns[node])
             case "power off":
                 await _require(cluster.disks, step).power_off(node)
             case _:
