@@ -95,8 +95,8 @@ def main(argv: Sequence[str] | None = None) -> int:
             return 0
         except (AttributeError, OSError):  # standard output is closed or full, which is handled below
             pass
-    from splitbrain.harness.base import output, shutdown
-    from splitbrain.harness.base.errors import SplitbrainError
+    from splitbrain.harness.base import output, shutdown, system_files
+    from splitbrain.harness.base.errors import SplitbrainError, UsageError
 
     debug = "--debug" in arguments
     arguments = [argument for argument in arguments if argument != "--debug"]
@@ -119,6 +119,9 @@ def main(argv: Sequence[str] | None = None) -> int:
                 traceback.print_exception(error)
         elif isinstance(error, SplitbrainError):
             _print_error(str(error))
+        elif failure := system_files.describe_failure(error):
+            _print_error(failure)
+            return UsageError.exit_code
         else:
             _print_error(f"The harness itself failed ({type(error).__name__}: {error}); --debug shows where.")
         return error.exit_code if isinstance(error, SplitbrainError) else 255
@@ -144,7 +147,7 @@ def _prepare_process(arguments: list[str]) -> None:
 
     output.reopen()
     set_order.hear_interrupts()
-    if "--help" in arguments or "-h" in arguments:
+    if {"-h", "--help", "--help-all"} & set(arguments):
         gc.disable()  # the process only imports and prints, so searching for garbage wastes its time
         atexit.register(gc.freeze)
     elif arguments[:1] and arguments[0] in SIMULATING:

@@ -2,44 +2,110 @@
 
 from __future__ import annotations
 
+import argparse
+import os
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.runs import planning
+from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
+from splitbrain.harness.cli import planning, run_options
+from splitbrain.harness.cli.subject import Subject, find_subject
+from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.resolve import Test, enter_namespace, require_available, resolve, select
 
 if TYPE_CHECKING:
     from splitbrain.harness.runs.keep import KeptRun
 
 
+def build_parser() -> Parser:
+    """The parser of `splitbrain run` for the default system, workload and environment."""
+    selection = select({})
+    parser = run_options.build_parser(selection, selection.plan)
+    parser.add_argument("subject", nargs="*", type=Path, help="a system, a plan or scenarios")
+    return parser
+
+
 def main(argv: Sequence[str]) -> int:
-    """Run a test; returns the exit code of its outcome."""
-    if "--matrix" in argv:
-        from splitbrain.harness.cli import matrix
+    """Run a test, many, a table of promises, or scenarios; returns the exit code of the outcome."""
+    subject = find_subject(argv)
+    if "--matrix" in subject.options:
+        return _run_matrix(subject)
+    if subject.scenarios:
+        return _run_scenarios(subject)
 
-        return matrix.main([word for word in argv if word != "--matrix"])
-    if argv and argv[0].endswith(".txt"):
-        from splitbrain.harness.cli import scenario
-
-        return scenario.main(argv)
     given, fields = planning.parse_fields(argv)
     enter_namespace(select(fields).plan.on)
     test = resolve(fields, base_image=given.base_image)
-    if given.twice and not test.environment.is_simulated:
-        raise PlanError("--twice needs the simulation, since other runs are never identical: add --on sim.")
+    _check_combination(given, test)
+    planning.hint_at_time_limit(given, test.plan)
     if given.dry:
+        # The plan comes first: it is worth seeing even on a machine that cannot run it.
         sys.stdout.write(test.plan.to_json().decode() + "\n")
-        return 0
-    require_available(test)
+        sys.stdout.flush()
+    if given.executor is None:  # otherwise the runs are made on other machines
+        require_available(test)
 
-    from splitbrain.harness.archive.marks import find_marks
     from splitbrain.harness.archive.store import default_store
-    from splitbrain.harness.runs import keep, overview
 
     store = given.store or default_store()
+    _require_writable(store)
+    if given.dry:
+        return 0
+    if given.runs is not None:
+        from splitbrain.harness.cli.seeds import run_seeds
+
+        return run_seeds(test.plan, given.runs, given)
+    return _run_once(test, store, given)
+
+
+def _run_matrix(subject: Subject) -> int:
+    if subject.plan or subject.scenarios:
+        file = subject.plan or subject.scenarios[0]
+        raise UsageError(f"--matrix takes its plans from the system's table of promises: leave out {file}.")
+    from splitbrain.harness.cli import matrix
+
+    options = [word for word in _with_one_help(subject.options) if word != "--matrix"]
+    return matrix.main([subject.system or Plan().system, *options])
+
+
+def _run_scenarios(subject: Subject) -> int:
+    if subject.plan:
+        raise UsageError(f"A scenario is its own plan: run {subject.plan} and {subject.scenarios[0]} separately.")
+    from splitbrain.harness.cli import scenario
+
+    system = ["--system", subject.system] if subject.system else []
+    return scenario.main([*map(str, subject.scenarios), *system, *_with_one_help(subject.options)])
+
+
+def _with_one_help(options: Sequence[str]) -> list[str]:
+    """--matrix and scenarios have so few options that their --help shows all."""
+    return ["--help" if word == "--help-all" else word for word in options]
+
+
+def _check_combination(given: argparse.Namespace, test: Test) -> None:
+    if given.twice and not test.environment.is_simulated:
+        raise PlanError("--twice needs the simulation, since other runs are never identical: add --on sim.")
+    if given.twice and given.runs is not None:
+        raise UsageError("--twice repeats a single run: leave out --runs.")
+    for name in ("jobs", "executor", "shard"):
+        if getattr(given, name) is not None and given.runs is None:
+            raise UsageError(f"--{name} divides many runs: add --runs N, or --matrix.")
+
+
+def _require_writable(store: Path) -> None:
+    """Refuse a store that cannot be made, without making it."""
+    existing = next(folder for folder in (store, *store.absolute().parents) if os.path.lexists(folder))
+    if not (existing.is_dir() and os.access(existing, os.W_OK | os.X_OK)):
+        raise StoreError(f"No run can be kept in {store}: {existing} is no writable folder. Name one with --store.")
+
+
+def _run_once(test: Test, store: Path, given: argparse.Namespace) -> int:
+    from splitbrain.harness.archive.marks import find_marks
+    from splitbrain.harness.runs import keep, overview
+
     kept = _run_and_keep(test, store, quiet=given.json, twice=given.twice)
     keep.show(kept.run, kept.result, kept.story, as_json=given.json)
     if given.keep:

@@ -48,6 +48,10 @@ class Parser(argparse.ArgumentParser):
         super().__init__(allow_abbrev=False, **settings)
         self.advise: Callable[[str], str] = lambda _flag: ""
 
+    def find_option(self, flag: str) -> argparse.Action | None:
+        """The option that is typed as `flag`, if there is one."""
+        return self._option_string_actions.get(flag)
+
     def error(self, message: str) -> NoReturn:
         """Raise argparse's complaint as a UsageError of one sentence."""
         if (typo := re.match(r"unrecognized arguments: (--[\w-]+)", message)) is not None:
@@ -64,12 +68,12 @@ class Parser(argparse.ArgumentParser):
         raise UsageError(f"{self.prog}: {message}.")
 
 
-def add_store(parser: argparse.ArgumentParser) -> None:
+def add_store(parser: argparse.ArgumentParser | argparse._ArgumentGroup) -> None:
     """Add --store."""
     parser.add_argument("--store", type=Path, help="folder for results (default: $SPLITBRAIN_STORE, else ./store)")
 
 
-def add_json(parser: argparse.ArgumentParser) -> None:
+def add_json(parser: argparse.ArgumentParser | argparse._ArgumentGroup) -> None:
     """Add --json. The command prints its result with `print_json`."""
     parser.add_argument("--json", action="store_true", help="print the result as one JSON document")
 
@@ -99,7 +103,7 @@ def add_options(parser: argparse.ArgumentParser, title: str, options: Sequence[O
             type=kind,
             choices=option.choices or None,
             metavar=None if option.choices else type(option.default).__name__.upper(),
-            help=f"{option.help} (default: {default})",
+            help=(option.help if default == "" else f"{option.help} (default: {default})").replace("%", "%%"),
         )
 
 

@@ -53,13 +53,16 @@ def repeat_command(plan: Plan) -> str:
     """
     if plan.faults is not None or plan.operations is not None:
         return "splitbrain run plan.json"
-    words = ["splitbrain", "run", "--on", plan.on, "--seed", str(plan.seed)]
     defaults = _defaults_of(plan.system)
+    words = ["splitbrain", "run"]
+    if plan.system != defaults.system:
+        words.append(plan.system)
+    words += ["--on", plan.on, "--seed", str(plan.seed)]
     for name, flag in FLAGS.items():
         value = getattr(plan, name)
         # Other systems and machines have another default for the number of nodes, so it is always named there.
         always_named = name == "nodes" and (environment_traits(plan.on).is_remote or plan.system != defaults.system)
-        if name not in ("on", "seed") and (always_named or value != getattr(defaults, name)):
+        if name not in ("system", "on", "seed") and (always_named or value != getattr(defaults, name)):
             words += [flag] if value is True else [flag, format_value(value)]
     for name, (flag, _) in THRESHOLDS.items():
         if (bound := getattr(plan.thresholds, name)) is not None:

@@ -1,0 +1,128 @@
+"""Turns the command line of `splitbrain run` into a plan.
+
+Options override the plan file, which overrides the defaults. SPLITBRAIN_SEED applies only if neither sets a seed.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import secrets
+import sys
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Any
+
+from splitbrain.harness.base import system_files
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.cli import run_options
+from splitbrain.harness.cli.subject import Subject, allow_system_file, find_subject
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.plan import Fields, merge_fields, read_fields
+from splitbrain.harness.runs.command import FLAGS, THRESHOLDS
+from splitbrain.harness.runs.resolve import Test, resolve, select
+
+
+def parse(argv: Sequence[str], base: Fields | None = None) -> tuple[argparse.Namespace, Test]:
+    """Like `parse_fields`, and resolve the plan."""
+    given, fields = parse_fields(argv, base)
+    return given, resolve(fields, base_image=given.base_image)
+
+
+def parse_fields(argv: Sequence[str], base: Fields | None = None) -> tuple[argparse.Namespace, dict[str, Any]]:
+    """Parse in two steps: first which system, workload and environment, then everything with their options.
+
+    Args:
+        argv: The arguments after the command's name.
+        base: The fields that the plan file and the options change.
+
+    Returns:
+        The options with the plan file as `plan`, and the fields of the plan that are set, for `resolve`. The seed is
+        always set.
+
+    Raises:
+        UsageError, PlanError: An argument or the plan file is wrong.
+        SystemExit: The help was asked for, and is printed.
+    """
+    subject = find_subject(argv)
+    if subject.scenarios:
+        raise UsageError(f"{subject.scenarios[0]} is no plan. If it is a scenario, only `splitbrain run` plays it.")
+    fields = _read_subject(subject, base or {})
+
+    first = arguments.Parser(prog="splitbrain run", add_help=False)
+    first.add_argument("--workload", "-w")
+    for flag in ("--on", "--client", "--server"):
+        first.add_argument(flag)
+    first.add_argument("--service", action="append")
+    early, _ = first.parse_known_args(subject.options)
+    names = _find_typed(early, ("workload", "on"))
+    commands = _find_typed(early, ("client", "server"))
+    selection = select(merge_fields(fields, {**names, "options": commands}))
+
+    defaults = select({**fields, "system": selection.plan.system}).plan
+    parser = run_options.build_parser(selection, defaults)
+    if "--help-all" in subject.options:
+        parser.print_help()
+        parser.exit()
+    if "--help" in subject.options or "-h" in subject.options:
+        run_options.print_short_help(parser, selection)
+        parser.exit()
+    given = parser.parse_args(subject.options)
+    given.plan = subject.plan
+
+    typed = _find_typed(given, FLAGS)
+    typed["options"] = arguments.given_options(given)
+    if early.service and "service" in typed["options"]:
+        # `--service a --service b` means both, not only the last.
+        typed["options"]["service"] = ",".join(early.service)
+    bounds = _find_typed(given, [f"threshold:{name}" for name in THRESHOLDS])
+    typed["thresholds"] = {name.removeprefix("threshold:"): bound for name, bound in bounds.items()}
+    fields = merge_fields(fields, typed)
+    if "seed" not in fields:
+        fields["seed"] = _seed_from_environment()
+    return given, fields
+
+
+def hint_at_time_limit(given: argparse.Namespace, plan: Plan) -> None:
+    """Tell a user who seems to take --duration for the length of the run."""
+    if given.duration_s is None or (plan.nemesis and plan.duration_s < plan.time_limit_s):
+        return
+    sys.stderr.write(
+        f"hint: --duration is the length of one fault ({plan.duration_s:g} s);"
+        f" --time-limit is the length of the run ({plan.time_limit_s:g} s).\n"
+    )
+
+
+def _read_subject(subject: Subject, base: Fields) -> dict[str, Any]:
+    """The fields that are set before the options: by the caller, the plan file, and the system's name."""
+    fields = dict(base)
+    folder = Path()
+    is_stored = False
+    if subject.plan is not None:
+        from_file = read_fields(subject.plan)
+        fields = merge_fields(fields, from_file)
+        if "system" in from_file:
+            folder = subject.plan.parent
+            is_stored = subject.plan.suffix == ".json" and (folder / "plan.json").exists()
+    if subject.system is not None:
+        fields["system"] = subject.system
+    elif system_files.is_file(fields.get("system", "")) and not is_stored:
+        # The user's own plan may name a file beside it. A stored run may be someone else's, so it allows nothing.
+        fields["system"] = allow_system_file(folder / fields["system"])
+    return fields
+
+
+def _find_typed(given: argparse.Namespace, names: Iterable[str]) -> dict[str, Any]:
+    """The values of those arguments that the user typed."""
+    return {name: getattr(given, name) for name in names if getattr(given, name) is not None}
+
+
+def _seed_from_environment() -> int:
+    text = os.environ.get("SPLITBRAIN_SEED", "")
+    if not text:
+        return secrets.randbelow(1_000_000) + 1
+    try:
+        return int(text)
+    except ValueError as error:
+        raise UsageError(f"SPLITBRAIN_SEED must be a whole number, not {text!r}.") from error

@@ -1,0 +1,274 @@
+"""The options of `splitbrain run`, and its two help texts."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import textwrap
+from collections.abc import Sequence
+from typing import Any, Final
+
+import msgspec
+
+from splitbrain.harness.archive.pruning import parse_limit
+from splitbrain.harness.base import registry, system_files
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.campaigns.options import add_campaign_options
+from splitbrain.harness.faults import targets
+from splitbrain.harness.faults.shapes import SHAPES
+from splitbrain.harness.interfaces import arguments
+from splitbrain.harness.interfaces.arguments import Parser, flag
+from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.products.client_programs import CLIENT
+from splitbrain.harness.products.own_server import OwnServer
+from splitbrain.harness.runs.command import THRESHOLDS, format_value
+from splitbrain.harness.runs.resolve import Selection, find_environments_with
+
+USAGE: Final = "splitbrain run [SYSTEM | FILE.py | PLAN.toml | SCENARIO.txt...] [OPTIONS]"
+EXAMPLES: Final = """examples:
+  splitbrain run                         the built-in store, in the simulation
+  splitbrain run etcd@3.5 --faults kill  a product from `splitbrain list`
+  splitbrain run ./my_store.py           your system; see `splitbrain init`
+  splitbrain run plan.toml --runs 20     options from a file, with 20 seeds
+  splitbrain run --server './db --port {port}' --client ./client.py"""
+COMMON: Final = {
+    "what to test": ("--system", "--server", "--client", "--on", "--nodes", "--workload"),
+    "load": ("--time-limit", "--concurrency", "--rate", "--seed"),
+    "faults": ("--nemesis", "--target", "--interval", "--duration"),
+    "runs and results": ("--runs", "--matrix", "--dry", "--json"),
+}
+"""The options that --help shows, besides the system's."""
+WIDTH: Final = 80
+LABEL_WIDTH: Final = 23
+HELP_LINES: Final = 50
+
+
+def build_parser(selection: Selection, defaults: Plan) -> Parser:
+    """The parser of all options of `splitbrain run`. Each is None unless it is typed, or False for a switch.
+
+    Args:
+        selection: The system, workload and environment, whose options are added.
+        defaults: The plan that runs if no option is typed. The help states its values.
+
+    Raises:
+        PlanError: One of those three has an option with the name of one of ours.
+    """
+    parser = Parser(prog="splitbrain run", usage=USAGE, description=EXAMPLES, epilog=_list_names(), add_help=False)
+    parser.advise = _advise_on_option
+    parser.add_argument("-h", "--help", action="store_true", help="show the common options")
+    parser.add_argument("--help-all", action="store_true", help="show all options")
+    _add_subject(parser, defaults)
+    _add_load(parser, defaults)
+    _add_faults(parser, defaults)
+    _add_guarantees(parser, defaults)
+    _add_runs(parser)
+    for owner, options in (
+        (system_files.short_name(selection.plan.system), selection.system_options),
+        (f"the workload {selection.plan.workload}", selection.workload.options),
+        (f"the environment {selection.plan.on}", selection.environment_options),
+    ):
+        try:
+            arguments.add_options(parser, f"options of {owner}", _with_defaults(options, defaults))
+        except argparse.ArgumentError as error:
+            raise PlanError(f"The option {error.argument_name} of {owner} is taken: give it another name.") from error
+    _add_own_server(parser)
+    return parser
+
+
+def _add_subject(parser: Parser, defaults: Plan) -> None:
+    add = parser.add_argument_group("what to test").add_argument
+    add("--system", metavar="NAME", help=f"the same as SYSTEM (default: {system_files.short_name(defaults.system)})")
+    add(
+        "--on",
+        metavar="WHERE",
+        help=f"where nodes run (default: {defaults.on}): {', '.join(registry.names('environments'))}",
+    )
+    add("--nodes", type=arguments.count, metavar="N", help=f"number of nodes (default: {defaults.nodes})")
+    add("--workload", "-w", metavar="NAME", help=f"what clients do (default: {defaults.workload})")
+    add("--base-image", metavar="IMAGE", help="docker: image that the node images are built from")
+    add(
+        "--world",
+        type=arguments.settings,
+        metavar="SETTINGS",
+        help="sim: simulation settings, such as scheduler=random,delay=lognormal",
+    )
+
+
+def _add_load(parser: Parser, defaults: Plan) -> None:
+    group = parser.add_argument_group("load")
+    add = group.add_argument
+    _add_time(group, "--time-limit", "time_limit_s", "length of the run, such as 90 or 5m", defaults)
+    add("--concurrency", "-c", type=arguments.count, metavar="N", help=f"clients (default: {defaults.concurrency})")
+    add("--rate", type=arguments.positive, metavar="N", help=f"operations per second (default: {defaults.rate:g})")
+    add("--seed", type=int, metavar="N", help=f"decides every random choice (default: {defaults.seed or 'random'})")
+    _add_time(group, "--op-timeout", "op_timeout_s", "timeout of one operation", defaults)
+    add(
+        "--quiet-period",
+        type=arguments.seconds_or_none,
+        dest="quiet_s",
+        metavar="TIME",
+        help=f"pause after the last fault, before the final reads (default: {defaults.quiet_s:g} s)",
+    )
+    add("--stop-on-violation", action="store_true", default=None, help="end the main phase at the first violation")
+
+
+def _add_faults(parser: Parser, defaults: Plan) -> None:
+    group = parser.add_argument_group("faults")
+    add = group.add_argument
+    add(
+        "--nemesis",
+        "--faults",
+        type=arguments.names,
+        metavar="KINDS",
+        help=f"what to inject (default: {format_value(defaults.nemesis)}), or none; see `splitbrain list faults`",
+    )
+    add("--target", metavar="NODES", help=f"such as leader, all or n1,n2 (default: {defaults.target})")
+    _add_time(group, "--interval", "interval_s", "average pause between faults", defaults)
+    _add_time(group, "--duration", "duration_s", "average length of one fault", defaults)
+    add("--partition", choices=SHAPES, metavar="SHAPE", help=f"%(choices)s (default: {defaults.partition})")
+    add("--combine", action="store_true", default=None, help="let faults of different kinds overlap")
+
+
+def _add_guarantees(parser: Parser, defaults: Plan) -> None:
+    group = parser.add_argument_group("what the system must guarantee")
+    group.add_argument(
+        "--checkers",
+        type=arguments.names,
+        metavar="NAMES",
+        help="comma-separated checkers to use instead of the workload's; `splitbrain check --list` names them",
+    )
+    for name, (option, meaning) in THRESHOLDS.items():
+        is_share = name == "success_share_min"
+        group.add_argument(
+            option,
+            type=arguments.share if is_share else arguments.seconds,
+            metavar="SHARE" if is_share else "TIME",
+            dest=f"threshold:{name}",
+            help=f"{meaning} (default: {getattr(defaults.thresholds, name) or 'any'})",
+        )
+    _add_time(group, "--check-budget", "check_budget_s", "time for all checkers", defaults)
+
+
+def _add_runs(parser: Parser) -> None:
+    many = parser.add_argument_group("many runs")
+    many.add_argument("--runs", type=arguments.count, metavar="N", help="make N runs, each with the next seed")
+    many.add_argument("--matrix", action="store_true", help="test the system's whole table of promises")
+    add_campaign_options(many)
+
+    results = parser.add_argument_group("results")
+    add = results.add_argument
+    arguments.add_store(results)
+    add("--keep", type=parse_limit, metavar="LIMIT", help="afterwards, remove the oldest runs beyond 30d, 500 or 20GB")
+    arguments.add_json(results)
+    add("--twice", action="store_true", help="sim: repeat the run, and check that it is identical")
+    add("--dry", action="store_true", help="check and print the plan, and run nothing")
+    add("--debug", action="store_true", help="show the traceback of an error")
+
+
+def _add_time(group: argparse._ArgumentGroup, option: str, field: str, meaning: str, defaults: Plan) -> None:
+    default = f"{getattr(defaults, field):g} s"
+    group.add_argument(option, type=arguments.seconds, dest=field, metavar="TIME", help=f"{meaning} (default: {default})")
+
+
+def _with_defaults(options: Sequence[Option], defaults: Plan) -> list[Option]:
+    """The options, each with the default that a system or a plan file gives it."""
+    changed = []
+    for option in options:
+        value = defaults.options.get(option.name)
+        is_changed = type(value) is type(option.default)
+        changed.append(msgspec.structs.replace(option, default=value) if is_changed else option)
+    return changed
+
+
+def _add_own_server(parser: Parser) -> None:
+    """With any other system, the options of the user's own server appear in the help, and say how to use them."""
+    group = parser.add_argument_group("your own server, in any language (docs/test-your-system.md)")
+    for option in (CLIENT, *OwnServer.options):
+        if parser.find_option(flag(option.name)) is None:
+            metavar = type(option.default).__name__.upper()
+            group.add_argument(flag(option.name), action=_NeedsOwnServer, metavar=metavar, help=option.help)
+
+
+class _NeedsOwnServer(argparse.Action):
+    def __call__(self, parser: argparse.ArgumentParser, *_: Any, **__: Any) -> None:
+        parser.error(f"{self.option_strings[0]} is for your own server: use it with --client CMD and without --system")
+
+
+def _advise_on_option(option: str) -> str:
+    """Say what to add for an option of another environment; "" for any other."""
+    name = option.removeprefix("--").replace("-", "_")
+    if option == flag(name) and (names := find_environments_with(name)):
+        return f"{option} needs --on {' or --on '.join(names)}."
+    return ""
+
+
+def _list_names() -> str:
+    """The end of --help-all."""
+    paragraphs = (
+        f"kinds of faults: {', '.join(registry.names('faults'))}",
+        f"targets: {', '.join(targets.NAMED)}, or names: n1,n2",
+        "Other systems, workloads and environments have other options: add --help-all to a command that names them,"
+        " such as `splitbrain run etcd --on ssh --help-all`. --matrix and scenarios have a --help of their own.",
+    )
+    return "\n\n".join(textwrap.fill(text, WIDTH - 2, break_on_hyphens=False) for text in paragraphs)
+
+
+# ── the short help ───────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def print_short_help(parser: Parser, selection: Selection) -> None:
+    """Print the examples, the common options, and as many options of the system as fit into `HELP_LINES`."""
+    lines = [f"usage: {USAGE}", "", *EXAMPLES.splitlines()]
+    for title, options in COMMON.items():
+        lines += ["", f"{title}:"]
+        for option in options:
+            lines += _format_option(parser, option)
+
+    end = [""]
+    if selection.environment_options:
+        names = ", ".join(flag(option.name) for option in selection.environment_options)
+        end += textwrap.wrap(f"options of {selection.plan.on}: {names}", WIDTH, break_on_hyphens=False, max_lines=2)
+    end.append("--help-all shows all options.")
+
+    own = [flag(option.name) for option in selection.system_options]
+    own = [option for option in own if option not in COMMON["what to test"]]
+    if own:
+        lines += ["", f"options of {system_files.short_name(selection.plan.system)}:"]
+    for position, option in enumerate(own):
+        rows = _format_option(parser, option)
+        # A few lines more are better than hiding the last two options.
+        if len(lines) + len(rows) + len(end) >= HELP_LINES and len(own) - position > 2:
+            rest = f"and {len(own) - position} more: {', '.join(own[position:])}"
+            lines += textwrap.wrap(rest, WIDTH, initial_indent="  ", break_on_hyphens=False, max_lines=1)
+            break
+        lines += rows
+    sys.stdout.write("\n".join([*lines, *end]) + "\n")
+
+
+def _format_option(parser: Parser, option: str) -> list[str]:
+    action = parser.find_option(option)
+    assert action is not None, option
+    label = ", ".join(action.option_strings)
+    text = (action.help or "").replace("%%", "%")
+    if option in _COMMANDS:
+        label += " CMD"
+        text = _COMMANDS[option]
+    elif action.choices:
+        label += f" {'|'.join(action.choices)}"
+    elif action.metavar:
+        label += f" {action.metavar}"
+    # No line ends between "default:" and its value.
+    meaning, opening, default = text.partition("(default: ")
+    value, closing, rest = default.partition(")")
+    text = meaning + f"{opening}{value}{closing}".replace(" ", "\0") + rest
+    lead = f"  {label}  ".ljust(LABEL_WIDTH)
+    rows = textwrap.wrap(text, WIDTH, initial_indent=lead, subsequent_indent=" " * LABEL_WIDTH, break_on_hyphens=False)
+    return [row.replace("\0", " ") for row in rows]
+
+
+_COMMANDS: Final = {
+    "--server": "starts one node of your own server, in any language",
+    "--client": "your client program (docs/test-your-system.md)",
+}
+"""What the short help says about the options for the user's own server."""

@@ -1,0 +1,135 @@
+"""Finds what `splitbrain run` is asked to test: the words of its command line that are not options.
+
+Which options exist depends on the system, so these words must be known before a parser can be built.
+"""
+
+from __future__ import annotations
+
+import difflib
+import os
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from splitbrain.harness.base import registry, system_files
+from splitbrain.harness.base.errors import UsageError, nearest
+
+SWITCHES: Final = frozenset(
+    {"-h", "--help", "--help-all", "--combine", "--stop-on-violation", "--matrix", "--json", "--twice", "--dry", "--debug"}
+)
+"""The options without a value. Every other option has one, also those of systems, workloads and environments."""
+PLAN_SUFFIXES: Final = (".toml", ".json")
+HISTORY_SUFFIXES: Final = (".jsonl", ".edn", ".gz")
+
+
+@dataclass
+class Subject:
+    """What to test, and the rest of the command line.
+
+    Attributes:
+        system: From a word of its own or from --system: a registered name, or the absolute path of a Python file.
+        options: All other options, with their values.
+    """
+
+    system: str | None = None
+    plan: Path | None = None
+    scenarios: list[Path] = field(default_factory=list)
+    options: list[str] = field(default_factory=list)
+
+
+def find_subject(argv: Sequence[str]) -> Subject:
+    """Sort the arguments of `splitbrain run`. Naming a Python file allows splitbrain to load it.
+
+    >>> find_subject(["--read", "serializable", "etcd@3.5", "--dry"])
+    Subject(system='etcd@3.5', plan=None, scenarios=[], options=['--read', 'serializable', '--dry'])
+
+    Raises:
+        UsageError: A word is neither a system nor a file that can be run, or there are two systems or plans.
+    """
+    subject = Subject()
+    remaining = list(argv)
+    while remaining:
+        word = remaining.pop(0)
+        if word == "--":
+            continue
+        if word.startswith("--system="):
+            _set_system(subject, word.removeprefix("--system="))
+        elif word == "--system" and remaining and not remaining[0].startswith("-"):
+            _set_system(subject, remaining.pop(0))
+        elif word.startswith("-"):
+            subject.options.append(word)
+            if remaining and _takes_next_word(word) and not remaining[0].startswith("--"):
+                subject.options.append(remaining.pop(0))
+        else:
+            _add_word(subject, word)
+    return subject
+
+
+def allow_system_file(file: Path) -> str:
+    """Allow a system's file that the user named, and return the `system` of its plans."""
+    _require_file(file)
+    return system_files.allow(file)
+
+
+def _takes_next_word(option: str) -> bool:
+    has_value = "=" in option if option.startswith("--") else len(option) > 2  # --seed=1, -c5
+    return option not in SWITCHES and not has_value
+
+
+def _set_system(subject: Subject, word: str) -> None:
+    system = allow_system_file(Path(word)) if system_files.is_file(word) else word
+    if subject.system not in (None, system):
+        raise UsageError(f"A run tests one system, not {subject.system} and {system}.")
+    subject.system = system
+
+
+def _add_word(subject: Subject, word: str) -> None:
+    path = Path(word)
+    if system_files.is_file(word) or word.partition("@")[0] in registry.names("systems"):
+        _set_system(subject, word)
+    elif path.suffix in PLAN_SUFFIXES:
+        _require_file(path)
+        if subject.plan is not None:
+            raise UsageError(f"A run has one plan, not {subject.plan} and {path}; `splitbrain nightly` runs many.")
+        subject.plan = path
+    elif path.suffix == ".txt":
+        _require_file(path)
+        subject.scenarios.append(path)
+    else:
+        _refuse_other_than_scenario(word)
+        subject.scenarios.append(path)
+
+
+def _refuse_other_than_scenario(word: str) -> None:
+    """A scenario's file may have any name. For all else that people try, say what they probably want."""
+    path = Path(word)
+    if path.suffix in HISTORY_SUFFIXES:
+        raise UsageError(f"{word} is named like a history: `splitbrain check {word}` judges one.")
+    if path.suffix in (".yaml", ".yml"):
+        raise UsageError(f"{word}: the name of a plan file ends in {' or '.join(PLAN_SUFFIXES)}.")
+    if os.path.isfile(path / "plan.json"):  # noqa: PTH113 - Path raises for a name that is too long
+        raise UsageError(f"{word} is a run directory: `splitbrain run {path / 'plan.json'}` runs its plan again.")
+    if os.path.isdir(word or "/nowhere"):  # noqa: PTH112
+        example = min(path.glob("*.py"), default=path / "FILE")
+        raise UsageError(f"{word} is a folder: name a file in it, such as {example}.")
+    if os.access(word, os.X_OK):
+        raise UsageError(f"{word} is a program: test it with --server CMD and --client CMD (docs/test-your-system.md).")
+    if os.path.lexists(word):
+        return
+    if os.sep in word or os.path.lexists(f"{word}.py"):
+        _require_file(path)
+    name = word.partition("@")[0]
+    raise UsageError(f"There is no system or file {word!r}.{nearest(name, registry.names('systems'))}")
+
+
+def _require_file(path: Path) -> None:
+    if os.path.lexists(path):
+        return
+    try:
+        neighbours = [neighbour.name for neighbour in path.parent.iterdir()]
+    except OSError:
+        neighbours = []
+    close = difflib.get_close_matches(path.name, neighbours, n=1)
+    suggestion = f" Did you mean {str(path.parent / close[0])!r}?" if close else ""
+    raise UsageError(f"There is no file {str(path)!r}.{suggestion}")
