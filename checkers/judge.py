@@ -23,6 +23,7 @@ from splitbrain.checkers.coverage import NO_OPERATION, Coverage
 from splitbrain.checkers.protocol import Budget, Checker
 from splitbrain.checkers.statistics import Statistics
 from splitbrain.checkers.unknown_writes import without_explained
+from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history import History
 from splitbrain.harness.history.circumstances import possible, struck
 from splitbrain.harness.history.effects import faults_of
@@ -96,7 +97,7 @@ def judge_run(
     verdicts = check_all(history, [*checkers, Statistics(), coverage], budget)
     if (malformed := malformed_answers(history)) is not None:
         verdicts = [malformed, *verdicts]
-    result = _result(history, verdicts, f"{plan.system} / {plan.workload} on {plan.on}", plan)
+    result = _result(history, verdicts, f"{short_name(plan.system)} / {plan.workload} on {plan.on}", plan)
     headline = _add_faults_to_headline(result.headline, result)
     if unchecked:
         headline += f" {_format_guarantees(unchecked)} {'was' if len(unchecked) < 2 else 'were'} not checked."
@@ -151,7 +152,7 @@ def failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) -> Res
         reason: Explains it to a user.
         repeat: The command that repeats the run.
     """
-    title = f"{plan.system} / {plan.workload} on {plan.on}"
+    title = f"{short_name(plan.system)} / {plan.workload} on {plan.on}"
     headline, data = "The run failed before it recorded anything.", msgspec.to_builtins(plan)
     return Result(outcome, headline, title, Counts(0, 0, 0, 0), (), reason=reason, plan=data, repeat=repeat)
 

@@ -31,6 +31,7 @@ import msgspec
 
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import StoreError, UsageError
+from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history.files import HISTORY, PACKED, pack
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.plan import Plan
@@ -205,7 +206,7 @@ def create_run(store: Path, plan: Plan) -> Run:
     Raises:
         StoreError: naming the directory and the reason.
     """
-    run = create_folder(store, f"{plan.system}-{plan.workload}")
+    run = create_folder(store, f"{short_name(plan.system)}-{plan.workload}")
     run.write("plan.json", plan.to_json())
     _update_link(run, store / "latest", Path(run.path.parent.name) / run.run_id)
     return run

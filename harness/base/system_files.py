@@ -20,6 +20,7 @@ from types import ModuleType
 from typing import Any, Final
 
 from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.base.output import one_line
 
 VARIABLE: Final = "SPLITBRAIN_SYSTEM_FILES"
 """The allowed files, one absolute path on each line."""
@@ -56,7 +57,7 @@ def allow(file: Path) -> str:
     return path
 
 
-def refusal(system: str) -> str:
+def _find_refusal(system: str) -> str:
     """Why a plan's `system` must not be loaded; "" if it may be."""
     if not is_file(system) or system in _allowed_for_process() or system in _allowed_for_user():
         return ""
@@ -72,7 +73,7 @@ def load(system: str) -> Any:
     Raises:
         PlanError: The file is not allowed, cannot be read, raises an exception, or does not define one system.
     """
-    if reason := refusal(system):
+    if reason := _find_refusal(system):
         raise PlanError(reason)
     if system not in _loaded:
         file = Path(system)
@@ -88,6 +89,15 @@ def load(system: str) -> Any:
         except (Exception, SystemExit) as error:
             raise PlanError(_describe_error(file, error)) from error
     return _loaded[system]
+
+
+def warn_unless_loaded(system: str) -> None:
+    """Tell a user who looks at a stored run that it is read without the file of its system, and why."""
+    try:
+        if is_file(system):
+            load(system)
+    except PlanError as error:
+        sys.stderr.write(one_line(f"note: The system's promises and log patterns are left out. {error}") + "\n")
 
 
 def describe_failure(error: BaseException) -> str:

@@ -23,8 +23,9 @@ import msgspec
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.base.workers import workers
+from splitbrain.harness.cli import planning
 from splitbrain.harness.plan import Plan, read_plan
-from splitbrain.harness.runs import keep, planning
+from splitbrain.harness.runs import keep
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.resolve import resolve
 

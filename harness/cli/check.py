@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import BudgetError
 from splitbrain.harness.cli import convert
 from splitbrain.harness.interfaces import arguments
@@ -95,6 +96,7 @@ def main(argv: Sequence[str]) -> int:
         if not given.json:
             raise
         checked = checking.undecided(given.path, str(error))
+    system_files.warn_unless_loaded(str(checked.result.plan.get("system", "")))
     keep.show(checked.run, checked.result, checked.story, as_json=given.json, details=given.details)
     return checked.result.exit_code
 

@@ -16,10 +16,10 @@ from splitbrain.harness.base.output import Table
 from splitbrain.harness.campaigns import batch_records, planted_bugs
 from splitbrain.harness.campaigns.executors import executor
 from splitbrain.harness.campaigns.explore.campaign import Exploration
+from splitbrain.harness.cli import planning
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import find_environment
-from splitbrain.harness.runs import planning
 from splitbrain.harness.shrink.keeping import keep_run
 
 DEFAULT_KINDS: Final = ("partition", "kill", "pause")
@@ -72,7 +72,8 @@ def main(argv: Sequence[str]) -> int:
     given, rest = build_parser().parse_known_args(argv)
     if given.bugs is not None:
         return _explore_bugs(given, rest)
-    _, parts = planning.parse(rest, {"nemesis": DEFAULT_KINDS})
+    typed, parts = planning.parse(rest, {"nemesis": DEFAULT_KINDS})
+    planning.hint_at_time_limit(typed, parts.plan)
     if not find_environment(parts.plan.on).is_simulated:
         raise UsageError("splitbrain hunt works in the simulation only: use --on sim.")
     from splitbrain.reports.terminal.exploration import Grid, summary_lines

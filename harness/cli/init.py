@@ -1,7 +1,7 @@
-"""`splitbrain init my-store`: create a starter plug-in for a product.
+"""`splitbrain init my-store`: write a starter file for the user's own product.
 
 my-store/my_store_system.py  a working product: a copy of system_under_test/skeleton.py under another name
-my-store/pyproject.toml      registers it as --system my-store
+my-store/pyproject.toml      optional: `pip install` registers the product as my-store
 
 Both the module and the package are called `..._system`, so that they never replace the product's client library.
 """
@@ -9,6 +9,7 @@ Both the module and the package are called `..._system`, so that they never repl
 from __future__ import annotations
 
 import re
+import shlex
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -33,17 +34,20 @@ version = "0.1.0"
 [tool.setuptools]
 py-modules = ["{module}"]
 """
-NEXT: Final = """Wrote {folder}/{module}.py, which tests Redis until you say otherwise. To run it:
+NEXT: Final = """Wrote {file}, which tests Redis until you change it.
+To run it:
 
-  pip install -e {folder}
-  splitbrain run --system {name} --time-limit 15
+  splitbrain run {file} --time-limit 15
+
+That needs Docker, and nothing else to be installed. To use it from any folder
+as `splitbrain run {name}`, install it: pip install -e {folder}
 """
 
 
 def build_parser() -> Parser:
     """The parser of `splitbrain init`."""
-    parser = Parser(prog="splitbrain init", description="Create a working starter plug-in for your own system.")
-    parser.add_argument("name", help="name of the system, as in --system NAME")
+    parser = Parser(prog="splitbrain init", description="Write a working starter file for your own system.")
+    parser.add_argument("name", metavar="NAME", help="name of the system, such as my-store")
     parser.add_argument("--folder", type=Path, help="where to write it (default: ./NAME)")
     return parser
 
@@ -69,8 +73,13 @@ def main(argv: Sequence[str]) -> int:
         raise UsageError(f"{folder} exists. Remove it, or name another place with --folder.") from error
     except OSError as error:
         raise UsageError(f"{folder} cannot be written: {error.strerror}.") from error
-    sys.stdout.write(NEXT.format(folder=folder, module=module, name=name))
+    sys.stdout.write(NEXT.format(file=_quote(folder / f"{module}.py"), folder=_quote(folder), name=name))
     return 0
+
+
+def _quote(path: Path) -> str:
+    """A path as it is typed. Without ./ in front, pip would take a folder for the name of a package on PyPI."""
+    return shlex.quote(str(path) if path.is_absolute() else f"./{path}")
 
 
 def _render_skeleton(name: str) -> str:
@@ -78,4 +87,5 @@ def _render_skeleton(name: str) -> str:
     from splitbrain.system_under_test import skeleton
 
     source = Path(skeleton.__file__).read_text(encoding="utf-8")
+    source = re.sub(r"run (--system )?skeleton", f"run ./{name.replace('-', '_')}_system.py", source)
     return source.replace("Skeleton", name.title().replace("-", "")).replace("skeleton", name)

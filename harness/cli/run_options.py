@@ -168,7 +168,9 @@ def _add_runs(parser: Parser) -> None:
 
 def _add_time(group: argparse._ArgumentGroup, option: str, field: str, meaning: str, defaults: Plan) -> None:
     default = f"{getattr(defaults, field):g} s"
-    group.add_argument(option, type=arguments.seconds, dest=field, metavar="TIME", help=f"{meaning} (default: {default})")
+    group.add_argument(
+        option, type=arguments.seconds, dest=field, metavar="TIME", help=f"{meaning} (default: {default})"
+    )
 
 
 def _with_defaults(options: Sequence[Option], defaults: Plan) -> list[Option]:

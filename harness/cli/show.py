@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from splitbrain.harness.archive.store import default_store, find_runs, latest_run, open_run
+from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli.runs.compare import read_side
 from splitbrain.harness.cli.runs.index import write_index
@@ -113,6 +114,7 @@ def _show_store(store: Path, form: str | None, known: Path | None, *, web: bool)
 def _print_run(path: Path, form: str) -> None:
     run = open_run(path)
     result = run.result()
+    system_files.warn_unless_loaded(str(result.plan.get("system", "")))
     if form == "files":
         keep.write_reports(run, result)
         sys.stdout.write(f"{run.report_path}\n{run.path / 'junit.xml'}\n")

@@ -16,7 +16,18 @@ from splitbrain.harness.base import registry, system_files
 from splitbrain.harness.base.errors import UsageError, nearest
 
 SWITCHES: Final = frozenset(
-    {"-h", "--help", "--help-all", "--combine", "--stop-on-violation", "--matrix", "--json", "--twice", "--dry", "--debug"}
+    {
+        "-h",
+        "--help",
+        "--help-all",
+        "--combine",
+        "--stop-on-violation",
+        "--matrix",
+        "--json",
+        "--twice",
+        "--dry",
+        "--debug",
+    }
 )
 """The options without a value. Every other option has one, also those of systems, workloads and environments."""
 PLAN_SUFFIXES: Final = (".toml", ".json")

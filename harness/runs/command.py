@@ -68,15 +68,20 @@ def repeat_command(plan: Plan) -> str:
         if (bound := getattr(plan.thresholds, name)) is not None:
             words += [flag, format_value(bound)]
     known = {option.name: option for option in _options_of(plan)}
-    for owner in (
-        plan.system.partition("@")[0],
-        plan.on,
-    ):  # options that were renamed: see harness/interfaces/options.py
+    for owner in (_name_of(plan.system), plan.on):  # options that were renamed: see harness/interfaces/options.py
         known |= {f"{owner}-{name}": option for name, option in known.items() if f"{owner}-{name}" in plan.options}
     for name, option in known.items():
         if (value := plan.options.get(name, option.default)) != option.default:
             words += [arguments.flag(name), format_value(value)]
     return shlex.join(words)
+
+
+def _name_of(system: str) -> str:
+    """What a system calls itself, which for a system's file is not what the plan says."""
+    try:
+        return str(registry.load("systems", system).name)
+    except PlanError:
+        return system.partition("@")[0]
 
 
 def _defaults_of(system: str) -> Plan:

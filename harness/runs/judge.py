@@ -200,7 +200,7 @@ def with_promises(result: Result, test: Test) -> Result:
     system = test.system
     if result.outcome != "violation" or system.promises is None:
         return result
-    name = plan.system.partition("@")[0]
+    name = system.name
     promises = promises_of(system.promises, plan.workload)
     chosen = {option.name: option.default for option in system.options} | own_options(plan.options, name)
     faults = frozenset(fault.kind for fault in result.faults)

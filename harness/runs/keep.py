@@ -199,7 +199,7 @@ def load_stored(run: Run, result: Result) -> Stored:
 
     name = str(result.plan.get("system", ""))
     system = find_system(name)
-    options = own_options(result.plan.get("options", {}), name.partition("@")[0])
+    options = own_options(result.plan.get("options", {}), system.name or name.partition("@")[0])
     promises = None
     if system.promises is not None:
         promises = promises_of(system.promises, str(result.plan.get("workload", "")))

@@ -14,6 +14,7 @@ from splitbrain.harness.archive.record import DECIDED, Configuration, Found, Rec
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
+from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.options import named_apart, own_options
 from splitbrain.harness.plan import Plan, Setting
@@ -118,7 +119,7 @@ def configuration_of(plan: Plan) -> Configuration:
             settings[name] = ",".join(sorted(value)) if isinstance(value, tuple) else value
     settings |= {name: bound for name, bound in msgspec.structs.asdict(plan.thresholds).items() if bound is not None}
     settings = dict(sorted((settings | plan.world).items()))  # as in the index, or the key would change when stored
-    return Configuration(plan.system.partition("@")[0], plan.workload, plan.on, settings)
+    return Configuration(short_name(plan.system).partition("@")[0], plan.workload, plan.on, settings)
 
 
 def _default_options(plan: Plan) -> dict[str, Setting]:
@@ -169,7 +170,7 @@ def is_promised(
     if system.promises is None:
         return None
     promises = judge.promises_of(system.promises, plan.workload)
-    options = own_options(plan.options, plan.system.partition("@")[0])
+    options = own_options(plan.options, system.name)
     if lost_from_set:
         reason = why_lost(promises, options, faults)
     else:

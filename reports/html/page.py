@@ -15,6 +15,7 @@ from typing import Any, Final
 import msgspec
 from markupsafe import Markup, escape
 
+from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.levels import level_of
@@ -195,7 +196,7 @@ def _list_facts(content: Content) -> Iterator[tuple[str, str]]:
     where = "simulated" if environment_traits(on).is_simulated else f"on {inert(str(on), 20)}"
     if plan:
         nodes = counted(int(plan["nodes"]), "node") if isinstance(plan.get("nodes"), int) else ""
-        yield "System", ", ".join(filter(None, (inert(str(plan.get("system")), 40), nodes, where)))
+        yield "System", ", ".join(filter(None, (inert(short_name(str(plan.get("system"))), 40), nodes, where)))
     operations = counted(result.counts.operations, "operation")
     length = f" in {duration_text(result.duration_ns)}" if result.duration_ns > 0 else ""
     clients = f"{counted(plan['concurrency'], 'client')}, " if isinstance(plan.get("concurrency"), int) else ""

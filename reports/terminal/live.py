@@ -28,6 +28,7 @@ from rich.table import Table
 from rich.text import Text
 
 from splitbrain.harness.base import output
+from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history.op import NEMESIS, Op, process_name
 from splitbrain.harness.plan import Plan
 from splitbrain.reports.terminal.console import screen
@@ -364,7 +365,7 @@ def title_text(plan: Plan) -> str:
     """What is about to run, in one line."""
     faults = f"faults {', '.join(plan.nemesis)}" if plan.nemesis else "no faults"
     parts = (
-        f"{plan.system} / {plan.workload} on {plan.on}",
+        f"{short_name(plan.system)} / {plan.workload} on {plan.on}",
         counted(plan.nodes, "node"),
         counted(plan.concurrency, "client"),
         f"{plan.rate:g} ops/s for {plan.time_limit_s:g} s",

@@ -4,8 +4,8 @@ import pytest
 
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.campaigns.matrix import TableOptions, plan_of
+from splitbrain.harness.cli import planning
 from splitbrain.harness.interfaces.matrix import Cell
-from splitbrain.harness.runs import planning
 from splitbrain.harness.runs.preflight import preflight
 from splitbrain.harness.runs.suites import judged_guarantees
 from splitbrain.reports.story.why import why

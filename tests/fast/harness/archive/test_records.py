@@ -31,7 +31,7 @@ def test_the_image_of_a_product_is_named_by_its_digest() -> None:
 
 @pytest.mark.parametrize(("replication", "promised"), [("async", False), ("quorum", True)])
 def test_the_system_says_whether_it_promises_what_broke(replication: str, promised: bool) -> None:
-    from splitbrain.harness.runs import planning
+    from splitbrain.harness.cli import planning
 
     plan = planning.parse(["--replication", replication, "--seed", "1"])[1].plan
     assert is_promised(plan, ["partition"], ("durability",)) is promised

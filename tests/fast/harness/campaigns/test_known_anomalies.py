@@ -10,9 +10,9 @@ import pytest
 from splitbrain.harness.campaigns.known_anomalies.document import render_document
 from splitbrain.harness.campaigns.known_anomalies.entries import Entry, read_entries
 from splitbrain.harness.campaigns.known_anomalies.results import Results
+from splitbrain.harness.cli import planning
 from splitbrain.harness.faults.catalogue import validate_names
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import planning
 from tests.support import ROOT
 
 ENTRIES = read_entries()

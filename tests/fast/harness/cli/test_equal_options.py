@@ -10,10 +10,11 @@ import pytest
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.campaigns import matrix
+from splitbrain.harness.cli import planning
 from splitbrain.harness.interfaces.matrix import Cell
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.products import Option
-from splitbrain.harness.runs import command, planning
+from splitbrain.harness.runs import command
 from splitbrain.harness.runs.command import repeat_command
 from splitbrain.system_under_test.etcd import Etcd
 from splitbrain.workloads.register import WORKLOAD

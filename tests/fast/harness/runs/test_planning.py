@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from splitbrain.harness.base.errors import PlanError, SplitbrainError, UsageError
+from splitbrain.harness.cli import planning
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Thresholds
-from splitbrain.harness.runs import planning
 from splitbrain.harness.runs.command import repeat_command
 from splitbrain.harness.runs.preflight import preflight
 

@@ -11,9 +11,9 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.base.errors import SetupError, UsageError
+from splitbrain.harness.cli.planning import Parts, parse
 from splitbrain.harness.products.client_programs import ProgramClient
 from splitbrain.harness.products.own_server import SYSTEM, fill_in
-from splitbrain.harness.runs.planning import Parts, parse
 
 pytestmark = pytest.mark.real_time
 

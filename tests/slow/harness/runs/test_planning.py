@@ -6,7 +6,7 @@ These tests start a process, open a socket or take long; the others are in tests
 import pytest
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.runs import planning
+from splitbrain.harness.cli import planning
 from splitbrain.harness.runs.preflight import preflight
 
 
