@@ -1,5 +1,6 @@
 # `make` lists the targets. You need only Python 3.11 or newer and make.
-# PYTHON chooses the interpreter (make demo PYTHON=python3.12); ARGS is handed on to pytest (make test ARGS="-k plan").
+# PYTHON chooses the interpreter (make demo PYTHON=python3.12).
+# ARGS is handed on to pytest (make test ARGS="-k plan", or ARGS=tests/fast/checkers).
 
 PYTHON ?= python3
 ARGS ?=
@@ -20,34 +21,65 @@ COMPILE := $(BIN)/uv pip compile --quiet --no-config --system-certs --no-emit-in
 unexport PYTHONDONTWRITEBYTECODE
 
 # The order of a set of strings is the same in every process, so that all of them collect the same tests.
-PYTEST := PYTHONHASHSEED=0 $(BIN)/python -m pytest --no-fold-skipped
+PYTEST := env PYTHONHASHSEED=0 $(BIN)/python -m pytest --no-fold-skipped
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
+.PHONY: help setup demo lint format type bench torture pictures lock clean develop
+.PHONY: test test-all test-slow test-system test-real-time slow-beside-system
+
+# Targets run one after another, even with -j. The only exception is `slow-beside-system`.
+ifndef SIDE_BY_SIDE
 .NOTPARALLEL:
-.PHONY: help setup demo test lint format type bench torture pictures lock clean develop
+endif
+
+# A stage that fails does not hide the results of the later ones.
+ifneq ($(filter test-all,$(MAKECMDGOALS)),)
+MAKEFLAGS += --keep-going
+endif
 
 help: ## print the targets
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-8s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-15s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 setup: $(VENV)/.installed ## create .venv with splitbrain and the packages of requirements.lock
 
 demo: setup ## make two simulated runs: one is valid, one finds a violation
 	@$(BIN)/splitbrain demo
 
-test: develop ## the fast tests
-	$(PYTEST) tests/fast -n auto $(ARGS)
+test: develop ## the fast tests and the doctests, on all cores: about two minutes on two
+	$(PYTEST) -o testpaths=tests/fast -n auto --dist worksteal $(ARGS)
 
-lint: develop ## ruff: rules and layout
+# make runs a target only once, so `make test test-all` repeats no test.
+test-all: test lint type slow-beside-system test-real-time ## the fast tests, and the next five targets: about half an hour
+
+lint: develop ## ruff: rules and layout; import-linter: who may import whom
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
+	$(BIN)/lint-imports --no-logo
+
+type: develop ## mypy --strict over the five packages
+	$(BIN)/mypy
+
+test-slow: develop ## tests with processes, sockets or many cases
+	nice $(PYTEST) -o testpaths=tests/slow -m "not real_time" -n auto --dist worksteal $(ARGS)
+
+# The tests of a file share a cluster, and two clusters at a time are enough for two cores. The browser comes after them.
+test-system: develop ## tests with containers or a browser; skipped by name where there are none
+	$(PYTEST) -o testpaths=tests/system -m "not real_time and not browser" -n 2 --dist loadfile $(ARGS); code=$$?; \
+	$(PYTEST) -o testpaths=tests/system -m "not real_time and browser" $(ARGS) && exit $$code
+
+test-real-time: develop ## the slow and system tests that depend on real time, one by one
+	$(PYTEST) -o testpaths="tests/slow tests/system" -m real_time $(ARGS)
+
+# System tests mostly wait, so the slow tests use the processor meanwhile, at a low priority.
+slow-beside-system: develop
+	@echo "The slow tests and the system tests run side by side; each prints its results when it is done."
+	@$(MAKE) --no-print-directory --jobs 2 $(if $(filter output-sync,$(.FEATURES)),--output-sync) \
+		SIDE_BY_SIDE=1 test-slow test-system
 
 format: develop ## format the code, and fix what ruff can fix
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
-
-type: develop ## mypy --strict over the five packages
-	$(BIN)/mypy
 
 bench: develop ## measure: the programs in benchmarks/, one after another (ONLY=checkers: those in that folder)
 	@set -e; for file in $(sort $(wildcard benchmarks/$(ONLY)/[a-z]*.py)); do \
@@ -66,7 +98,7 @@ lock: develop ## update both lock files from pyproject.toml, keeping versions if
 	@$(COMPILE) $(LOCK) --extra dev --constraint requirements.lock --output-file requirements-dev.lock pyproject.toml
 
 clean: ## remove what the targets made, .venv too; store/ with the runs stays
-	rm -rf $(VENV) build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis
+	rm -rf $(VENV) build dist *.egg-info .mypy_cache .ruff_cache .import_linter_cache .pytest_cache .hypothesis
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
 # The files below are stamps: each says that its step was done after its inputs last changed.

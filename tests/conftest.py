@@ -1,10 +1,9 @@
 """What a test may need beyond Python, and what happens where it is missing.
 
-A test marked `docker`, `browser`, `namespaces`, `volume` or `corpus` runs where a Docker engine answers, where
-Chromium is installed, where root can make network namespaces, where root can mount an ext4 volume, where the histories
-recorded by others lie; README.md has all marks. Elsewhere it is skipped, and says why. With
-`SPLITBRAIN_REQUIRE_DOCKER=1` and so on, as in `.ci/run`, it fails instead: there, a skipped test would be an untested
-promise.
+A test marked `docker` runs where a Docker engine answers, one marked `browser` where there is a Chromium, and so on;
+README.md has all marks. Elsewhere it is skipped, and says why. With `SPLITBRAIN_NO_SKIPS=1`, as in `.ci/run`, it fails
+instead: there, a skipped test would be an untested promise. Only the mark `corpus` still skips, because the histories
+that others recorded are no part of a clone.
 A test marked `torture` takes minutes, on any machine; it is left out, and the end says so, but for `make torture`.
 
 Each resource is looked for at most once a session, and only if a test that needs it is about to run.
@@ -43,6 +42,9 @@ ENGINE_SOCKET = Path("/var/run/docker.sock")
 TEST_S = 600
 LONG_TEST_S = 7200
 TORTURE = os.environ.get("SPLITBRAIN_TORTURE") == "1"
+NO_SKIPS = os.environ.get("SPLITBRAIN_NO_SKIPS") == "1"
+WORKERS_MAX = 8
+"""Every worker collects all tests again, so more of them save little time and cost much memory."""
 BROWSERS = ("chromium", "chromium-browser", "google-chrome")
 
 
@@ -125,6 +127,12 @@ def actionlint_missing() -> str | None:
     return None if is_installed else "actionlint is not installed; .ci/run installs it"
 
 
+def etcd_missing() -> str | None:
+    """Why etcd cannot run as a process of this machine, or None."""
+    is_installed = shutil.which("etcd") and shutil.which("etcdctl")
+    return None if is_installed else "etcd and etcdctl are not installed; .ci/run installs them"
+
+
 @functools.cache
 def volume_missing() -> str | None:
     """Why no ext4 volume can be mounted, or None."""
@@ -153,6 +161,10 @@ def corpus_missing() -> str | None:
 for name in ("SPLITBRAIN_STORE", "SPLITBRAIN_SEED", "COLUMNS", "NO_COLOR", "FORCE_COLOR"):
     os.environ.pop(name, None)
 
+# A test that calls make is no part of the make that started the tests.
+for name in ("MAKEFLAGS", "MAKELEVEL", "SIDE_BY_SIDE"):
+    os.environ.pop(name, None)
+
 # The order of sets stays chance here: nothing of ours may depend on it, and the plug-in need not start pytest again.
 os.environ.setdefault("PYTHONHASHSEED", "random")
 
@@ -177,6 +189,7 @@ MISSING: dict[str, Callable[[], str | None]] = {
     "namespaces": namespaces_missing,
     "user_namespaces": user_namespaces_missing,
     "actionlint": actionlint_missing,
+    "etcd": etcd_missing,
     "corpus": corpus_missing,
     "volume": volume_missing,
     "x86_64": x86_64_missing,
@@ -190,6 +203,14 @@ LEFT_OUT: collections.Counter[str] = collections.Counter()
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(torture, "torture")
     config.pluginmanager.register(torture.SHARES, "torture-shares")
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_auto_num_workers() -> int:
+    """One worker for each core that this process may use. By itself, xdist counts the machine's physical cores."""
+    if hasattr(os, "sched_getaffinity"):
+        return min(len(os.sched_getaffinity(0)), WORKERS_MAX)
+    return min(os.cpu_count() or 1, WORKERS_MAX)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -234,13 +255,13 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
-    """Turn a skip into a failure where the resource is required, whoever skipped: the hook above or the test itself."""
+    """Turn a skip into a failure where none is allowed, whoever skipped: the hook above or the test itself."""
     report = yield
-    required = [mark for mark in marks(item) if os.environ.get(f"SPLITBRAIN_REQUIRE_{mark.upper()}") == "1"]
-    if report.skipped and required and not hasattr(report, "wasxfail"):
+    lacks_corpus = "corpus" in marks(item) and corpus_missing() is not None
+    if NO_SKIPS and report.skipped and not lacks_corpus and not hasattr(report, "wasxfail"):
         reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
         report.outcome = "failed"
-        report.longrepr = f"{required[0]} is required here, but: {reason}"
+        report.longrepr = f"no test may be skipped here, but: {reason}"
     return report
 
 

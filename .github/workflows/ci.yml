@@ -33,7 +33,7 @@ jobs:
       # Root, because the base image is made by mmdebstrap and packages may be missing.
       - run: sudo env "PATH=$PATH" "SPLITBRAIN_PRODUCTS=$PRODUCTS" bash .ci/run
         env:
-          PRODUCTS: ${{ inputs.products }} # empty for a push or a pull request: a third of them, by date
+          PRODUCTS: ${{ inputs.products }} # empty for a push or a pull request: the few that the gate always tests
       - name: What a failed test left behind
         if: failure()
         run: sudo chown -R "$(id -u)" . && .venv/bin/splitbrain cleanup
@@ -41,7 +41,7 @@ jobs:
   pythons:
     name: Python ${{ matrix.python }}, without Docker
     runs-on: ubuntu-24.04
-    timeout-minutes: 40
+    timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
@@ -56,7 +56,7 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: make demo
-      - run: make test
+      - run: make test test-all
       - name: Keep the demonstration's report
         if: always()
         uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2

@@ -2,6 +2,7 @@
 # `accept` holds the exit codes that keep the promise: 0 where the configuration promises the guarantee under that fault,
 # 1 where it must be seen broken (a run that does not see it has lost its eyes), both where it merely may break.
 # And examples/all-faults.toml, several faults at once, which fails also if the store comes back too slowly.
+# And the tests that are too long for every commit: every product, and `make torture`.
 name: nightly
 
 on:
@@ -136,6 +137,34 @@ jobs:
             --heartbeat-ms 20 --election-timeout-ms 100 --wait-ms 300 --nemesis partition,kill,pause,power
             --seeds 0..19999 --jobs 4
           accept: "0"
+
+  products:
+    name: the gate, with every product
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@a26af69be951a213d495a4c3e4e4022e16d87065 # v5.6.0
+        with:
+          python-version: "3.11"
+      - run: sudo env "PATH=$PATH" SPLITBRAIN_PRODUCTS=all bash .ci/run
+
+  torture:
+    name: the laws, on fresh random cases
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    env:
+      DOCKER_HOST: "unix:///nonexistent"
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@a26af69be951a213d495a4c3e4e4022e16d87065 # v5.6.0
+        with:
+          python-version: "3.11"
+      - run: make torture ARGS="-n auto"
 
   summary:
     name: what is new

@@ -16,6 +16,7 @@ import urllib3  # noqa: F401 - it binds a socket when it is first imported, to s
 
 STARTS_A_PROCESS = {"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.system", "os.exec"}
 """Python's audit events."""
+HARMLESS_MARKS = {"parametrize", "usefixtures", "filterwarnings", "hypothesis", "torture"}
 
 
 class Guard:
@@ -62,7 +63,11 @@ sys.addaudithook(GUARD.audit)
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_setup() -> Iterator[None]:
+def pytest_runtest_setup(item: pytest.Item) -> Iterator[None]:
+    # Our marks say that a test needs something of the machine, or real time.
+    for mark in item.iter_markers():
+        if mark.name not in HARMLESS_MARKS:
+            pytest.fail(f"This test has the mark {mark.name}; move it to tests/slow or tests/system.")
     return (yield from GUARD.watch())
 
 

@@ -19,7 +19,7 @@ from tests.support.documented_commands import (
 )
 
 MAKEFILE = (ROOT / "Makefile").read_text(encoding="utf-8")
-TARGETS = set(re.findall(r"^([a-z]+):", MAKEFILE, re.MULTILINE))
+TARGETS = set(re.findall(r"^([a-z-]+):", MAKEFILE, re.MULTILINE))
 
 
 # ── commands ─────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -44,7 +44,7 @@ def test_documented_commands_use_only_splitbrain_and_make() -> None:
 def test_every_target_of_make_that_is_named_exists() -> None:
     for page in documents.pages():
         typed = {command.words[1] for command in documents.commands(page, "make")}
-        named = {m[1] for code in documents.spans(documents.text(page)) if (m := re.match(r"make ([a-z]+)\b", code))}
+        named = {m[1] for code in documents.spans(documents.text(page)) if (m := re.match(r"make ([a-z-]+)", code))}
         assert typed | named <= TARGETS, f"{page}: the Makefile lacks {sorted((typed | named) - TARGETS)}"
 
 

@@ -14,7 +14,7 @@ from tests.support import ROOT
 
 WORKFLOWS = sorted((ROOT / ".github" / "workflows").glob("*.yml"))
 ACTIONS = sorted((ROOT / ".github" / "actions").glob("*/action.yml"))
-TARGETS = set(re.findall(r"^([a-z]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
+TARGETS = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
 
 
 def name(path: Path) -> str:
@@ -81,7 +81,7 @@ def test_no_expression_is_interpolated_into_a_script(path: Path) -> None:
 @pytest.mark.parametrize("path", WORKFLOWS, ids=name)
 def test_the_targets_and_scripts_that_a_workflow_runs_exist(path: Path) -> None:
     text = path.read_text(encoding="utf-8")
-    assert set(re.findall(r"run: make (\w+)", text)) <= TARGETS
+    assert set(re.findall(r"run: make ([\w-]+)", text)) <= TARGETS
     assert all((ROOT / script).is_file() for script in re.findall(r"(?<![\w/])\.ci/[\w-]+", text))
 
 
@@ -110,7 +110,13 @@ def test_a_nightly_case_is_a_plan(
 def test_the_nightly_summary_waits_for_every_job_and_each_names_its_exit_codes() -> None:
     """test_ci_kit.py runs the actions' scripts."""
     others = jobs(ROOT / ".github" / "workflows" / "nightly.yml")
+    del others["products"], others["torture"]  # these run tests, and leave no runs to summarize
     assert others.pop("summary")["needs"] == list(others)
     for job in others.values():
         [step] = [step for step in job["steps"] if step.get("uses") == "./.github/actions/run"]
         assert step["with"]["accept"]
+
+
+def test_every_product_is_tested_at_night() -> None:
+    job = jobs(ROOT / ".github" / "workflows" / "nightly.yml")["products"]
+    assert "SPLITBRAIN_PRODUCTS=all bash .ci/run" in job["steps"][-1]["run"]

@@ -16,7 +16,7 @@ from tests.support import ROOT
 from tests.support.documents import text
 
 MAKEFILE = (ROOT / "Makefile").read_text(encoding="utf-8")
-TARGETS = set(re.findall(r"^([a-z]+):", MAKEFILE, re.MULTILINE))
+TARGETS = set(re.findall(r"^([a-z-]+):", MAKEFILE, re.MULTILINE))
 SPLITBRAIN = (sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())")
 DEMO_S = 300
 
@@ -26,13 +26,38 @@ def make(*words: str) -> str:
 
 
 def test_help_names_every_target_that_people_use() -> None:
-    shown = set(re.findall(r"^make ([a-z]+)", make("help"), re.MULTILINE))
-    assert shown == TARGETS - {"develop"}
+    shown = set(re.findall(r"^make ([a-z-]+)", make("help"), re.MULTILINE))
+    assert shown == TARGETS - {"develop", "slow-beside-system"}
 
 
 def test_every_target_is_phony() -> None:
-    phony = re.search(r"^\.PHONY: (.*)$", MAKEFILE, re.MULTILINE)
-    assert phony and set(phony[1].split()) == TARGETS
+    phony = re.findall(r"^\.PHONY: (.*)$", MAKEFILE, re.MULTILINE)
+    assert set(" ".join(phony).split()) == TARGETS
+
+
+def test_the_gate_runs_every_test_once(tmp_path: Path) -> None:
+    """Each call of pytest that make would make, on a project with one test for each tier and combination of marks."""
+    tests = {
+        "fast": ["plain"],
+        "slow": ["plain", "real_time"],
+        "system": ["plain", "real_time", "browser", "browser_and_real_time"],
+    }
+    expected = []
+    for tier, names in tests.items():
+        source = "import pytest\n"
+        for name in names:
+            source += "".join(f"@pytest.mark.{mark}\n" for mark in name.split("_and_"))
+            source += f"def test_{name}(): pass\n"
+            expected.append(f"tests/{tier}/test_{tier}.py::test_{name}")
+        (tmp_path / "tests" / tier).mkdir(parents=True)
+        (tmp_path / "tests" / tier / f"test_{tier}.py").write_text(source)
+
+    collected = []
+    for arguments in re.findall(r"-m pytest ([^;&\n]*)", make("--dry-run", "test", "test-all")):
+        words = [sys.executable, "-m", "pytest", *shlex.split(arguments), "--collect-only", "-q", "-W", "ignore"]
+        done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, timeout=300, check=True)
+        collected += [line for line in done.stdout.splitlines() if "::" in line]
+    assert sorted(collected) == sorted(expected)
 
 
 def demo_arguments() -> list[list[str]]:

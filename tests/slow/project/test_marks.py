@@ -77,15 +77,13 @@ def test_a_test_without_its_resource_is_skipped_by_name_with_the_reason(plain_se
         assert any(name in line and reason in line for line in printed.splitlines()), printed
 
 
-@pytest.mark.parametrize(
-    ("mark", "named"),
-    [("DOCKER", "test_containers"), ("CORPUS", "test_recorded"), ("BROWSER", "test_that_skips_itself")],
-)
-def test_a_missing_resource_fails_the_test_if_it_is_required(mark: str, named: str, tmp_path: Path) -> None:
-    code, printed = run_pytest(tmp_path, **{f"SPLITBRAIN_REQUIRE_{mark}": "1"})
+def test_a_skip_is_a_failure_where_none_is_allowed_except_for_the_corpus(tmp_path: Path) -> None:
+    code, printed = run_pytest(tmp_path, SPLITBRAIN_NO_SKIPS="1")
     assert code == 1
-    assert f"{mark.lower()} is required here" in printed
-    assert any("FAILED" in line or "ERROR" in line for line in printed.splitlines() if named in line), printed
+    assert "no test may be skipped here" in printed
+    outcomes = {"test_containers": "ERROR", "test_that_skips_itself": "FAILED", "test_recorded": "SKIPPED"}
+    for name, outcome in outcomes.items():
+        assert any(line.startswith(outcome) and name in line for line in printed.splitlines()), printed
 
 
 def test_torture_is_left_out_and_named(plain_session: tuple[int, str]) -> None:
@@ -176,3 +174,39 @@ def test_a_test_that_hangs_fails_and_the_next_one_runs(tmp_path: Path) -> None:
     done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, timeout=300)
     assert done.stdout.count("not over after 1 s") >= 3
     assert "3 failed, 1 passed" in done.stdout
+
+
+LEAVES_THE_PROCESS = """
+import contextlib, multiprocessing, os, socket, subprocess, sys
+import pytest
+
+def test_runs_a_program():
+    subprocess.run([sys.executable, "-V"])
+
+def test_forks():
+    if os.fork() == 0:
+        os._exit(0)
+
+def test_spawns_a_worker():
+    multiprocessing.get_context("spawn").Process(target=print).start()
+
+def test_binds_and_hides_the_error():
+    with socket.socket() as listener, contextlib.suppress(OSError):
+        listener.bind(("127.0.0.1", 0))
+
+@pytest.mark.real_time
+def test_has_a_mark(): pass
+"""
+
+
+def test_a_test_that_leaves_its_process_fails_in_the_fast_tier_only(tmp_path: Path) -> None:
+    copy_hooks(tmp_path)
+    for tier in ("fast", "slow"):
+        (tmp_path / "tests" / tier).mkdir()
+        (tmp_path / "tests" / tier / "test_leaving.py").write_text(LEAVES_THE_PROCESS)
+    shutil.copy(ROOT / "tests" / "fast" / "conftest.py", tmp_path / "tests" / "fast")
+    words = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-q", "-W", "ignore::DeprecationWarning"]
+    done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, timeout=300)
+    assert "4 failed, 5 passed, 1 error" in done.stdout, done.stdout
+    assert "FAILED tests/slow" not in done.stdout
+    assert "move it to tests/slow" in done.stdout

@@ -27,6 +27,7 @@ def workspace(tmp_path: Path, tickets: Path) -> tuple[Path, dict[str, str]]:
 
 
 @pytest.mark.docker
+@pytest.mark.real_time
 def test_the_commands_that_need_docker_exit_as_the_page_says(workspace: tuple[Path, dict[str, str]]) -> None:
     commands = [command for page in documents.pages() for command in commands_of(page, docker=True)]
     distinct = {(command.words, command.exit_code): command for command in commands}
