@@ -1,10 +1,11 @@
 """Measure `splitbrain check` on recorded histories, with one process per file.
 
-    python benchmarks/checkers/corpus.py                       the histories that the tests use, two at a time
+    python benchmarks/checkers/corpus.py                       those in examples/histories, two at a time
     python benchmarks/checkers/corpus.py FOLDER --jobs 1       the .jsonl files of a folder
     python benchmarks/checkers/corpus.py --verify all          include the re-check of certificates
 
-The last line lists verdicts that differ from the folder's `manifest.csv`. docs/corpus-differences.md explains them.
+If the folder has a `manifest.csv`, the last line lists the verdicts that differ from it. docs/corpus-differences.md
+explains those of the histories from other projects.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-CORPUS = Path(__file__).resolve().parents[3] / "shared" / "corpus"
+EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "histories"
 COMMAND = Path(sys.executable).with_name("splitbrain")
 CODES = {"True": 0, "False": 1}
 SLOWEST = 3
@@ -43,14 +44,14 @@ def expected_codes(folder: Path) -> dict[str, int]:
 def main() -> int:
     """Print the total time, the slowest files and the verdicts that differ."""
     parser = argparse.ArgumentParser(description="Check recorded histories.")
-    parser.add_argument("folder", type=Path, nargs="?", default=CORPUS)
+    parser.add_argument("folder", type=Path, nargs="?", default=EXAMPLES)
     parser.add_argument("--jobs", type=int, default=2)
     parser.add_argument("--verify", choices=("none", "quick", "all"), default="none")
     given = parser.parse_args()
     paths = sorted(given.folder.glob("*.jsonl"))
     if not paths:
         print(f"{given.folder}: no .jsonl files there")
-        return 0
+        return 1
     began = time.perf_counter()
     with ThreadPoolExecutor(given.jobs) as workers:
         found = dict(zip(paths, workers.map(lambda path: check(path, given.verify), paths), strict=True))
@@ -60,6 +61,8 @@ def main() -> int:
     for path, (seconds, _) in sorted(found.items(), key=lambda row: -row[1][0])[:SLOWEST]:
         print(f"  {seconds:5.2f} s  {path.name}")
     wanted = expected_codes(given.folder)
+    if not wanted:
+        return 0
     differ = sorted(path.name for path, (_, code) in found.items() if wanted.get(path.name, code) != code)
     print(f"{len(differ)} of {len(wanted)} known verdicts differ: {', '.join(differ) or 'none'}")
     return 0

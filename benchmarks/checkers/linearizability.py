@@ -4,7 +4,7 @@
     python benchmarks/checkers/linearizability.py --lengths 1000,10000   also --clients, --values, --indeterminate
     python benchmarks/checkers/linearizability.py --no-brief             one line per history
 
-An external generator (--generator) writes each history, and a new process checks it. Times are processor seconds.
+Each history is written to a file by one process, and checked by another. Times are processor seconds.
 "growth" compares the time to read and check with that of a history a tenth as long, so 10 is linear.
 """
 
@@ -16,12 +16,14 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, replace
 from itertools import product
 from pathlib import Path
 from typing import Any
 
-GENERATOR = Path(__file__).resolve().parents[3] / "shared" / "bench" / "gen.py"
+from _register_histories import Simulation
+
 COLUMNS = ("operations", "clients", "indeterminate", "values", "corrupted")
 COLUMNS += ("import s", "read s", "check s", "re-check s", "MB", "growth", "answer")
 GRACE_S = 60.0
@@ -59,14 +61,15 @@ class Case:
     corrupt: bool
     operations: int
 
-    def make(self, generator: Path, base: Path) -> Path:
-        """Generate the history and return its path."""
-        words = [sys.executable, str(generator), "--model", "cas-register", "--n", str(self.operations), "--no-ops"]
-        words += ["--conc", str(self.clients), "--info", str(self.indeterminate)]
-        words += ["--values", self.values, "--out", str(base)]
-        words += ["--corrupt", "0.9"] if self.corrupt else []
-        subprocess.run(words, check=True)
-        return base.with_suffix(".jsonl")
+    def write(self, path: Path) -> None:
+        """Generate the history."""
+        values = None if self.values == "unique" else int(self.values)
+        simulation = Simulation(self.clients, values, self.indeterminate)
+        simulation.run(self.operations)
+        is_valid: bool | None = True
+        if self.corrupt:
+            is_valid = False if simulation.spoil_a_read() else None
+        simulation.write(path, is_valid)
 
 
 def measure(path: Path, budget_s: float, verify: bool) -> dict[str, Any]:
@@ -149,16 +152,12 @@ def arguments() -> argparse.Namespace:
     onoff = argparse.BooleanOptionalAction
     parser.add_argument("--verify", action=onoff, default=True, help="re-check the certificates")
     parser.add_argument("--brief", action=onoff, default=True, help="print one line for all lengths, at the end")
-    parser.add_argument("--generator", type=Path, default=GENERATOR)
     return parser.parse_args()
 
 
 def main() -> int:
     """Print the table. Return 1 if a check crashed, was wrong or failed its re-check."""
     given = arguments()
-    if not given.generator.is_file():
-        print(f"{given.generator}: no such file; --generator names the program that makes the histories")
-        return 0
     if not given.brief:
         print(table_row(COLUMNS) + "\n|" + "---:|" * (len(COLUMNS) - 1) + "---|", flush=True)
     found: dict[Case, dict[str, Any]] = {}
@@ -166,7 +165,10 @@ def main() -> int:
     shorter: tuple[Case, float] | None = None
     with tempfile.TemporaryDirectory() as folder:
         for case in cases(given):
-            path = case.make(given.generator, Path(folder) / "history")
+            path = Path(folder) / "history.jsonl"
+            # Not in this process: the checker's process would inherit its peak of memory.
+            with ProcessPoolExecutor(1) as generator:
+                generator.submit(case.write, path).result()
             measurements = measure(path, given.budget, given.verify and case.operations <= RECHECK_LENGTH)
             path.unlink()
             comparable = shorter is not None and shorter[0].operations * 10 == case.operations

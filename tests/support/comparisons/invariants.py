@@ -1,0 +1,34 @@
+"""Simple invariants against brute force, on small random histories."""
+
+from random import Random
+
+import pytest
+
+from splitbrain.checkers.datatypes.final_set import FinalSet
+from splitbrain.checkers.protocol import Budget
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.op import Op
+from tests.support.oracle import made_structures as made
+from tests.support.oracle.made_invariants import KINDS, FakeSet
+from tests.support.oracle.rechecked import verify
+from tests.support.torture import some_and_many
+
+
+
+def compare_invariant(name, seeds):
+    kind = KINDS[name]
+    answers = {"valid": 0, "invalid": 0, "unknown": 0}
+    for seed in seeds:
+        events = made.made(seed, kind.fake())
+        history = History(Header(), events)
+        verdict = kind.checker.check(history, Budget(60))
+        answers[verdict.answer] += 1
+        assert verify(history, verdict) == [], seed
+        if verdict.answer == "unknown":
+            needed = [op for op in events if op.type == "ok" and op.f == kind.needs]
+            assert not needed or kind.holds(events) is None, seed
+        else:
+            assert (verdict.answer == "valid") is kind.holds(events), seed
+    seeds.note(answers["invalid"])
+    assert answers["invalid"] > len(seeds) * 0.03
+    assert answers["valid"] > len(seeds) * 0.25

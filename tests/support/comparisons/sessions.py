@@ -1,0 +1,68 @@
+"""Session guarantees against brute force, on small random histories."""
+
+from collections import Counter
+from random import Random
+
+import msgspec
+import pytest
+
+from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.sessions import Causal, CausalConvergent, Definition, Pram, Sessions, exact, quick
+from splitbrain.checkers.sessions.definition import Rules
+from splitbrain.checkers.sessions.trace import trace_of
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.verdict import flat
+from tests.support.oracle import guarantees as oracle
+from tests.support.oracle.guarantees import MR, RYW, SUBSETS
+from tests.support.oracle.middling import middling
+from tests.support.oracle.rechecked import verify
+from tests.support.oracle.replicas import Sessions as Replicas
+from tests.support.oracle.spoiled import spoiled
+from tests.support.torture import many, some_and_many
+
+
+ORDERS = ("real-time", "real-time", "convergent", "weak")
+
+
+class Case:
+    """A small history and a definition, to be judged by both brute force and the checker."""
+
+    def __init__(self, seed, versions=None, most=7, events=None):
+        random = Random(seed)
+        versions = versions or random.choice(("none", "global", "key"))
+        self.timed = random.random() < 0.85
+        header = Header(1, "register", order="" if self.timed else "session")
+        self.history = History(header, events or Replicas(seed).history(most, 2, versions))
+        self.definition = Definition(random.choice(ORDERS), random.random() < 0.25)
+        trace = trace_of(self.history)
+        # The brute force knows versions of all keys or of none.
+        believed = trace.believed[trace.keys]
+        self.usable, self.versions = len(trace) > 0 and believed.all() == believed.any(), bool(believed.all())
+
+    def holds(self, asked):
+        definition = {"order": self.definition.order, "per_key": self.definition.per_key}
+        return oracle.holds(self.history.events, asked, versions=self.versions, timed=self.timed, **definition)
+
+    def judge(self, asked):
+        verdict = Sessions(asked, self.definition).check(self.history, Budget(60))
+        assert verify(self.history, verdict) == []
+        return verdict
+
+
+def compare(seeds, subset=None, versions=None):
+    answers = Counter()
+    for seed in seeds:
+        case, asked = Case(seed, versions), subset or SUBSETS[seed % len(SUBSETS)]
+        if case.usable:
+            holds = case.holds(asked)
+            assert case.judge(asked).answer == ("valid" if holds else "invalid"), (seed, asked)
+            answers[holds] += 1
+    assert answers[False] > 0.05 * answers.total()
+    assert answers[True] > 0.3 * answers.total()
+    return answers
+
+
+def compare_guarantees(seeds, versions):
+    answers = compare(seeds, versions=versions)
+    seeds.note(answers[False], answers.total())
