@@ -33,7 +33,9 @@ class VirtualTime(Protocol):
 class MonotonicClock:
     """Starts at 0 with the simulation, and drifts at a constant rate.
 
-    >>> fast = MonotonicClock(time, drift_ppm=100)          # at a virtual second
+    >>> from types import SimpleNamespace
+    >>> after_a_second = SimpleNamespace(virtual_ns=1_000_000_000)
+    >>> fast = MonotonicClock(after_a_second, drift_ppm=100)
     >>> fast.now_ns(), fast.virtual_ns(2_000_000_000)
     (1000100000, 1999800020)
     """

@@ -3,7 +3,8 @@
 It does no I/O and receives its time and randomness as arguments, so equal events give equal effects. The tests crash it
 between any two effects.
 
-    >>> node = Node(Configuration("n1", ("n1",)), random)
+    >>> from random import Random
+    >>> node = Node(Configuration("n1", ("n1", "n2", "n3")), Random(1))
     >>> node.handle(Start(), now_ns=0)
     []
 

@@ -3,7 +3,10 @@
 A correct node decides a command when it applies the entry (`store.py`). These bugs decide on the leader's state when
 the request arrives, and log the result. So they miss the entries that are still in flight.
 
->>> rewrite_command(state, ["cas", "x", 5, 6])    # x holds 5, and cas-outside-log is active
+>>> from random import Random
+>>> from splitbrain.system_under_test.leader_follower.core.node import Configuration, Node
+>>> state = Node(Configuration("n1", ("n1",), bug="cas-outside-log"), Random(1)).state
+>>> rewrite_command(state, ["cas", "x", None, 6])    # x holds nothing yet
 ['write', 'x', 6]
 
 Without a bug, every command is logged unchanged.

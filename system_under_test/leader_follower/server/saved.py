@@ -3,12 +3,16 @@
 The new content is written to another file, synced, renamed over the old one, and the new name is synced too. So a crash
 at any moment leaves either the old or the new content, whole.
 
+>>> from random import Random
+>>> from splitbrain.harness.environments.simulation.disk import SimDisk
+>>> disk = SimDisk(Random(1))
 >>> save_hard_state(disk, generation=3, vote="n2")
 >>> load_hard_state(disk)
 (3, 'n2')
 >>> save_snapshot(disk, Snapshot((2, 9), (0, 0), ("n1",), "{...}"), segment=3)
->>> load_snapshot(disk)
-(Snapshot(version=(2, 9), ...), 3)
+>>> snapshot, segment = load_snapshot(disk)
+>>> snapshot.version, segment
+((2, 9), 3)
 """
 
 from __future__ import annotations

@@ -15,8 +15,17 @@ commit).
   accepted only where the snapshot covers it: an unsynced tail can be gone while the snapshot is there.
 - A new segment is begun only after the full one was synced, so only the last can have a torn tail.
 
+>>> from random import Random
+>>> from splitbrain.harness.environments.simulation.disk import SimDisk
+>>> disk = SimDisk(Random(1))
 >>> wal, entries = WriteAheadLog.open(disk)
->>> wal.append([Entry(1, 1, None)]); wal.write(); wal.sync()
+>>> wal.append([Entry(1, 1, None)])
+>>> wal.write()    # returns the version of the last entry
+(1, 1)
+>>> wal.sync()
+>>> wal, entries = WriteAheadLog.open(disk)    # after a restart
+>>> entries == [Entry(1, 1, None)]
+True
 
 Limits: a log that was truncated after its sync is mistaken for a torn write. An intact frame after a hole is mistaken
 for corruption; with fsync `never`, a power cut can cause that on file systems that reorder writes.
