@@ -26,6 +26,8 @@ from typing import Any
 import pytest
 
 LEAST = 400
+FIRST_OF_SAMPLES = 500_000
+"""Above the seeds of the slow tests, and below those of torture."""
 TORTURE_S = float(os.environ.get("TORTURE_S", "3600"))
 HISTORIES = int(os.environ.get("SPLITBRAIN_HISTORIES", "0"))
 # Processes of pytest-xdist inherit it, so that one number stands for the whole session.
@@ -38,6 +40,7 @@ class Few:
 
     count: int
     each: int = 1
+    first: int = 0
 
 
 @dataclass(frozen=True)
@@ -89,6 +92,12 @@ def some_and_many(some: int, each: int = 1, least: int = LEAST) -> pytest.MarkDe
     """Run the test on the same few seeds always, and on many fresh ones under torture."""
     many = pytest.param(Many(min(some, least), each), marks=pytest.mark.torture, id="many")
     return pytest.mark.parametrize("seeds", [pytest.param(Few(some, each), id="some"), many], indirect=True)
+
+
+def sample(count: int) -> pytest.MarkDecorator:
+    """Run a test of the fast tier on a few fixed seeds that no other tier draws."""
+    param = pytest.param(Few(count, first=FIRST_OF_SAMPLES), id="sample")
+    return pytest.mark.parametrize("seeds", [param], indirect=True)
 
 
 def many(least: int = LEAST, each: int = 1) -> pytest.MarkDecorator:
@@ -161,7 +170,7 @@ def seeds(request: pytest.FixtureRequest) -> Iterator[Seeds]:
     """The seeds of a test; what it compared goes into the table."""
     amount = request.param
     if isinstance(amount, Few):
-        yield Seeds(0, amount.count, amount.count, 0.0, amount.each)
+        yield Seeds(amount.first, amount.count, amount.count, 0.0, amount.each)
         return
     until = time.monotonic() + SHARES.share_s()
     count = -(-HISTORIES // amount.each) if HISTORIES else 1 << 62

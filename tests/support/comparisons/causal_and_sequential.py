@@ -2,24 +2,12 @@
 
 from collections import Counter
 
-import msgspec
-import pytest
-
 from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.sessions import Causal, CausalConvergent, Sequential
-from splitbrain.checkers.sessions.canonical import by_time, by_what_follows
-from splitbrain.checkers.sessions.saturation import Saturation
-from splitbrain.checkers.sessions.sequential import Search
-from splitbrain.checkers.sessions.steps import NOTHING, Moves
+from splitbrain.checkers.sessions import Sequential
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.randomness.streams import Random
 from tests.support.oracle import guarantees as oracle
 from tests.support.oracle.rechecked import verify
-from tests.support.oracle.registers import random_events, random_shape
 from tests.support.oracle.replicas import Sessions as Replicas
-from tests.support.torture import some_and_many
-
 
 
 def judge(checker, history):

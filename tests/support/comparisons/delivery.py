@@ -1,8 +1,5 @@
 """Logs and watch streams against brute force, on small random histories."""
 
-import pytest
-from msgspec.structs import replace
-
 from splitbrain.checkers.delivery.kafka import LogConsistency
 from splitbrain.checkers.delivery.watch import WatchConsistency
 from splitbrain.checkers.protocol import Budget
@@ -10,8 +7,6 @@ from splitbrain.harness.history import Header, History
 from tests.support.oracle import delivery as oracle
 from tests.support.oracle.made_delivery import Log, Store
 from tests.support.oracle.rechecked import verify
-from tests.support.torture import some_and_many
-
 
 MODELS = {"kafka": (Log, LogConsistency(), 14), "watch": (Store, WatchConsistency(), 10)}
 """The system, its checker, and how many kinds of anomaly there are."""

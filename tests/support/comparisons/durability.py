@@ -9,8 +9,6 @@ from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from tests.support.oracle import durability as oracle
 from tests.support.oracle.rechecked import verify
-from tests.support.torture import some_and_many
-
 
 BUNDLE = 40
 VALID_AGAIN = 5

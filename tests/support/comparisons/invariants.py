@@ -1,18 +1,10 @@
 """Simple invariants against brute force, on small random histories."""
 
-from random import Random
-
-import pytest
-
-from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
 from tests.support.oracle import made_structures as made
-from tests.support.oracle.made_invariants import KINDS, FakeSet
+from tests.support.oracle.made_invariants import KINDS
 from tests.support.oracle.rechecked import verify
-from tests.support.torture import some_and_many
-
 
 
 def compare_invariant(name, seeds):

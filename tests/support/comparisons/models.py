@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import pytest
-
-from splitbrain.checkers.datatypes.models import Model, model, model_names
+from splitbrain.checkers.datatypes.models import Model, model
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
@@ -14,8 +12,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.randomness.streams import Random
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.sequential import OBJECTS, as_keys, is_linearizable, random_history
-from tests.support.torture import Seeds, some_and_many
-
+from tests.support.torture import Seeds
 
 KEYS = 50
 

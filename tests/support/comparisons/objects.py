@@ -2,17 +2,11 @@
 
 from collections import Counter
 
-import pytest
-
-from splitbrain.checkers.datatypes import SetFull
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
-from tests.support.oracle.made_objects import CASES, SEARCHED, FakeSetWithRetries, Maker
-from tests.support.oracle.objects import idempotent_holds
+from tests.support.oracle.made_objects import CASES, Maker
 from tests.support.oracle.rechecked import verify
-from tests.support.torture import some_and_many
-
 
 BUNDLE = 40
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import pytest
-
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
@@ -14,8 +12,7 @@ from splitbrain.harness.randomness.streams import Random
 from tests.support.oracle.linearizability import linearizable
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.registers import interleaved, random_events, random_shape
-from tests.support.torture import Seeds, some_and_many
-
+from tests.support.torture import Seeds
 
 KEYS = 80
 """Histories per batch. They are checked as the keys of one history, which spreads the fixed cost of a check."""

@@ -1,23 +1,13 @@
 """Isolation levels where values repeat, against brute force, on small random histories."""
 
 from collections import Counter
-from itertools import combinations
 
-import msgspec
-import pytest
-
-from splitbrain.checkers.certificates.repeated_values import Witness
-from splitbrain.checkers.certificates.transaction_facts import LEVELS, Facts
 from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.transactions import Transactions, checker, stream, witness
-from splitbrain.checkers.transactions.stream import EVERY, WINDOW, StreamingTransactions
+from splitbrain.checkers.transactions import Transactions
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
 from tests.support.oracle import repeated_values as oracle
 from tests.support.oracle.made_registers import initial_for, made
 from tests.support.oracle.rechecked import verify
-from tests.support.torture import some_and_many
-
 
 
 def judge(events, level, initial=None):

@@ -3,24 +3,14 @@
 from collections import Counter
 from random import Random
 
-import msgspec
-import pytest
-
 from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.sessions import Causal, CausalConvergent, Definition, Pram, Sessions, exact, quick
-from splitbrain.checkers.sessions.definition import Rules
+from splitbrain.checkers.sessions import Definition, Sessions
 from splitbrain.checkers.sessions.trace import trace_of
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.verdict import flat
 from tests.support.oracle import guarantees as oracle
-from tests.support.oracle.guarantees import MR, RYW, SUBSETS
-from tests.support.oracle.middling import middling
+from tests.support.oracle.guarantees import SUBSETS
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.replicas import Sessions as Replicas
-from tests.support.oracle.spoiled import spoiled
-from tests.support.torture import many, some_and_many
-
 
 ORDERS = ("real-time", "real-time", "convergent", "weak")
 

@@ -1,24 +1,16 @@
 """The staleness of reads against brute force, on small random histories."""
 
 from collections import Counter
-from random import Random
-
-import msgspec
-import numpy as np
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions.trace import trace_of
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.checkers.staleness.missed import Reads, Writes, count
 from splitbrain.checkers.staleness.samples import samples_of
-from splitbrain.checkers.staleness.zones import Done, Zones
 from splitbrain.harness.history import Header, History
 from tests.support.oracle import staleness as oracle
 from tests.support.oracle.guarantees import Case
 from tests.support.oracle.rechecked import verify
 from tests.support.oracle.replicas import Sessions as Replicas
-from tests.support.torture import some_and_many
-
 
 
 def compare_staleness(seeds):

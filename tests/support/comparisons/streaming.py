@@ -3,7 +3,6 @@
 from collections import Counter
 
 import msgspec
-import pytest
 
 from splitbrain.checkers.datatypes import Counter as OfflineCounter
 from splitbrain.checkers.linearizability import Linearizability
@@ -11,13 +10,10 @@ from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.sessions.trace import trace_of
 from splitbrain.checkers.streaming import StreamingCounter, StreamingRegister, StreamingSessions
-from splitbrain.checkers.streaming.protocol import StreamingChecker
 from splitbrain.harness.history import Header, History
 from tests.support.oracle.guarantees import SUBSETS
 from tests.support.oracle.replicas import Sessions as Replicas
 from tests.support.oracle.streams import countable, counter_events, register_events
-from tests.support.torture import some_and_many
-
 
 
 def first_violation(checker, events):

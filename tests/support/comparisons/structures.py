@@ -1,12 +1,7 @@
 """The fast paths of data types against brute force, on small random histories."""
 
 from dataclasses import dataclass
-from functools import cache
-from random import Random
 from typing import Any
-
-import msgspec
-import pytest
 
 from splitbrain.checkers.datatypes import FencedLock
 from splitbrain.checkers.datatypes.checker import Structure
@@ -15,7 +10,6 @@ from splitbrain.harness.history import Header, History
 from tests.support.oracle import made_structures as made
 from tests.support.oracle import structures as oracle
 from tests.support.oracle.rechecked import verify
-from tests.support.torture import some_and_many
 
 PUTS = (0.5, 0.5, 0.65)
 

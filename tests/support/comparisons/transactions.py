@@ -1,9 +1,6 @@
 """Isolation levels against brute force, on small random histories."""
 
 from collections import Counter as Count
-from random import Random
-
-import msgspec
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
@@ -11,8 +8,6 @@ from splitbrain.harness.history import Header, History
 from tests.support.oracle import transactions as oracle
 from tests.support.oracle.made_transactions import made
 from tests.support.oracle.rechecked import verify
-from tests.support.torture import some_and_many
-
 
 LEVELS = tuple(oracle.JUDGES)
 

@@ -6,58 +6,13 @@ from typing import Any
 
 import pytest
 
-from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.randomness.streams import Random
-from tests.support.oracle.linearizability import linearizable
-from tests.support.oracle.rechecked import verify
-from tests.support.oracle.registers import interleaved, random_events, random_shape
+from tests.support.comparisons.registers import KEYS, KINDS, compare_registers
 from tests.support.torture import Seeds, some_and_many
 
-KEYS = 80
-"""Histories per batch. They are checked as the keys of one history, which spreads the fixed cost of a check."""
 BATCHES = 35
-KINDS = [
-    ("register", "drop", None),
-    ("register", "drop", 0),
-    ("cas-register", "drop", None),
-    ("cas-register", "returned", None),
-    ("cas-register", "mismatch", 1),
-    ("cas-register", "mismatch", None),
-]
-
-
-def batch(seed: int, model: str, refusals: str, initial: Any) -> list[list[Op]]:
-    random = Random(seed)
-    shapes = [random_shape(random, model == "cas-register", refusals) for _ in range(KEYS)]
-    return [random_events(random, shape, initial) for shape in shapes]
-
-
-def judge(seed: int, header: Header, parts: list[list[Op]]) -> tuple[str, set[int]]:
-    """Return the answer and the broken keys, and verify all certificates."""
-    history = History(header, interleaved(Random(seed), parts))
-    verdict = Linearizability().check(history, Budget())
-    assert verify(history, verdict) == []
-    assert verdict.counts["anomalies"] == len(verdict.anomalies)
-    return verdict.answer, {anomaly.key for anomaly in verdict.anomalies}
-
-
-def compare(seed: int, header: Header) -> int:
-    """Compare one batch with brute force; how many of its histories are broken."""
-    parts = batch(seed, header.model, header.fail_cas, header.initial)
-    broken = {key for key, part in enumerate(parts) if not linearizable(part, header.initial, header.fail_cas)}
-    assert judge(seed, header, parts) == ("invalid" if broken else "valid", broken), f"seed {seed}"
-    valid_parts = [part for key, part in enumerate(parts) if key not in broken]
-    assert judge(seed, header, valid_parts) == ("valid", set()), f"seed {seed}"
-    return len(broken)
 
 
 @some_and_many(BATCHES, KEYS, least=20)
 @pytest.mark.parametrize(("model", "refusals", "initial"), KINDS)
 def test_verdicts_match_brute_force(model: str, refusals: Any, initial: Any, seeds: Seeds) -> None:
-    header = Header(splitbrain=1, model=model, initial=initial, fail_cas=refusals)
-    broken = sum(compare(seed, header) for seed in seeds)
-    seeds.note(broken)
-    assert 0.05 < broken / (len(seeds) * KEYS) < 0.6, "too one-sided to show anything"
+    compare_registers(model, refusals, initial, seeds)

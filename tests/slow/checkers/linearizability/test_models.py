@@ -2,60 +2,20 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
-from splitbrain.checkers.datatypes.models import Model, model, model_names
-from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
-from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.randomness.streams import Random
-from tests.support.oracle.rechecked import verify
-from tests.support.oracle.sequential import OBJECTS, as_keys, is_linearizable, random_history
+from splitbrain.checkers.datatypes.models import model_names
+from tests.support.comparisons.models import KEYS, compare_model
+from tests.support.oracle.sequential import OBJECTS
 from tests.support.torture import Seeds, some_and_many
 
-KEYS = 50
 BATCHES = 20
-
-
-def keyed(declared: Model) -> Model:
-    """Return a copy of the model that keeps the histories of a batch apart by key."""
-    original_key = declared.key
-    return replace(declared, key=lambda call: (call.key, original_key(call)))
-
-
-def judge(header: Header, declared: Model, events: list[Op]) -> set[int]:
-    """Return the broken keys, and verify all certificates."""
-    history = History(header, events)
-    verdict = Linearizability(declared).check(history, Budget())
-    assert verify(history, verdict, Linearizability(declared)) == []
-    broken = {anomaly.key[0] for anomaly in verdict.anomalies}
-    assert verdict.answer == ("invalid" if broken else "valid"), verdict.reason
-    return broken
-
-
-def compare(name: str, seed: int) -> int:
-    """Compare one batch with brute force; how many of its histories are broken."""
-    random, spec, declared = Random(seed), OBJECTS[name], keyed(model(name))
-    parts = [random_history(random, spec) for _ in range(KEYS)]
-    header = spec.header(name)
-    broken = {key for key, part in enumerate(parts) if not is_linearizable(part, spec)}
-    assert judge(header, declared, as_keys(Random(seed), parts)) == broken, f"seed {seed}"
-    if seed % 5:
-        return len(broken)
-    valid_parts = [part for key, part in enumerate(parts) if key not in broken]
-    assert judge(header, declared, as_keys(Random(seed), valid_parts)) == set(), f"seed {seed}"
-    return len(broken)
 
 
 @some_and_many(BATCHES, KEYS, least=20)
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_the_general_engine_agrees_with_brute_force(name: str, seeds: Seeds) -> None:
-    broken = sum(compare(name, seed) for seed in seeds)
-    seeds.note(broken)
-    assert 0.1 < broken / (len(seeds) * KEYS) < 0.7, "too one-sided to show anything"
+    compare_model(name, seeds)
 
 
 def test_every_model_is_compared() -> None:

@@ -14,8 +14,8 @@ from splitbrain.checkers.sessions.steps import NOTHING, Moves
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.randomness.streams import Random
+from tests.support.comparisons.causal_and_sequential import compare_causal, compare_sequential, judge
 from tests.support.oracle import guarantees as oracle
-from tests.support.oracle.rechecked import verify
 from tests.support.oracle.registers import random_events, random_shape
 from tests.support.oracle.replicas import Sessions as Replicas
 from tests.support.torture import some_and_many
@@ -23,40 +23,15 @@ from tests.support.torture import some_and_many
 SEEDS = some_and_many(700)
 
 
-def judge(checker, history):
-    verdict = checker.check(history, Budget(60))
-    assert verify(history, verdict) == []
-    return verdict
-
-
 @SEEDS
 @pytest.mark.parametrize("checker", [Causal(), CausalConvergent()], ids=lambda checker: checker.name)
 def test_causal_consistency_matches_the_bad_patterns(checker, seeds):
-    answers = Counter()
-    for seed in seeds:
-        convergent = checker.name == "causal-convergent"
-        events = Replicas(seed).history(11, 2, "none" if convergent or seed % 3 else "global")
-        verdict = judge(checker, History(Header(1, "register"), events))
-        holds = oracle.causal(events, convergent=convergent)
-        assert verdict.answer == ("valid" if holds else "invalid") or not oracle.operations(events), seed
-        answers[holds, verdict.certificate.get("by")] += 1
-    seeds.note(sum(count for (holds, _), count in answers.items() if not holds))
-    assert answers[False, None] > len(seeds) // 20
-    assert answers[True, "closure"] or checker.name == "causal-convergent"
+    compare_causal(checker, seeds)
 
 
 @SEEDS
 def test_sequential_consistency_matches_brute_force(seeds):
-    answers = Counter()
-    for seed in seeds:
-        events = Replicas(seed).history(9, 2)
-        verdict = judge(Sequential(), History(Header(1, "register"), events))
-        if oracle.operations(events):
-            holds = oracle.sequential(events)
-            assert verdict.answer == ("valid" if holds else "invalid"), seed
-            answers[holds] += 1
-    seeds.note(answers[False], answers[True] + answers[False])
-    assert answers[False] > len(seeds) // 10
+    compare_sequential(seeds)
 
 
 @SEEDS

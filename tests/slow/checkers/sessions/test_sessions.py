@@ -10,9 +10,9 @@ from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Definition, Pram, Sessions, exact, quick
 from splitbrain.checkers.sessions.definition import Rules
 from splitbrain.checkers.sessions.trace import trace_of
-from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import flat
+from tests.support.comparisons.sessions import ORDERS, Case, compare, compare_guarantees
 from tests.support.oracle import guarantees as oracle
 from tests.support.oracle.guarantees import MR, RYW, SUBSETS
 from tests.support.oracle.middling import middling
@@ -21,7 +21,6 @@ from tests.support.oracle.replicas import Sessions as Replicas
 from tests.support.oracle.spoiled import spoiled
 from tests.support.torture import many, some_and_many
 
-ORDERS = ("real-time", "real-time", "convergent", "weak")
 WORDS = ("own-write", "earlier-read", "earlier-write", "read-before", "returned", "sees", "real-time", "version")
 WORDS += ("session", "initial", "versions", "order", "orders", "closure", "convergent", "weak", *SUBSETS[-1])
 
@@ -41,44 +40,6 @@ def keys_apart(seed, operations=14):
     return events
 
 
-class Case:
-    """A small history and a definition, to be judged by both brute force and the checker."""
-
-    def __init__(self, seed, versions=None, most=7, events=None):
-        random = Random(seed)
-        versions = versions or random.choice(("none", "global", "key"))
-        self.timed = random.random() < 0.85
-        header = Header(1, "register", order="" if self.timed else "session")
-        self.history = History(header, events or Replicas(seed).history(most, 2, versions))
-        self.definition = Definition(random.choice(ORDERS), random.random() < 0.25)
-        trace = trace_of(self.history)
-        # The brute force knows versions of all keys or of none.
-        believed = trace.believed[trace.keys]
-        self.usable, self.versions = len(trace) > 0 and believed.all() == believed.any(), bool(believed.all())
-
-    def holds(self, asked):
-        definition = {"order": self.definition.order, "per_key": self.definition.per_key}
-        return oracle.holds(self.history.events, asked, versions=self.versions, timed=self.timed, **definition)
-
-    def judge(self, asked):
-        verdict = Sessions(asked, self.definition).check(self.history, Budget(60))
-        assert verify(self.history, verdict) == []
-        return verdict
-
-
-def compare(seeds, subset=None, versions=None):
-    answers = Counter()
-    for seed in seeds:
-        case, asked = Case(seed, versions), subset or SUBSETS[seed % len(SUBSETS)]
-        if case.usable:
-            holds = case.holds(asked)
-            assert case.judge(asked).answer == ("valid" if holds else "invalid"), (seed, asked)
-            answers[holds] += 1
-    assert answers[False] > 0.05 * answers.total()
-    assert answers[True] > 0.3 * answers.total()
-    return answers
-
-
 @pytest.mark.parametrize("subset", SUBSETS, ids="+".join)
 def test_every_combination_of_guarantees_matches_its_definition(subset):
     compare(range(400), subset)
@@ -87,8 +48,7 @@ def test_every_combination_of_guarantees_matches_its_definition(subset):
 @many(least=5000)
 @pytest.mark.parametrize("versions", ["none", "global"])
 def test_many_histories_match_the_definition(seeds, versions):
-    answers = compare(seeds, versions=versions)
-    seeds.note(answers[False], answers.total())
+    compare_guarantees(seeds, versions)
 
 
 def test_the_oracle_needs_only_the_smallest_set_that_each_read_sees():

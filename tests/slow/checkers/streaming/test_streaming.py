@@ -1,106 +1,31 @@
 """After every event, streaming checkers agree with the offline checkers on the history so far."""
 
-from collections import Counter
-
-import msgspec
 import pytest
 
-from splitbrain.checkers.datatypes import Counter as OfflineCounter
-from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.sessions import Sessions
-from splitbrain.checkers.sessions.trace import trace_of
-from splitbrain.checkers.streaming import StreamingCounter, StreamingRegister, StreamingSessions
+from splitbrain.checkers.streaming import StreamingCounter, StreamingRegister
 from splitbrain.checkers.streaming.protocol import StreamingChecker
-from splitbrain.harness.history import Header, History
-from tests.support.oracle.guarantees import SUBSETS
-from tests.support.oracle.replicas import Sessions as Replicas
-from tests.support.oracle.streams import countable, counter_events, register_events
+from splitbrain.harness.history import Header
+from tests.support.comparisons.streaming import compare_counter_stream, compare_register_stream, compare_session_stream
 from tests.support.torture import some_and_many
 
 SEEDS = some_and_many(700)
 
 
-def first_violation(checker, events):
-    """Return the index of the event that completes a violation, or None, and the final answers."""
-    at = next((op.index for op in events if checker.event(op)), None)
-    answers = [verdict.answer for verdict in checker.verdicts()]
-    return at, answers
-
-
-def agrees_on_prefixes(offline, header, events, at):
-    """Whether the offline checker finds nothing before that event, and something with it."""
-    if at is None:
-        return offline.check(History(header, events), Budget(60)).answer == "valid"
-    before = offline.check(History(header, events[:at]), Budget(60)).answer
-    return before != "invalid" and offline.check(History(header, events[: at + 1]), Budget(60)).answer == "invalid"
-
-
 @SEEDS
 @pytest.mark.parametrize("sweep", [1, 16])
 def test_a_register_is_found_broken_at_the_event_that_breaks_it(seeds, sweep, monkeypatch):
-    monkeypatch.setattr("splitbrain.checkers.linearizability.register_stream.SWEEP_EVERY", sweep)
-    header = Header(1, "cas-register", None, "returned")
-    seen = Counter()
-    for seed in seeds[sweep % 2 :: 2]:
-        events = register_events(seed)
-        at, (answer,) = first_violation(StreamingRegister(header), events)
-        assert answer == ("valid" if at is None else "invalid"), seed
-        assert agrees_on_prefixes(Linearizability(), header, events, at), seed
-        seen[answer] += 1
-    seeds.note(seen["invalid"], seen.total())
-    assert seen["invalid"] > 0.1 * seen.total()
-
-
-def as_adds(events):
-    """Rewrite increments without a result as adds that echo their amount, as other tools record them."""
-    return [
-        msgspec.structs.replace(op, f="add", value=1 if op.type in ("invoke", "ok") else op.value)
-        if op.f == "increment"
-        else op
-        for op in events
-    ]
+    compare_register_stream(seeds, sweep, monkeypatch)
 
 
 @SEEDS
 @pytest.mark.parametrize("tells", [False, True], ids=["silent", "telling"])
 def test_a_counter_is_found_broken_at_the_event_that_breaks_it(seeds, tells):
-    header = Header(1, "counter", 0)
-    seen = Counter()
-    for seed in seeds[::2]:
-        events = counter_events(seed, tells)
-        at, (answer,) = first_violation(StreamingCounter(header), events)
-        assert countable(events if at is None else events[:at]), seed
-        assert at is None or not countable(events[: at + 1]), seed
-        assert answer == ("valid" if at is None else "invalid"), seed
-        if tells:
-            assert agrees_on_prefixes(OfflineCounter(), header, events, at), seed
-        else:
-            assert first_violation(StreamingCounter(header), as_adds(events)) == (at, [answer]), seed
-        seen[answer] += 1
-    seeds.note(seen["invalid"], seen.total())
-    assert seen["invalid"] > 0.1 * seen.total()
+    compare_counter_stream(seeds, tells)
 
 
 @SEEDS
 def test_session_guarantees_are_found_broken_at_the_event_that_breaks_them(seeds):
-    header, seen = Header(1, "register"), Counter()
-    for seed in seeds:
-        events = Replicas(seed).history(12, 2, ("global", "key")[seed // 2 % 2])
-        trace = trace_of(History(header, events))
-        if not len(trace) or not trace.believed[trace.keys].all():
-            continue
-        asked = SUBSETS[seed % len(SUBSETS)]
-        at, (answer,) = first_violation(StreamingSessions(header, asked), events)
-        if answer == "valid":
-            assert Sessions(asked).check(History(header, events), Budget(60)).answer == "valid", seed
-        elif answer == "invalid":
-            assert Sessions(asked).check(History(header, events[: at + 1]), Budget(60)).answer == "invalid", seed
-            assert Sessions(asked).check(History(header, events[:at]), Budget(60)).answer != "invalid", seed
-        seen[answer] += 1
-    seeds.note(seen["invalid"], seen.total())
-    assert min(seen["valid"], seen["invalid"]) > 0.2 * seen.total()
-    assert seen["unknown"] < 0.2 * seen.total()
+    compare_session_stream(seeds)
 
 
 def test_memory_does_not_grow_with_the_history():

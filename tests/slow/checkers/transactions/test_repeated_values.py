@@ -1,6 +1,5 @@
 """Isolation levels of registers whose values repeat, against their definitions; all certificates hold."""
 
-from collections import Counter
 from itertools import combinations
 
 import msgspec
@@ -13,45 +12,21 @@ from splitbrain.checkers.transactions import Transactions, checker, stream, witn
 from splitbrain.checkers.transactions.stream import EVERY, WINDOW, StreamingTransactions
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
+from tests.support.comparisons.repeated_values import compare_items, compare_ranges, judge
 from tests.support.oracle import repeated_values as oracle
 from tests.support.oracle.made_registers import initial_for, made
 from tests.support.oracle.rechecked import verify
 from tests.support.torture import some_and_many
 
 
-def judge(events, level, initial=None):
-    history = History(Header(1, "transactions", initial), events)
-    verdict = Transactions(level).check(history, Budget(60))
-    assert verify(history, verdict) == [], verdict
-    return verdict.answer
-
-
-def compare(seeds, **options):
-    """Compare each history with the oracle, cycling through the levels. Returns counts by (level, answer)."""
-    answers = Counter()
-    for seed in seeds:
-        initial = initial_for(seed)
-        events = made(seed, initial=initial, **options)
-        level = oracle.LEVELS[seed % len(oracle.LEVELS)]
-        expected = "valid" if oracle.holds(events, level, initial) else "invalid"
-        assert judge(events, level, initial) == expected, (seed, level)
-        answers[level, expected] += 1
-    seeds.note(sum(count for (_, answer), count in answers.items() if answer == "invalid"))
-    return answers
-
-
 @some_and_many(1_000, least=1_000)
 def test_levels_match_their_definitions_where_values_repeat(seeds):
-    answers = compare(seeds)
-    for level in oracle.LEVELS:
-        assert min(answers[level, "valid"], answers[level, "invalid"]) > len(seeds) / len(oracle.LEVELS) / 20, answers
+    compare_items(seeds)
 
 
 @some_and_many(1_000, least=1_000)
 def test_levels_match_their_definitions_where_ranges_and_predicates_are_read(seeds):
-    answers = compare(seeds, ranges=True)
-    for level in oracle.LEVELS:
-        assert min(answers[level, "valid"], answers[level, "invalid"]) > len(seeds) / len(oracle.LEVELS) / 20, answers
+    compare_ranges(seeds)
 
 
 def witness_of(facts, txns, level):

@@ -1,0 +1,13 @@
+"""Counters, queues, locks, lists and sets against brute force, on a sample; tests/slow compares more."""
+
+import pytest
+
+from tests.support.comparisons.objects import compare_objects
+from tests.support.oracle.made_objects import CASES
+from tests.support.torture import sample
+
+
+@sample(30)
+@pytest.mark.parametrize("case", CASES)
+def test_objects_match_brute_force(case, seeds):
+    compare_objects(case, seeds)
