@@ -7,7 +7,7 @@ plug-ins need most can be imported from here:
 
     @simulate(nodes=3, nemesis=("partition",), seeds=50)
     def test_the_store_is_linearizable(judged):
-        assert not judged.broken()
+        judged.assert_valid()
 """
 
 from __future__ import annotations
@@ -19,9 +19,16 @@ if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Budget, Checker
     from splitbrain.harness.history import Header, History
     from splitbrain.harness.history.op import Op
+    from splitbrain.harness.history.result import Result
     from splitbrain.harness.history.verdict import Anomaly, Verdict
     from splitbrain.harness.plan import Plan
-    from splitbrain.harness.testing import plan_from, run_plan, simulate
+    from splitbrain.harness.runs.execute import execute
+    from splitbrain.harness.runs.finished import FinishedRun
+    from splitbrain.harness.runs.judge import judge
+    from splitbrain.harness.runs.keep import keep
+    from splitbrain.harness.runs.observer import Observer
+    from splitbrain.harness.runs.resolve import Test, resolve
+    from splitbrain.harness.testing import run_plan, simulate
 else:
     _HOMES = {
         "checkers.datatypes.models": ("Model",),
@@ -30,7 +37,14 @@ else:
         "harness.history.op": ("Op",),
         "harness.history.verdict": ("Anomaly", "Verdict"),
         "harness.plan": ("Plan",),
-        "harness.testing": ("plan_from", "run_plan", "simulate"),
+        "harness.history.result": ("Result",),
+        "harness.runs.execute": ("execute",),
+        "harness.runs.finished": ("FinishedRun",),
+        "harness.runs.judge": ("judge",),
+        "harness.runs.keep": ("keep",),
+        "harness.runs.observer": ("Observer",),
+        "harness.runs.resolve": ("Test", "resolve"),
+        "harness.testing": ("run_plan", "simulate"),
     }
 
     def __getattr__(name: str) -> object:
@@ -47,13 +61,20 @@ __all__ = [
     "Anomaly",
     "Budget",
     "Checker",
+    "FinishedRun",
     "Header",
     "History",
     "Model",
+    "Observer",
     "Op",
     "Plan",
+    "Result",
+    "Test",
     "Verdict",
-    "plan_from",
+    "execute",
+    "judge",
+    "keep",
+    "resolve",
     "run_plan",
     "simulate",
 ]

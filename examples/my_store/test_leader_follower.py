@@ -15,4 +15,4 @@ from splitbrain.harness.testing import simulate
     options={"election_timeout_ms": 100, "heartbeat_ms": 20, "wait_ms": 300},
 )
 def test_the_store_is_linearizable(judged):
-    assert not judged.broken(), judged.anomalies()[0].sentence
+    judged.assert_valid()

@@ -23,9 +23,9 @@ HOSTILE = {
 
 @simulate(system=MyStore(honest=False), workload="register", seeds=3, **HOSTILE)
 def test_a_read_shows_the_last_write(judged):
-    assert not judged.broken(), judged.anomalies()[0].sentence
+    judged.assert_valid()
 
 
 @simulate(system=MyStore(honest=True), workload="register", seeds=3, **HOSTILE)
 def test_a_read_from_the_leader_shows_the_last_write(judged):
-    assert not judged.broken(), judged.anomalies()[0].sentence
+    judged.assert_valid()

@@ -6,11 +6,12 @@ import argparse
 import re
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.archive.store import create_folder, create_run, default_store
+from splitbrain.harness.archive.store import Run, create_folder, create_run, default_store
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.base.output import Table
 from splitbrain.harness.campaigns import batch_records, planted_bugs
@@ -20,7 +21,8 @@ from splitbrain.harness.cli import planning
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import find_environment
-from splitbrain.harness.shrink.keeping import keep_run
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.testing import run_plan
 
 DEFAULT_KINDS: Final = ("partition", "kill", "pause")
 
@@ -85,7 +87,7 @@ def main(argv: Sequence[str]) -> int:
     try:
         with executor(given.executor, given.jobs) as execute:
             exploration.explore(execute, grid.add, grid.rate)
-        kept = exploration.keep_failures(folder.path / "runs", keep_run)
+        kept = exploration.keep_failures(folder.path / "runs", _keep_run)
     except KeyboardInterrupt:  # running all failures again takes long, so keep their plans only
         interrupted = True
         kept = exploration.keep_failures(folder.path / "runs", create_run)
@@ -101,6 +103,10 @@ def main(argv: Sequence[str]) -> int:
     if interrupted:
         raise KeyboardInterrupt
     return exploration.exit_code
+
+
+def _keep_run(store: Path, plan: Plan) -> Run:
+    return run_plan(plan, store=store).run
 
 
 def _explore_bugs(given: Any, rest: Sequence[str]) -> int:

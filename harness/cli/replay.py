@@ -11,7 +11,7 @@ from splitbrain.harness.archive.store import default_store, latest_run, open_run
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.shrink.replay import render_trace, replay
+from splitbrain.harness.shrink.replay import replay
 
 
 def build_parser() -> Parser:
@@ -34,11 +34,11 @@ def main(argv: Sequence[str]) -> int:
     if given.trace and given.trace[0] not in ("text", "chrome"):
         raise UsageError(f"The form of --trace must be text or chrome, not {given.trace[0]!r}.")
     run = open_run(given.run or latest_run(given.store or default_store()))
-    facts, judged = replay(run, record=bool(given.trace))
+    facts, trace = replay(run, given.trace[0] if given.trace else None)
     if given.trace:
-        form, file = given.trace
+        file = given.trace[1]
         try:
-            Path(file).write_bytes(render_trace(judged, form))
+            Path(file).write_bytes(trace)
         except OSError as error:
             raise UsageError(f"{file}: the trace cannot be written: {error.strerror}.") from error
         facts["trace"] = file

@@ -10,18 +10,23 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.archive.store import default_store, latest_run
+from splitbrain.harness.archive.store import default_store, latest_run, open_run
+from splitbrain.harness.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.base.output import Table
 from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import keep
-from splitbrain.harness.runs.simulated import run_judged
-from splitbrain.harness.shrink.keeping import exact_plan_of, keep_shrunk
-from splitbrain.harness.shrink.shrink_run import choose_anomalies, run_repeatedly, shrink_run
-from splitbrain.harness.shrink.shrinker import Shrunk
+from splitbrain.harness.plan.plan import read_fields, read_plan
+from splitbrain.harness.runs.execute import execute, execute_in_scratch
+from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.keep import begin_run, keep, list_finished
+from splitbrain.harness.runs.resolve import Test, resolve, select
+from splitbrain.harness.shrink.candidates import Wanted, find_wanted
+from splitbrain.harness.shrink.regression import name_test, render_test
+from splitbrain.harness.shrink.replay import resolve_simulated
+from splitbrain.harness.shrink.shrinker import Shrunk, choose_anomalies, run_exactly, shrink_run
 
 SEARCH_LIMIT: Final = 60
 STORY_LINES_MAX: Final = 60
@@ -61,16 +66,24 @@ def main(argv: Sequence[str]) -> int:
     store = given.store or default_store()
 
     def report(step: str, plan: Plan) -> None:
-        faults, operations = len(plan.faults or ()), len(plan.operations or ())
+        if given.json:
+            return
+        faults = len(plan.faults or ())
+        operations = len(plan.operations or ())
         sys.stderr.write(f"  {step:<16} {operations:>6} operations {faults:>4} faults {plan.nodes:>3} nodes\n")
 
-    plan = exact_plan_of(given.run or latest_run(store))
-    wanted = choose_anomalies(run_repeatedly(plan), given.anomaly)
-    shrunk, seconds = shrink_run(plan, wanted, given.budget, given.jobs, None if given.json else report)
-    run, story, anomaly = keep_shrunk(store, shrunk.plan, wanted)
-    facts = {**_facts(anomaly, shrunk, seconds), "run": str(run.path)}
-    run.write("shrunk.json", msgspec.json.format(msgspec.json.encode(facts), indent=1))
-    keep.write_reports(run, run.result())  # again, since the page shows what is in shrunk.json
+    failing = run_exactly(_resolve_source(given.run or latest_run(store)))
+    wanted = choose_anomalies(failing, given.anomaly)
+    shrunk, test = shrink_run(failing, wanted, given.budget, given.jobs, report)
+    small = execute(test, begin_run(test, store), record="messages")
+    anomaly = _require_anomaly(small, wanted)
+    run = small.run
+    story = list_finished(small, anomaly)
+    facts = {**_facts(anomaly, shrunk), "run": str(run.path)}
+    run.write("story.txt", story.encode())
+    run.write(f"{name_test(anomaly)}.py", render_test(test.plan, anomaly).encode())
+    run.write("shrunk.json", msgspec.json.format(msgspec.json.encode(facts), indent=1))  # the page shows it
+    keep(small, store, index=False)
     if given.json:
         arguments.print_json(facts)
         return 1
@@ -86,14 +99,36 @@ def main(argv: Sequence[str]) -> int:
     ]
     sys.stdout.write(
         f"Reduced from {sizes[0]} to {sizes[1]}. {minimal}\n"
-        f"({shrunk.runs} runs, {seconds:.1f} processor seconds)\n\n{story}\n"
+        f"({shrunk.runs} runs, {shrunk.seconds:.1f} processor seconds)\n\n{story}\n"
         f"  run     {run.path}\n  test    {next(run.path.glob('test_no_*.py'))}\n"
         f"  replay  splitbrain replay {run.path}\n"
     )
     return 1
 
 
-def _facts(anomaly: Anomaly, shrunk: Shrunk, seconds: float) -> dict[str, Any]:
+def _resolve_source(path: Path) -> Test:
+    """The test of a run directory or a plan file, with its faults and operations listed if they were stored."""
+    if path.is_file():
+        fields = read_fields(path)
+        if not (selection := select(fields)).environment.is_simulated:
+            raise UsageError(f"{path} is a plan for {selection.plan.on}. Only simulated runs can be shrunk.")
+        return resolve(fields)
+    run = open_run(path)
+    test = resolve_simulated(run)
+    if test.scenario is not None:
+        raise UsageError(f"{path} played a scenario, which cannot be shrunk: remove steps from its file instead.")
+    exact = run.file("exact.json")
+    return resolve(read_plan(exact)) if exact.is_file() else test
+
+
+def _require_anomaly(finished: FinishedRun, wanted: Wanted) -> Anomaly:
+    anomaly = find_wanted(finished, wanted)
+    if anomaly is None:
+        raise SplitbrainError(f"The shrunk plan failed a moment ago, but now its run is {finished.result.outcome}.")
+    return anomaly
+
+
+def _facts(anomaly: Anomaly, shrunk: Shrunk) -> dict[str, Any]:
     return {
         "guarantee": anomaly.guarantee,
         "anomaly": anomaly.name,
@@ -102,7 +137,7 @@ def _facts(anomaly: Anomaly, shrunk: Shrunk, seconds: float) -> dict[str, Any]:
         "runs": shrunk.runs,
         "is_minimal": shrunk.is_minimal,
         "seeds_tried": shrunk.seeds,
-        "seconds": round(seconds, 1),
+        "seconds": round(shrunk.seconds, 1),
     }
 
 
@@ -112,16 +147,17 @@ def _shrink_bugs(given: Any) -> int:
     bugs, rows = planted_bugs.load(), []
     table = Table(("bug", "anomaly", *sizes, "runs", "seconds", "minimal"), quiet=given.json)
     for name in bugs.choose(given.bugs):
-        _, judged = bugs.first_failure(name, 1, SEARCH_LIMIT)
-        if judged is None or judged.exact is None:
+        _, first = bugs.first_failure(name, 1, SEARCH_LIMIT)
+        if first is None or first.exact is None:
             rows.append({"bug": name, "found": False})
             table.add(name, f"not found in {SEARCH_LIMIT} runs", *[""] * 7)
             continue
-        wanted = judged.broken()
-        shrunk, seconds = shrink_run(judged.exact, wanted, given.budget, given.jobs)
-        anomaly = next(one for one in run_judged(shrunk.plan).anomalies() if (one.guarantee, one.name) in wanted)
-        facts = _facts(anomaly, shrunk, seconds)
-        rows.append({"bug": name, "found": True, "seed": judged.plan.seed, **facts})
+        failing = execute_in_scratch(resolve(first.exact))
+        wanted = choose_anomalies(failing)
+        shrunk, test = shrink_run(failing, wanted, given.budget, given.jobs)
+        anomaly = _require_anomaly(execute_in_scratch(test), wanted)
+        facts = _facts(anomaly, shrunk)
+        rows.append({"bug": name, "found": True, "seed": first.plan.seed, **facts})
         changes = (f"{facts['before'][size]} → {facts['after'][size]}" for size in sizes)
         minimal = "yes" if shrunk.is_minimal else "no"
         table.add(name, anomaly.name, *changes, shrunk.runs, facts["seconds"], minimal)

@@ -69,13 +69,18 @@ class FinishedRun:
                 anomalies += verdict.anomalies
         return sorted(anomalies, key=lambda each: (len(each.ops), len(each.sentence), each.guarantee, each.name))
 
-    def assert_valid(self) -> None:
-        """Raise AssertionError unless the run is valid: it tested something, and every guarantee held."""
+    def assert_valid(self, *, or_untested: bool = False) -> None:
+        """Raise AssertionError unless the run is valid: it tested something, and every guarantee held.
+
+        Args:
+            or_untested: Also accept a run that proves nothing. This is for a shrunk plan: once the bug is fixed, the
+                system may refuse its only read.
+        """
         __tracebackhide__ = True  # pytest shows the caller instead
         result = self.result
-        if result.outcome == "valid" and not result.interrupted:
+        outcome = "interrupted" if result.interrupted else result.outcome
+        if outcome == "valid" or (or_untested and outcome == "untested"):
             return
-        outcome = "interrupted" if result.outcome == "valid" else result.outcome
         lines = [f"{outcome}: {result.headline}"]
         if result.reason:
             lines.append(result.reason)

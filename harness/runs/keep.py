@@ -28,6 +28,8 @@ from splitbrain.harness.runs.judge import promises_of
 
 if TYPE_CHECKING:
     from splitbrain.harness.archive.record import Record
+    from splitbrain.harness.history.verdict import Anomaly
+    from splitbrain.harness.interfaces.system import System
     from splitbrain.harness.runs.finished import FinishedRun
     from splitbrain.harness.runs.resolve import Test
     from splitbrain.reports.story import Story
@@ -191,14 +193,22 @@ def story_of(run: Run, result: Result) -> Story:
     return tell(result, load_stored(run, result).known)
 
 
-def load_stored(run: Run, result: Result) -> Stored:
+def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
+    """List all that happened in a small run, and then `anomaly`. The run's directory must still exist."""
+    from splitbrain.reports.story.listing import list_run
+
+    stored = load_stored(finished.run, finished.result, finished.test.system)
+    return list_run(finished.result, stored.known, anomaly)
+
+
+def load_stored(run: Run, result: Result, system: System | None = None) -> Stored:
     """Read the history and the logs of a run, with the log patterns and promises of its system."""
     from splitbrain.harness.faults.catalogue import summarize_own_faults
     from splitbrain.harness.runs.resolve import find_system
     from splitbrain.reports.story.stored import read_stored
 
     name = str(result.plan.get("system", ""))
-    system = find_system(name)
+    system = system or find_system(name)
     options = own_options(result.plan.get("options", {}), system.name or name.partition("@")[0])
     promises = None
     if system.promises is not None:

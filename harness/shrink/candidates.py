@@ -1,73 +1,86 @@
 """Runs the candidates of a search for a smaller plan, and says how each fails.
 
-    with candidates(frozenset({("linearizability", "stale-read")}), jobs=2, slowness=1.5) as trials:
-        shrink(plan, trials, trials.now_ns, budget_s=60, width=trials.width)
+    with Candidates(test, frozenset({("linearizability", "stale-read")}), slowness=1.5, width=2) as trials:
+        failures = trials(plans)
 
 The result doesn't depend on the number of processes: of the candidates that fail, the first one is taken.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from concurrent.futures import ProcessPoolExecutor
-from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
-from typing import Any
+from collections.abc import Sequence
+from concurrent.futures import Executor
+from concurrent.futures.process import BrokenProcessPool
+from contextlib import ExitStack
+from dataclasses import replace
+from typing import Any, Self
 
 from splitbrain.harness.base import clock
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.base.workers import workers
+from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.moments import format_memory
 from splitbrain.harness.runs.cost import limit_s
-from splitbrain.harness.runs.simulated import Judged, run_judged
-from splitbrain.harness.shrink.failure import Failure, failure_of
+from splitbrain.harness.runs.execute import execute, scratch_folder
+from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.resolve import Test, resolve
+from splitbrain.harness.shrink.failure import FailingRun, locate_anomaly
 
 Wanted = frozenset[tuple[str, str]]
 """Guarantee and name of the anomalies that count."""
 
 
-def failure_in(judged: Judged, wanted: Wanted) -> Failure | None:
-    """Describe the run's smallest wanted anomaly, or return None if it has none."""
-    for anomaly in judged.anomalies():
+def find_wanted(finished: FinishedRun, wanted: Wanted) -> Anomaly | None:
+    """The run's smallest anomaly that counts; None if it has none."""
+    for anomaly in finished.anomalies():
         if (anomaly.guarantee, anomaly.name) in wanted:
-            assert judged.exact is not None and judged.history is not None, "it was judged"
-            failure = failure_of(judged.exact, judged.history.events, anomaly)
-            return replace(failure, started_ns=judged.started_ns, memory=format_memory(judged.memory))
+            return anomaly
     return None
 
 
-@dataclass
 class Candidates:
-    """Runs plans in this process, or in the workers of a pool.
+    """Runs plans in this process, or in worker processes. Use as a context manager.
 
-    Attributes:
+    Args:
+        test: The run that is shrunk. Workers look up its system and workload by name.
         wanted: The anomalies that count.
         slowness: Processor seconds of a run on this machine, in multiples of `cost_s`. A candidate that takes far
             longer is ended.
-        width: How many plans to run at the same time.
-        pool: None for this process.
-        parts: `system` and `workload`, if they are not installed. Only without a pool.
+        width: How many plans to run at the same time. With 1, they run in this process.
     """
 
-    wanted: Wanted
-    slowness: float
-    width: int = 1
-    pool: ProcessPoolExecutor | None = None
-    parts: dict[str, Any] = field(default_factory=dict)
-    _spent_ns: int = 0
+    def __init__(self, test: Test, wanted: Wanted, slowness: float, width: int = 1) -> None:
+        self.width = width
+        self._test = test
+        self._wanted = wanted
+        self._slowness = slowness
+        self._pool: Executor | None = None
+        self._cleanup = ExitStack()
+        self._spent_ns = 0
 
-    def __call__(self, plans: Sequence[Plan]) -> list[Failure | None]:
-        """Run the plans. Returns a failure, or None, for each."""
-        limits = [limit_s(plan, self.slowness) for plan in plans]
-        if self.pool is None:
-            return [
-                _run_candidate(plan, self.wanted, limit, self.parts)[0]
-                for plan, limit in zip(plans, limits, strict=True)
-            ]
-        futures = [
-            self.pool.submit(_run_candidate, plan, self.wanted, limit, {})
-            for plan, limit in zip(plans, limits, strict=True)
-        ]
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *error: Any) -> None:
+        self._cleanup.__exit__(*error)
+
+    def __call__(self, plans: Sequence[Plan]) -> list[FailingRun | None]:
+        """Run the plans. Returns how each fails, or None."""
+        if self.width == 1:
+            return [_run_candidate(plan, self._wanted, self._slowness, self._test)[0] for plan in plans]
+        try:
+            return self._run_in_workers(plans)
+        except BrokenProcessPool:
+            # A candidate got stuck, and its worker has ended itself. That is another bug than the one that is wanted.
+            self._cleanup.close()
+            self._pool = None
+            return [None] if len(plans) == 1 else [self([plan])[0] for plan in plans]
+
+    def _run_in_workers(self, plans: Sequence[Plan]) -> list[FailingRun | None]:
+        if self._pool is None:
+            self._pool = self._cleanup.enter_context(workers(self.width))
+        futures = [self._pool.submit(_run_candidate, plan, self._wanted, self._slowness) for plan in plans]
         results = [future.result() for future in futures]
         self._spent_ns += sum(spent_ns for _, spent_ns in results) // self.width
         return [failure for failure, _ in results]
@@ -77,23 +90,20 @@ class Candidates:
         return clock.processor_ns() + self._spent_ns
 
 
-def _run_candidate(plan: Plan, wanted: Wanted, budget_s: float, parts: dict[str, Any]) -> tuple[Failure | None, int]:
+def _run_candidate(
+    plan: Plan, wanted: Wanted, slowness: float, original: Test | None = None
+) -> tuple[FailingRun | None, int]:
+    """Return how the plan fails, and the processor nanoseconds that it took."""
     began_ns = clock.processor_ns()
-    failure = failure_in(run_judged(plan, budget_s=budget_s, **parts), wanted)
+    try:
+        test = resolve(plan) if original is None else resolve(plan, system=original.system, workload=original.workload)
+    except PlanError:  # an edit went too far, and `splitbrain run` would refuse its plan
+        return None, 0
+    with scratch_folder() as folder:
+        finished = execute(test, folder, processor_limit_s=limit_s(plan, slowness))
+    anomaly = find_wanted(finished, wanted)
+    failure = None
+    if anomaly is not None and finished.exact is not None and finished.history is not None:
+        failure = locate_anomaly(finished.exact, finished.history.events, anomaly)
+        failure = replace(failure, started_ns=finished.started_ns, memory=format_memory(finished.memory))
     return failure, clock.processor_ns() - began_ns
-
-
-@contextmanager
-def candidates(wanted: Wanted, jobs: int, slowness: float) -> Iterator[Candidates]:
-    """Provide the `trials` argument of `shrink`.
-
-    Args:
-        wanted: The anomalies that count as the same failure.
-        jobs: The number of processes.
-        slowness: Processor time of a run on this machine, in multiples of `cost_s`.
-    """
-    if jobs == 1:
-        yield Candidates(wanted, slowness)
-        return
-    with workers(jobs) as pool:
-        yield Candidates(wanted, slowness, jobs, pool)

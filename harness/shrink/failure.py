@@ -1,6 +1,6 @@
 """Describes a failing run for the shrinker: what ran, which operations are the witness, and when each fault began.
 
-    failure = failure_of(judged.exact, judged.history.events, judged.anomalies()[0])
+    failure = locate_anomaly(finished.exact, finished.history.events, finished.anomalies()[0])
     failure.witness, failure.last_s
 
 A witness is a few operations out of thousands, and the cause usually lies close to them in time. The shrinker bases its
@@ -24,7 +24,7 @@ from splitbrain.harness.plan.script import PlannedFault, PlannedOp
 
 
 @dataclass(frozen=True)
-class Failure:
+class FailingRun:
     """One failing run.
 
     Attributes:
@@ -61,7 +61,7 @@ class Failure:
         return msgspec.structs.replace(self.exact, faults=faults)
 
 
-def failure_of(exact: Plan, events: Sequence[Op], anomaly: Anomaly) -> Failure:
+def locate_anomaly(exact: Plan, events: Sequence[Op], anomaly: Anomaly) -> FailingRun:
     """Locate an anomaly's operations and the run's faults in the exact plan.
 
     Args:
@@ -75,7 +75,7 @@ def failure_of(exact: Plan, events: Sequence[Op], anomaly: Anomaly) -> Failure:
     windows = {window.id: window for window in fault_windows(events)}
     begun = zip(_find_started_faults(events), exact.faults or (), strict=True)
     matched = [windows.get(f"{fault.kind}-{position + 1}") for position, fault in begun]
-    return Failure(
+    return FailingRun(
         exact,
         tuple(operations[positions[index]] for index in anomaly.ops if index in positions),
         tuple(_start_s(window, fault) for window, fault in zip(matched, exact.faults or (), strict=True)),

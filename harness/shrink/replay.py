@@ -3,56 +3,69 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.environments.ledger import temporary_folder
+from splitbrain.harness.base.errors import SplitbrainError, UsageError
+from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.history.files import digest_of, read_content
-from splitbrain.harness.runs import keep
-from splitbrain.harness.runs.resolve import select
-from splitbrain.harness.runs.simulated import Judged, run_judged
-from splitbrain.harness.shrink.keeping import require_simulated
-from splitbrain.harness.shrink.story import tell
+from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.runs.execute import execute, scratch_folder
+from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.keep import list_finished, without_certificates
+from splitbrain.harness.runs.resolve import Test, resolve
+from splitbrain.harness.runs.scenario.language import read_stored_scenario
 
 
-def replay(run: Run, *, record: bool = False) -> tuple[dict[str, Any], Judged]:
-    """Repeat a run in a temporary folder.
+def resolve_simulated(run: Run) -> Test:
+    """Return the test of a stored run, to run it again.
+
+    Raises:
+        UsageError: The run was not simulated, or cannot run here.
+    """
+    plan = run.plan()
+    if not environment_traits(plan.on).is_simulated:
+        raise UsageError(f"{run.path} ran on {plan.on}. Only simulated runs can be repeated exactly.")
+    return replace(resolve(plan), scenario=read_stored_scenario(run))
+
+
+def replay(run: Run, trace_form: str | None = None) -> tuple[dict[str, Any], bytes]:
+    """Repeat a run in a scratch folder.
 
     Args:
         run: A simulated run.
-        record: Whether to record everything that happens, for `render_trace`.
+        trace_form: "chrome" for Perfetto and chrome://tracing, "text", or None for no trace.
 
     Returns:
-        What is equal, with the digests of both runs; and the new run.
+        What is equal, with the digests of both runs; and the trace.
 
     Raises:
         UsageError: The run was not simulated.
-        SplitbrainError: It failed this time.
+        SplitbrainError: It recorded no history this time.
     """
-    plan = require_simulated(run.plan(), run.path)
-    with temporary_folder() as folder:
-        again = Run(folder)
-        judged = run_judged(plan, keep=again, record=record)
-        if judged.result is None:
-            raise SplitbrainError(f"{run.path}: the replay failed: {judged.failure}")
-        verdict = keep.without_certificates(judged.result).to_json()
+    test = resolve_simulated(run)
+    with scratch_folder() as folder:
+        again = execute(test, folder, record="everything" if trace_form else "nothing")
+        if again.history is None:
+            raise SplitbrainError(f"{run.path}: the replay failed: {again.result.reason}")
+        verdict = without_certificates(again.result).to_json()
         digests = {
-            "history": (_history_digest(run), _history_digest(again)),
+            "history": (_history_digest(run), _history_digest(again.run)),
             "verdict": (_digest(run.file("verdict.json")), hashlib.sha256(verdict).hexdigest()[:32]),
-            "loop": (_logged_digest(run), judged.digest),
+            "loop": (_logged_digest(run), again.digest),
         }
-        return {
+        facts = {
             "run": str(run.path),
-            "outcome": judged.result.outcome,
+            "outcome": again.result.outcome,
             "same": all(not stored or stored == now for stored, now in digests.values()),
             "digests": {name: {"stored": stored, "again": now} for name, (stored, now) in digests.items()},
-            "first_difference": _first_difference(run.history_path, again.history_path),
-        }, judged
+            "first_difference": _first_difference(run.history_path, again.run.history_path),
+        }
+        return facts, _render_trace(again, trace_form) if trace_form else b""
 
 
 def _history_digest(run: Run) -> str:
@@ -79,29 +92,24 @@ def _first_difference(stored: Path, again: Path) -> str:
     return "" if len(lines) == len(others) else f"stored {len(lines)} lines, again {len(others)}"
 
 
-def render_trace(judged: Judged, form: str) -> bytes:
-    """A recorded run as a trace.
-
-    Args:
-        judged: The run.
-        form: "chrome" for Perfetto and chrome://tracing, or "text".
-    """
-    assert judged.history is not None and judged.recording is not None
+def _render_trace(finished: FinishedRun, form: str) -> bytes:
+    assert finished.history is not None and finished.recording is not None
     if form == "text":
-        return "".join(_format_text_trace(judged)).encode()
+        return _format_text_trace(finished, finished.recording).encode()
     from splitbrain.reports.traces.chrome_trace import chrome_trace
 
-    events = judged.history.events
-    return msgspec.json.encode(chrome_trace(events, judged.logs, judged.started_ns, judged.recording.events))
+    trace = chrome_trace(finished.history.events, finished.logs, finished.started_ns, finished.recording.events)
+    return msgspec.json.encode(trace)
 
 
-def _format_text_trace(judged: Judged) -> Iterator[str]:
-    """The story, then every event of the loop."""
+def _format_text_trace(finished: FinishedRun, recording: Recording) -> str:
+    """The listing of the run, the logs of its nodes, then every event of the loop."""
     from splitbrain.reports.traces.full_trace import lines
 
-    assert judged.history is not None and judged.recording is not None
-    patterns = getattr(select(judged.plan).system, "events", {})
-    anomaly = next(iter(judged.anomalies()), None)
-    yield tell(judged.history.events, anomaly, judged.logs, patterns, judged.started_ns, everything=True)
-    yield f"\nEverything, on the nodes' clock, which showed {judged.started_ns / 1e9:.6f} s when the history began:\n\n"
-    yield from (f"{line}\n" for line in lines(judged.recording.events, judged.recording.left_out))
+    began_s = finished.started_ns / 1e9
+    parts = [list_finished(finished, next(iter(finished.anomalies()), None))]
+    for node, log in finished.logs.items():
+        parts += [f"The log of {node}:\n", *log, ""]
+    parts.append(f"Everything, on the nodes' clock, which showed {began_s:.6f} s when the history began:\n")
+    parts += lines(recording.events, recording.left_out)
+    return "\n".join(parts) + "\n"

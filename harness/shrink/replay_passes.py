@@ -12,11 +12,15 @@ Limits: a failure may also depend on things that are not random, such as the len
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from splitbrain.harness.shrink import draws, edits
-from splitbrain.harness.shrink.searching import SEEDS_MIN, Search
 
+if TYPE_CHECKING:
+    from splitbrain.harness.shrink.shrinker import Search
+
+SEEDS_MIN: Final = 5
+"""The fewest seeds to try for a candidate whose draws are not replayed."""
 QUICK_ROUNDS: Final = 3
 
 

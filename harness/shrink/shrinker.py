@@ -3,8 +3,9 @@
 A candidate is accepted if its run shows an anomaly with the same name and guarantee. The passes are:
 
 1. Drop everything after the witness, and replace triggers by fixed times.
-2. Try short time windows of the run with many seeds (`windows`).
-3. Replay the run's random draws, trim both ends, and delete faults, clients, keys and operations (`quick`).
+2. Try short time windows of the run with many seeds (`window_passes.py`).
+3. Replay the run's random draws, trim both ends, and delete faults, clients, keys and operations
+   (`replay_passes.py`).
 4. With other seeds too, delete fault kinds, nodes, keys and clients. Then delete faults and operations and simplify
    times, targets and values, until nothing changes.
 5. Look for a seed that fails without remembered draws, or else keep as few draws as possible.
@@ -16,19 +17,37 @@ Limits: "minimal" means that no single element could be deleted with the seeds t
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
-from itertools import combinations
-from typing import Final
+import hashlib
+import math
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import combinations, islice
+from typing import Any, Final
 
+import msgspec
+
+from splitbrain.harness.base import clock
+from splitbrain.harness.base.errors import SplitbrainError, UsageError, nearest
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.cost import cost_s
+from splitbrain.harness.runs.execute import execute_in_scratch
+from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink import draws, edits
-from splitbrain.harness.shrink.failure import Failure
-from splitbrain.harness.shrink.replay_passes import remember, shrink_quickly, trim_end
-from splitbrain.harness.shrink.searching import SEEDS_MAX, SEEDS_MIN, OutOfBudget, Search, Trials, digest, reseed
+from splitbrain.harness.shrink.candidates import Candidates, Wanted
+from splitbrain.harness.shrink.deletion import delete_all
+from splitbrain.harness.shrink.failure import FailingRun
+from splitbrain.harness.shrink.replay_passes import SEEDS_MIN, remember, shrink_quickly, trim_end
 from splitbrain.harness.shrink.window_passes import guesses
 
+DETERMINISM_RUNS: Final = 3
+SLOWNESS_MIN: Final = 0.6
+"""A lower bound on the slowness. It is measured with an idle run, which is cheaper than a busy one."""
+SEEDS_MAX: Final = 80
+SEEDS_FACTOR: Final = 3.0
+"""Multiplies the number of seeds needed recently. 3m runs miss a 1-in-m failure with probability e^-3, or 5 %."""
+COST_PER_CANDIDATE: Final = 1 / 40
+"""The share of the budget that one candidate may use for all its seeds, as estimated by `cost_s`."""
 SEEDS_SMALL: Final = 40
 GUESSING_SHARE: Final = 0.1
 GUESSING_SHARE_MAX: Final = 0.3
@@ -41,6 +60,10 @@ GUESS_OVERHEAD_S: Final = 0.001
 ROUNDS_MAX: Final = 8
 SMALL_FAULTS: Final = 3
 SMALL_OPERATIONS: Final = 10
+
+
+Trials = Callable[[Sequence[Plan]], Sequence[FailingRun | None]]
+"""Runs plans, in parallel if it can. Returns a failure, or None, for each."""
 
 
 @dataclass(frozen=True)
@@ -70,6 +93,7 @@ class Shrunk:
         runs: The number of runs that it took.
         is_minimal: Whether deleting any single element made the failure disappear. False if the budget ran out first.
         seeds: With how many seeds each deletion was tried.
+        seconds: How long it took, on the clock of the budget.
     """
 
     plan: Plan
@@ -77,7 +101,206 @@ class Shrunk:
     after: Size
     runs: int
     is_minimal: bool
-    seeds: int = 0
+    seeds: int
+    seconds: float
+
+
+# ── shrinking a run ──────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def run_exactly(test: Test) -> FinishedRun:
+    """Run a simulated test with all its faults and operations listed, and check that this always gives the same run.
+
+    Raises:
+        UsageError: It shows no anomaly.
+        SplitbrainError: It cannot be run, or the runs differ, so nothing can be shrunk.
+    """
+    plan = test.plan
+    if plan.faults is None or plan.operations is None:
+        drawn = execute_in_scratch(test)
+        if drawn.exact is None:
+            raise SplitbrainError(f"The run cannot be made again: {drawn.result.reason}")
+        plan = drawn.exact
+    exact = _with_plan(test, _without_stop(plan))
+    runs = [execute_in_scratch(exact) for _ in range(DETERMINISM_RUNS)]
+    if len({(finished.digest, finished.history_digest) for finished in runs}) > 1:
+        raise SplitbrainError(
+            "Two runs of the same plan differ, so nothing can be shrunk. Does it read the real clock?"
+        )
+    if runs[0].exact is None:
+        raise SplitbrainError(f"The run cannot be made again: {runs[0].result.reason}")
+    if not runs[0].anomalies():
+        raise UsageError(f"Nothing to shrink: the run was repeated and is {runs[0].result.outcome}.")
+    return runs[0]
+
+
+def choose_anomalies(finished: FinishedRun, name: str | None = None) -> Wanted:
+    """Return (guarantee, name) of the run's anomalies, optionally only of those called `name`."""
+    anomalies = finished.anomalies()
+    wanted = frozenset((each.guarantee, each.name) for each in anomalies if name is None or each.name == name)
+    if not wanted:
+        raise UsageError(f"The run shows no anomaly {name!r}.{nearest(str(name), {each.name for each in anomalies})}")
+    return wanted
+
+
+def shrink_run(
+    finished: FinishedRun,
+    wanted: Wanted,
+    budget_s: float,
+    jobs: int = 1,
+    report: Callable[[str, Plan], None] = lambda _name, _plan: None,
+) -> tuple[Shrunk, Test]:
+    """Find the smallest test that fails like a simulated run.
+
+    Args:
+        finished: The run. It has reached its end.
+        wanted: Guarantee and name of the anomalies that count as the same failure.
+        budget_s: Processor seconds.
+        jobs: How many worker processes.
+        report: Called after each pass with its name and the plan at that time.
+    """
+    assert finished.exact is not None
+    test = finished.test
+    plan = _without_stop(finished.exact)
+    with Candidates(test, wanted, _measure_slowness(test, plan), jobs) as trials:
+        shrunk = shrink(plan, trials, trials.now_ns, budget_s, report, jobs)
+    return shrunk, _with_plan(test, shrunk.plan)
+
+
+def _with_plan(test: Test, plan: Plan) -> Test:
+    return resolve(plan, system=test.system, workload=test.workload)
+
+
+def _without_stop(exact: Plan) -> Plan:
+    """The listed operations end at the violation anyway, and a candidate must not stop at another one."""
+    return msgspec.structs.replace(exact, stop_on_violation=False)
+
+
+def _measure_slowness(test: Test, plan: Plan) -> float:
+    """Time a run in which nothing happens: what went wrong in the failing run may have made that one slow."""
+    idle = msgspec.structs.replace(plan, faults=(), operations=(), time_limit_s=1.0)
+    began_ns = clock.processor_ns()
+    execute_in_scratch(_with_plan(test, idle))
+    return max(SLOWNESS_MIN, (clock.processor_ns() - began_ns) / 1e9 / cost_s(idle))
+
+
+# ── the state of a search ────────────────────────────────────────────────────────────────────────────────────────────
+
+
+class OutOfBudget(Exception):  # noqa: N818 - it ends a search, nothing went wrong
+    """The time is up."""
+
+
+@dataclass
+class Search:
+    """One search for a smaller plan.
+
+    A candidate that passes with its own seed is retried with others, and keeps the seed with which it fails. The number
+    of retries follows how many were needed recently, so a rare failure gets more. A plan that has passed with a seed is
+    never run with that seed again.
+
+    Attributes:
+        plan: The smallest failing plan so far.
+        trials: Runs candidates.
+        now_ns: The clock for `budget_s` and `deadline_ns`.
+        report: Called after each pass with its name and the current plan.
+        width: How many plans run in parallel.
+        failure: How `plan` failed, once it has run.
+        seeds_needed: A moving average of how many seeds it took to make a candidate fail.
+        fixed_seeds: If set, replaces the adaptive number of seeds.
+        forgets: If true, an accepted candidate's memory is not updated with the draws of its run.
+        seeds_min: The lower bound of the adaptive number of seeds.
+        runs: The number of runs so far.
+        passed: Digests of the plans that did not fail.
+    """
+
+    plan: Plan
+    trials: Trials
+    now_ns: Callable[[], int]
+    budget_s: float
+    report: Callable[[str, Plan], None]
+    width: int
+    failure: FailingRun | None = None
+    seeds_needed: float = 1.0
+    fixed_seeds: int | None = None
+    forgets: bool = False
+    seeds_min: int = SEEDS_MIN
+    runs: int = 0
+    passed: set[bytes] = field(default_factory=set)
+    deadline_ns: int = 0
+
+    def __post_init__(self) -> None:
+        self.began_ns = self.now_ns()
+        self.deadline_ns = self.began_ns + round(self.budget_s * 1e9)
+
+    @property
+    def started_ns(self) -> int:
+        """When the main phase of the plan begins, as far as is known."""
+        return 0 if self.failure is None else self.failure.started_ns
+
+    def seeds(self, candidate: Plan) -> int:
+        """Return how many seeds to try for a candidate."""
+        wanted = min(SEEDS_MAX, max(self.seeds_min, math.ceil(SEEDS_FACTOR * self.seeds_needed)))
+        return max(1, min(wanted, int(self.budget_s * COST_PER_CANDIDATE / cost_s(candidate))))
+
+    def take(self, candidate: Plan | None, seeds: int | None = None) -> bool:
+        """Adopt the candidate if it fails with its own seed or another one. Returns whether it did."""
+        if candidate is None or candidate == self.plan:
+            return False
+        count = seeds or self.fixed_seeds or self.seeds(candidate)
+        tried = self.first(reseed(candidate, number) for number in range(count))
+        if tried is not None and self.fixed_seeds is None:
+            self.seeds_needed = 0.7 * self.seeds_needed + 0.3 * tried
+        return tried is not None
+
+    def first(self, candidates: Iterable[Plan], until_ns: int | None = None) -> int | None:
+        """Adopt the first candidate that fails. Returns its position (1 = first), or None if none fails in time."""
+        remaining, tried = iter(candidates), 0
+        while batch := list(islice(remaining, self.width)):
+            fresh = [plan for plan in batch if digest(plan) not in self.passed]
+            if self.now_ns() > self.deadline_ns:
+                raise OutOfBudget
+            if until_ns is not None and self.now_ns() > until_ns:
+                return None
+            self.runs += len(fresh)
+            for plan, failure in zip(fresh, self.trials(fresh) if fresh else (), strict=True):
+                if failure is not None:
+                    remembers = draws.is_remembering(plan) and not self.forgets
+                    self.plan = draws.with_memory(plan, failure.memory) if remembers else plan
+                    self.failure = failure
+                    return tried + 1 + batch.index(plan)
+                self.passed.add(digest(plan))
+            tried += len(batch)
+
+        return None
+
+    def delete(self, name: str, items: Sequence[Any], keep_only: Callable[[Plan, Sequence[Any]], Plan]) -> None:
+        """Delete as many items from the plan as possible.
+
+        Args:
+            name: The name of this pass, for `report`.
+            items: The plan's elements of one kind, such as its faults or keys.
+            keep_only: Reduces a plan to the given items.
+        """
+        if items:
+            delete_all(items, lambda kept: self.take(keep_only(self.plan, kept)))
+            self.report(name, self.plan)
+
+
+def digest(plan: Plan) -> bytes:
+    """Hash a plan, to recognize it when it comes up again."""
+    return hashlib.blake2b(plan.to_json(), digest_size=16).digest()
+
+
+def reseed(plan: Plan, number: int) -> Plan:
+    """Return the plan with its nth alternative seed (0 = unchanged). Even numbers also drop the remembered draws."""
+    if not number:
+        return plan
+    reseeded = msgspec.structs.replace(plan, seed=(plan.seed * 31 + number) % 1_000_003)
+    return draws.with_memory(reseeded, "") if draws.is_remembering(plan) and number % 2 == 0 else reseeded
+
+
+# ── the passes ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def shrink(
@@ -123,7 +346,15 @@ def shrink(
     except OutOfBudget:
         is_minimal = False
     seeds = search.seeds(search.plan)
-    return Shrunk(search.plan, Size.of(plan), Size.of(search.plan), search.runs, is_minimal, seeds)
+    return Shrunk(
+        plan=search.plan,
+        before=Size.of(plan),
+        after=Size.of(search.plan),
+        runs=search.runs,
+        is_minimal=is_minimal,
+        seeds=seeds,
+        seconds=(now_ns() - search.began_ns) / 1e9,
+    )
 
 
 def _cut_after_witness(search: Search) -> None:
@@ -160,7 +391,7 @@ def _guess(search: Search, share: float) -> bool:
     return search.plan is not before
 
 
-def _smaller_guesses(failure: Failure, size: tuple[int, int], allowance_s: float) -> Iterator[Plan]:
+def _smaller_guesses(failure: FailingRun, size: tuple[int, int], allowance_s: float) -> Iterator[Plan]:
     """Yield guesses below `size` (faults, operations) until `allowance_s` is spent. A repeated one gets a new seed."""
     seen: set[bytes] = set()
     for number, guess in enumerate(guesses(failure)):

@@ -23,7 +23,7 @@ import msgspec
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, PlannedOp
 from splitbrain.harness.shrink import draws, edits
-from splitbrain.harness.shrink.failure import Failure
+from splitbrain.harness.shrink.failure import FailingRun
 
 replace = msgspec.structs.replace
 FAULTS_MAX: Final = 4
@@ -49,7 +49,7 @@ class _Window:
     near: tuple[tuple[float, float], ...]
 
 
-def guesses(failure: Failure) -> Iterator[Plan]:
+def guesses(failure: FailingRun) -> Iterator[Plan]:
     """Yield smaller plans in an endless cycle that starts with the cheapest."""
     plans = []
     for count in range(min(FAULTS_MAX, len(failure.exact.faults or ())) + 1):
@@ -65,7 +65,7 @@ def guesses(failure: Failure) -> Iterator[Plan]:
 
 
 def _distinct_plans(
-    failure: Failure, count: int, select_ops: Callable[[Failure, _Window], list[PlannedOp]]
+    failure: FailingRun, count: int, select_ops: Callable[[FailingRun, _Window], list[PlannedOp]]
 ) -> Iterator[Plan]:
     seen: set[bytes] = set()
     for window in _find_windows(failure, count):
@@ -76,7 +76,7 @@ def _distinct_plans(
                 yield plan
 
 
-def _find_windows(failure: Failure, count: int) -> list[_Window]:
+def _find_windows(failure: FailingRun, count: int) -> list[_Window]:
     """Return a window for every `count` consecutive faults, those with most of the witness first."""
     plan, unit = failure.exact, edits.unit_s(failure.exact)
     faults, starts_s = plan.faults or (), failure.fault_starts_s
@@ -114,7 +114,7 @@ def _count_inside(window: _Window, moments: Sequence[float]) -> int:
     return sum(window.from_s <= at_s <= window.to_s for at_s in moments)
 
 
-def _build_plans(failure: Failure, window: _Window, ops: Sequence[PlannedOp]) -> Iterator[Plan]:
+def _build_plans(failure: FailingRun, window: _Window, ops: Sequence[PlannedOp]) -> Iterator[Plan]:
     """Yield the window as a plan that starts at time 0: first with fixed times, then with the faults' triggers."""
     if not ops:
         return
@@ -143,17 +143,17 @@ def _contains(window: _Window, op: PlannedOp) -> bool:
     return op.phase == "final" or window.from_s <= op.at_s <= window.to_s
 
 
-def _select_witness(failure: Failure, window: _Window) -> list[PlannedOp]:
+def _select_witness(failure: FailingRun, window: _Window) -> list[PlannedOp]:
     """Select the witness, if it has several operations and the window contains them all."""
     ops = list(failure.witness)
     return ops if len(ops) > 1 and all(_contains(window, op) for op in ops) else []
 
 
-def _select_by_keys(failure: Failure, window: _Window) -> list[PlannedOp]:
+def _select_by_keys(failure: FailingRun, window: _Window) -> list[PlannedOp]:
     keys = {op.key for op in failure.witness if isinstance(op.key, str | int)}
     return [op for op in _select_all(failure, window) if op.key in keys] if keys else []
 
 
-def _select_all(failure: Failure, window: _Window) -> list[PlannedOp]:
+def _select_all(failure: FailingRun, window: _Window) -> list[PlannedOp]:
     ops = (op for op in edits.operations(failure.exact) if _contains(window, op))
     return [op for op in ops if op.phase == "final" or any(start <= op.at_s <= end for start, end in window.near)]

@@ -5,7 +5,9 @@
 The test receives the finished run as the fixture `judged`. If the test fails and the run has a violation, the run is
 shrunk, and the report shows the anomaly, the story and the command that repeats this seed.
 
-Limits: simulated environment only. Only what the checkers see can be shrunk.
+A run that failed, proves nothing or is inconclusive fails the test before its body is called.
+
+Limits: only simulated runs are shrunk, and only by what the checkers see.
 """
 
 from __future__ import annotations
@@ -14,22 +16,29 @@ import os
 import shlex
 import sys
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from splitbrain.harness.base import output, registry
-from splitbrain.harness.plan import Plan
+from splitbrain.harness.base import output
+from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.randomness import set_order
-from splitbrain.harness.runs.processor_limit import discard_quietly
-from splitbrain.harness.runs.simulated import Judged, run_judged
-from splitbrain.harness.testing.plans import plan_from
 from splitbrain.harness.testing.seeds import MARK, Simulation
+
+if TYPE_CHECKING:
+    from splitbrain.harness.runs.finished import FinishedRun
 
 SEEDS_DEFAULT: Final = 20
 SHRINK_BUDGET_S: Final = 30.0
-SLOWNESS: Final = 3.0
-"""The assumed processor time of a run, in multiples of `cost_s`. It sets the time limit while shrinking."""
+RUNNING_MODULES: Final = ("splitbrain.harness.testing.", "splitbrain.harness.runs.execute")
+TERMINAL: Final = pytest.StashKey[int]()
+"""A copy of standard error that pytest does not capture."""
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Copy standard error now, while it is not captured."""
+    config.stash[TERMINAL] = descriptor = os.dup(2)
+    config.add_cleanup(lambda: os.close(descriptor))
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -47,10 +56,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         return
     if "judged" not in metafunc.fixturenames:
         raise pytest.UsageError(f"{metafunc.function.__name__}: a test under @simulate takes `judged`.")
-    only_seed, seed_count = (
-        metafunc.config.getoption("--splitbrain-seed"),
-        metafunc.config.getoption("--splitbrain-seeds"),
-    )
+    only_seed = metafunc.config.getoption("--splitbrain-seed")
+    seed_count = metafunc.config.getoption("--splitbrain-seeds")
     count = seed_count or simulation.seeds or SEEDS_DEFAULT
     seeds = [only_seed] if only_seed is not None else list(range(simulation.first_seed, simulation.first_seed + count))
     metafunc.parametrize("judged", seeds, indirect=True, ids=[f"seed-{seed}" for seed in seeds])
@@ -60,7 +67,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     """Restart pytest with a fixed hash seed if any test simulates. Otherwise a failure might not be repeatable."""
     config = session.config
     if (
-        set_order.VARIABLE in os.environ  # the user has simulation a hash seed
+        set_order.VARIABLE in os.environ  # the user has chosen a hash seed
         or config.option.collectonly
         or not any(_simulates(module) for module in {item.getparent(pytest.Module) for item in session.items})
         or not _is_main_program(config)
@@ -79,9 +86,9 @@ def pytest_xdist_setupnodes() -> None:
 
 
 def _simulates(module: pytest.Module | None) -> bool:
-    """Whether a test module imports anything from `harness.testing`."""
+    """Whether a test module imports a function that makes runs."""
     used = vars(module.obj).values() if module is not None else ()
-    return any(str(getattr(thing, "__module__", "")).startswith("splitbrain.harness.testing.") for thing in used)
+    return any(str(getattr(thing, "__module__", "")).startswith(RUNNING_MODULES) for thing in used)
 
 
 def _is_main_program(config: pytest.Config) -> bool:
@@ -92,38 +99,64 @@ def _is_main_program(config: pytest.Config) -> bool:
 
 
 @pytest.fixture
-def judged(request: pytest.FixtureRequest) -> Judged:
-    """The judged run of this test's seed."""
+def judged(request: pytest.FixtureRequest) -> FinishedRun:
+    """The finished run of this test's seed. A run outside the simulation is kept in the store, with its logs."""
+    from splitbrain.harness.archive.store import default_store
+    from splitbrain.harness.runs import processor_limit
+    from splitbrain.harness.runs.resolve import select
+    from splitbrain.harness.testing.plans import run_plan
 
     simulation: Simulation = getattr(request.function, MARK)
-    parts = {"system": simulation.system, "workload": simulation.workload}
-    with discard_quietly():
-        run = run_judged(plan_from({**simulation.data, "seed": request.param}, **parts), **parts)
-    if run.result is None:
-        pytest.fail(output.lines(f"The run itself failed: {run.failure}"), pytrace=False)
-    if run.result.outcome == "untested":
-        reason = output.lines(f"This run proves nothing. {run.result.reason}")
-        if not run.result.counts.ok:
-            pytest.fail(reason, pytrace=False)
-        pytest.skip(reason)
-    return run
+    fields = {**simulation.fields, "seed": request.param}
+    processor_limit.error_output = request.config.stash[TERMINAL]
+    try:
+        selection = select(fields, system=simulation.system, workload=simulation.workload)
+        store = None if selection.environment.is_simulated else default_store()
+        with processor_limit.discard_quietly():
+            return run_plan(fields, system=simulation.system, workload=simulation.workload, store=store)
+    except SplitbrainError as error:
+        message = output.lines(str(error))
+    pytest.fail(message, pytrace=False)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> None:
+    """Fail a test whose run is neither valid nor a violation, whatever the test would assert about it."""
+    finished = _find_run(pyfuncitem)
+    if finished is None or finished.result.outcome == "violation":
+        return
+    try:
+        finished.assert_valid()
+    except AssertionError as error:
+        message = str(error)
+    else:
+        return
+    pytest.fail(message, pytrace=False)
 
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Any:
-    """Add a section to the report of a simulated test that failed."""
+    """Add a section to the report of a test under `@simulate` that failed."""
     outcome = yield
-    simulation: Simulation | None = getattr(getattr(item, "function", None), MARK, None)
     failed = call.when == "call" and call.excinfo is not None and not call.excinfo.errisinstance(pytest.skip.Exception)
-    run: Judged | None = getattr(item, "funcargs", {}).get("judged")
-    if simulation is None or run is None or not failed:
+    finished = _find_run(item)
+    if finished is None or not failed:
         return
 
-    lines = [f"replay   {_replay_command(item)} --splitbrain-seed {run.plan.seed}"]
-    if run.anomalies() and run.exact is not None and not item.config.getoption("--splitbrain-no-shrink"):
-        with discard_quietly():
-            lines += _shrink(simulation, run, run.exact)
+    lines = [f"replay   {_replay_command(item)} --splitbrain-seed {finished.plan.seed}"]
+    if not finished.test.environment.is_simulated:
+        lines.append(f"run      {finished.run.path}")
+    elif finished.anomalies() and finished.exact is not None and not item.config.getoption("--splitbrain-no-shrink"):
+        lines += _shrink(finished)
     outcome.get_result().sections.append(("splitbrain", output.lines("\n".join(lines))))
+
+
+def _find_run(item: pytest.Item) -> FinishedRun | None:
+    """The run of a test under `@simulate`; None for any other test."""
+    if not hasattr(getattr(item, "function", None), MARK):
+        return None
+    finished: FinishedRun | None = (getattr(item, "funcargs", None) or {}).get("judged")
+    return finished
 
 
 def _replay_command(item: pytest.Item) -> str:
@@ -134,24 +167,22 @@ def _replay_command(item: pytest.Item) -> str:
     return f"pytest {test}" if order in ("0", "random") else f"{set_order.VARIABLE}={order} pytest {test}"
 
 
-def _shrink(simulation: Simulation, run: Judged, exact: Plan) -> list[str]:
-    """The story of the smallest run that still fails, as lines of a report."""
-    from splitbrain.harness.shrink.candidates import Candidates
-    from splitbrain.harness.shrink.shrinker import shrink
-    from splitbrain.harness.shrink.story import tell
+def _shrink(finished: FinishedRun) -> list[str]:
+    """The listing of the smallest run that still fails, as lines of a report."""
+    from splitbrain.harness.runs.execute import execute, scratch_folder
+    from splitbrain.harness.runs.keep import list_finished
+    from splitbrain.harness.runs.processor_limit import discard_quietly
+    from splitbrain.harness.shrink.candidates import find_wanted
+    from splitbrain.harness.shrink.shrinker import choose_anomalies, shrink_run
 
-    wanted, parts = run.broken(), {"system": simulation.system, "workload": simulation.workload}
-    trials = Candidates(wanted, SLOWNESS, parts=parts)
-    shrunk = shrink(exact, trials, trials.now_ns, SHRINK_BUDGET_S)
-    small = run_judged(shrunk.plan, **parts)
-    assert small.history is not None, "it failed a moment ago"
-    anomaly = next(each for each in small.anomalies() if (each.guarantee, each.name) in wanted)
-    patterns = getattr(simulation.system or registry.load("systems", shrunk.plan.system), "events", {})
-    before, after = shrunk.before, shrunk.after
-    return [
-        f"shrunk   {before.operations} operations, {before.faults} faults"
-        f" → {after.operations} operations, {after.faults} faults"
-        + ("" if shrunk.is_minimal else " (the budget ended before the search did)"),
-        "",
-        tell(small.history.events, anomaly, small.logs, patterns, small.started_ns),
-    ]
+    wanted = choose_anomalies(finished)
+    with discard_quietly(), scratch_folder() as folder:
+        shrunk, test = shrink_run(finished, wanted, SHRINK_BUDGET_S)
+        small = execute(test, folder)
+        anomaly = find_wanted(small, wanted)
+        if anomaly is None:
+            return ["not shrunk: the run does not fail in the same way again. Does the system read the real clock?"]
+        listing = list_finished(small, anomaly)
+    sizes = [f"{size.operations} operations, {size.faults} faults" for size in (shrunk.before, shrunk.after)]
+    remark = "" if shrunk.is_minimal else " (the budget ended before the search did)"
+    return [f"shrunk   {sizes[0]} → {sizes[1]}{remark}", "", listing]

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
+
+if TYPE_CHECKING:
+    from splitbrain.harness.interfaces.system import System
+    from splitbrain.workloads.protocol import Workload
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -15,15 +19,20 @@ MARK = "splitbrain_simulation"
 class Simulation:
     """The arguments of `@simulate`. `system` and `workload` are None unless they were given as objects."""
 
-    data: dict[str, Any]
-    system: Any
-    workload: Any
+    fields: dict[str, Any]
+    system: System | None
+    workload: Workload | None
     seeds: int | None
     first_seed: int
 
 
 def simulate(
-    *, system: Any = None, workload: Any = None, seeds: int | None = None, first_seed: int = 1, **plan: Any
+    *,
+    system: str | System | None = None,
+    workload: str | Workload | None = None,
+    seeds: int | None = None,
+    first_seed: int = 1,
+    **plan: Any,
 ) -> Callable[[F], F]:
     """Run the test once for each seed, and pass it the finished run as `judged`.
 
@@ -31,18 +40,18 @@ def simulate(
         system, workload: Registered names, or objects of your own.
         seeds: The number of seeds; 20 by default. `--splitbrain-seeds` overrides it.
         first_seed: The first of these consecutive seeds.
-        plan: Fields of the plan, such as `nodes`, `nemesis`, `rate`, `time_limit_s` or `options`.
+        plan: Fields of the plan, such as `nodes`, `nemesis`, `rate`, `time_limit_s` or `options`. With `on`, the runs
+            happen in that environment instead of the simulation.
     """
-    for name, value in (("system", system), ("workload", workload)):
-        if isinstance(value, str):
-            plan[name] = value
-    simulation = Simulation(
-        plan,
-        None if isinstance(system, str) else system,
-        None if isinstance(workload, str) else workload,
-        seeds,
-        first_seed,
-    )
+    if "seed" in plan:
+        raise TypeError("@simulate chooses the seeds: use first_seed and seeds instead of seed.")
+    if isinstance(system, str):
+        plan["system"] = system
+        system = None
+    if isinstance(workload, str):
+        plan["workload"] = workload
+        workload = None
+    simulation = Simulation(fields=plan, system=system, workload=workload, seeds=seeds, first_seed=first_seed)
 
     def mark(test: F) -> F:
         setattr(test, MARK, simulation)

@@ -10,7 +10,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, PlannedOp, Trigger
 from splitbrain.harness.shrink import draws, edits
 from splitbrain.harness.shrink.deletion import delete_all
-from splitbrain.harness.shrink.failure import Failure
+from splitbrain.harness.shrink.failure import FailingRun
 from splitbrain.harness.shrink.shrinker import shrink
 from splitbrain.harness.shrink.window_passes import guesses
 
@@ -20,7 +20,7 @@ def trials_of(fails):
 
     def failure(plan):
         faults = plan.faults or ()
-        return Failure(plan, (), tuple(fault.at_s for fault in faults), tuple(() for _ in faults))
+        return FailingRun(plan, (), tuple(fault.at_s for fault in faults), tuple(() for _ in faults))
 
     return lambda plans: [failure(plan) if fails(plan) else None for plan in plans]
 
@@ -129,7 +129,7 @@ def large_failure():
     plan = msgspec.structs.replace(large_plan(), options={"election_timeout_ms": 100})
     named = (plan.operations[101], plan.operations[111])  # begun at 1.01 s and 1.11 s
     faults = plan.faults
-    return Failure(plan, named, tuple(fault.at_s for fault in faults), tuple((f"n{n % 5 + 1}",) for n in range(20)))
+    return FailingRun(plan, named, tuple(fault.at_s for fault in faults), tuple((f"n{n % 5 + 1}",) for n in range(20)))
 
 
 def test_guesses_are_short_windows_around_the_witness():
@@ -146,9 +146,9 @@ def test_a_guess_replaces_a_trigger_by_its_time_or_by_a_smaller_count():
     failure = large_failure()
     waiting = PlannedFault(kind="kill", after=Trigger("acknowledged", count=70), duration_s=0.1, target="there")
     plan = msgspec.structs.replace(failure.exact, faults=(waiting,))
-    (fault,) = Failure(plan, failure.witness, (1.05,), (("n2",),)).with_fixed_times().faults
+    (fault,) = FailingRun(plan, failure.witness, (1.05,), (("n2",),)).with_fixed_times().faults
     assert (fault.after, fault.at_s, fault.target) == (None, 1.05, "n2")
-    schedules = {guess.faults for guess in islice(guesses(Failure(plan, failure.witness, (1.05,), (("n2",),))), 80)}
+    schedules = {guess.faults for guess in islice(guesses(FailingRun(plan, failure.witness, (1.05,), (("n2",),))), 80)}
     counts = {fault.after.count for faults in schedules for fault in faults if fault.after is not None}
     assert counts == {1, 2, 3, 5, 8, 13} and any(fault.after is None for faults in schedules for fault in faults)
 
@@ -238,8 +238,8 @@ def test_a_failure_that_depends_on_two_draws_is_shrunk_to_those_two():
 
     def failure(plan):
         if draws.is_remembering(plan):
-            return Failure(plan, memory=noted) if needed <= set(draws.draws(plan)) else None
-        return Failure(plan, memory=noted) if plan.operations == whole.operations and plan.seed == 0 else None
+            return FailingRun(plan, memory=noted) if needed <= set(draws.draws(plan)) else None
+        return FailingRun(plan, memory=noted) if plan.operations == whole.operations and plan.seed == 0 else None
 
     shrunk = shrink(whole, lambda plans: [failure(plan) for plan in plans], FakeClock(), budget_s=60)
     assert shrunk.after.operations == 0 and shrunk.is_minimal

@@ -1,0 +1,53 @@
+"""Writes the test that `splitbrain shrink` leaves, for pasting into a test suite."""
+
+from __future__ import annotations
+
+import re
+from pprint import pformat
+from typing import Any, Final
+
+import msgspec
+
+from splitbrain.harness.base.output import one_line
+from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.resolve import select
+
+TEST: Final = '''"""{sentence}
+
+Found and shrunk by splitbrain; splitbrain replay tells it step by step.
+"""
+
+from splitbrain import run_plan
+
+PLAN = {plan}
+
+
+def {name}():
+    # These few operations are all that the bug needs. A correct system may refuse some, so the run may be untested.
+    run_plan(PLAN).assert_valid(or_untested=True)
+'''
+
+
+def name_test(anomaly: Anomaly) -> str:
+    """The name of the test's function and file."""
+    return "test_no_" + re.sub(r"\W", "_", anomaly.name)
+
+
+def render_test(plan: Plan, anomaly: Anomaly) -> str:
+    """Return the source of a Python test that fails as long as this plan shows an anomaly."""
+    sentence = one_line(anomaly.sentence).replace("\\", "\\\\").replace('"', '\\"')  # it may quote the system
+    fields = pformat(_find_changed_fields(plan), width=110, sort_dicts=False)
+    return TEST.format(sentence=sentence, plan=fields, name=name_test(anomaly))
+
+
+def _find_changed_fields(plan: Plan) -> dict[str, Any]:
+    """The fields and options that differ from the defaults of the plan's system."""
+    defaults = msgspec.to_builtins(select({"system": plan.system}).plan)
+    defaults["system"] = Plan().system
+    default_options = {option.name: option.default for option in select(plan).options}
+    fields: dict[str, Any] = msgspec.to_builtins(plan)
+    fields["options"] = {name: value for name, value in plan.options.items() if value != default_options.get(name)}
+    if plan.faults is not None:
+        del fields["nemesis"]  # it follows from the faults
+    return {name: value for name, value in fields.items() if value != defaults[name]}
