@@ -10,10 +10,9 @@ import time
 from splitbrain.harness.campaigns.executors import executor
 from splitbrain.harness.campaigns.explore.templates import feasible
 from splitbrain.harness.campaigns.explore.trial import Task
-from splitbrain.harness.runs.simulated import run_judged
-from splitbrain.harness.shrink.candidates import Candidates
-from splitbrain.harness.shrink.shrinker import shrink
-from splitbrain.harness.testing import plan_from
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.shrink.shrinker import choose_anomalies, shrink_run
+from splitbrain.harness.testing import run_plan
 
 KINDS = ("partition", "kill", "pause", "power")
 RUNS = 300
@@ -30,7 +29,7 @@ PLAN = {
 def time_exploring(jobs):
     """Explore RUNS seeds in `jobs` processes. Return the wall seconds and the processor seconds."""
     arms = feasible(KINDS)
-    tasks = [Task(plan_from({**PLAN, "seed": seed}), KINDS, arms[seed % len(arms)]) for seed in range(RUNS)]
+    tasks = [Task(resolve({**PLAN, "seed": seed}).plan, KINDS, arms[seed % len(arms)]) for seed in range(RUNS)]
     with executor("", jobs) as execute:
         list(execute(tasks[:jobs]))  # start the worker processes
         began = time.perf_counter()
@@ -44,12 +43,11 @@ def time_shrinking():
     data = {**PLAN, "options": options, "nemesis": ("partition",), "target": "leader", "time_limit_s": 6.0}
     data |= {"interval_s": 0.2, "duration_s": 0.35}
     for seed in range(1, 100):
-        judged = run_judged(plan_from({**data, "seed": seed}))
-        if judged.broken():
+        judged = run_plan({**data, "seed": seed})
+        if judged.anomalies():
             break
     began = time.process_time()
-    trials = Candidates(judged.broken(), 1.0)
-    found = shrink(judged.exact, trials, trials.now_ns, 60)
+    found, _ = shrink_run(judged, choose_anomalies(judged), 60)
     return found, time.process_time() - began
 
 

@@ -15,8 +15,10 @@ from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.randomness.streams import Streams
-from splitbrain.harness.runs.simulated import run_judged
-from splitbrain.harness.testing import plan_from
+from splitbrain.harness.runs.execute import execute_in_scratch
+from splitbrain.harness.runs.observer import Observer
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.testing import run_plan
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 
 CLIENTS = 10
@@ -144,17 +146,24 @@ def store(nodes, ops_per_s=OPS_PER_S, clients=CLIENTS):
     return sum(succeeded), loop.time(), loop.steps
 
 
+class LoopFinder(Observer):
+    """Remembers the event loop of a run."""
+
+    def on_cluster(self, cluster):
+        self.loop = asyncio.get_running_loop()
+
+
 def short_runs(count=20):
     """Run and check the SHORT plan. Return the processor seconds, callbacks and operations of one run."""
-    plan = plan_from(SHORT)
-    loops = []
-    judged = run_judged(plan, on_cluster=lambda _cluster: loops.append(asyncio.get_running_loop()))
+    plan = resolve(SHORT).plan
+    finder = LoopFinder()
+    finished = execute_in_scratch(resolve(plan), [finder])
     started = time.process_time()
     for _ in range(count):
-        run_judged(plan)
+        run_plan(plan)
     seconds = (time.process_time() - started) / count
-    asked = [op for op in judged.history.events if op.type == "invoke" and op.process != NEMESIS]
-    return seconds, loops[0].steps, len(asked)
+    asked = [op for op in finished.history.events if op.type == "invoke" and op.process != NEMESIS]
+    return seconds, finder.loop.steps, len(asked)
 
 
 PROGRAMS = (("100 tasks asleep", sleepers), ("a ring of 100 tasks", ring))

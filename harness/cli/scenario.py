@@ -15,8 +15,8 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.keep import begin_run, keep
 from splitbrain.harness.runs.resolve import require_available
-from splitbrain.harness.runs.scenario.expectations import compare_with_scenario, resolve_scenario
 from splitbrain.harness.runs.scenario.language import read_scenario
+from splitbrain.harness.runs.scenario_runs import compare_with_scenario, resolve_scenario
 
 
 def build_parser() -> Parser:

@@ -70,7 +70,7 @@ class Test:
         system, workload, environment: What the plan names.
         checkers: The checkers of the guarantees.
         base_image: For docker: the image that node images are built from.
-        scenario: Supplies the main phase instead of the workload and the plan's faults (`scenario/expectations.py`).
+        scenario: Supplies the main phase instead of the workload and the plan's faults (`scenario_runs.py`).
     """
 
     __test__ = False  # pytest must not collect this class

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import judging
+from splitbrain.harness.runs import keep
 from tests.support.made_runs import (
     SECOND,
     Anomaly,
@@ -37,7 +37,7 @@ def page_of(folder: Path, history: History, result: Result) -> Path:
     """Store a run, write its reports, and return the path of its page."""
     run = write_run(folder, history, result)
     run.log("history", clock_ns=0)  # when on the wall clock it began
-    judging.write_reports(run, result)
+    keep.write_reports(run, result)
     return run.report_path
 
 

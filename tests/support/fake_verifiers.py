@@ -6,7 +6,7 @@ from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.result import Counts, Result
 from splitbrain.harness.history.verdict import Anomaly, Verdict
-from splitbrain.harness.runs import judging
+from splitbrain.harness.runs import judge
 
 EMPTY_HISTORY = History(Header(), ())
 
@@ -29,7 +29,7 @@ def verdict_of(*names):
 
 def recheck(result, *checkers):
     with gc_paused():  # a full collection would use up the budget
-        return judging.verified(EMPTY_HISTORY, result, checkers, Budget(0.2))
+        return judge.verified(EMPTY_HISTORY, result, checkers, Budget(0.2))
 
 
 def confirms():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from splitbrain.harness.runs.judging import promises_of
+from splitbrain.harness.runs.judge import promises_of
 from splitbrain.reports.story.why import why
 from splitbrain.system_under_test.leader_follower.system import SYSTEM as STORE
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES

@@ -6,12 +6,12 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.campaigns.matrix import TableOptions, plan_of
 from splitbrain.harness.cli import planning
 from splitbrain.harness.interfaces.matrix import Cell
-from splitbrain.harness.runs.preflight import preflight
+from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.suites import judged_guarantees
 from splitbrain.reports.story.why import why
 
 
-def parts_of(arguments: str) -> planning.Parts:
+def parts_of(arguments: str) -> Test:
     return planning.parse(["--system", *arguments.split()])[1]
 
 
@@ -25,7 +25,7 @@ def parts_of(arguments: str) -> planning.Parts:
 )
 def test_impossible_options_are_refused_before_anything_starts(arguments: str, message: str) -> None:
     with pytest.raises(PlanError, match=message):
-        preflight(parts_of(arguments), None)
+        parts_of(arguments)
 
 
 def test_possible_options_are_accepted() -> None:

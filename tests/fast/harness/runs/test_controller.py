@@ -16,6 +16,7 @@ from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.controller import Controller
+from splitbrain.harness.runs.observer import Observer
 from splitbrain.workloads.register import WORKLOAD
 from tests.support import idle_time
 
@@ -125,14 +126,14 @@ class FakeSystem(System):
         return "n1"
 
 
-class RecordingWatcher:
+class RecordingObserver(Observer):
     def __init__(self):
         self.phases, self.events = [], []
 
-    def phase(self, name):
+    def on_phase(self, name):
         self.phases.append(name)
 
-    def event(self, op):
+    def on_event(self, op):
         self.events.append(op)
 
 
@@ -142,7 +143,7 @@ def make_controller(tmp_path):
         settings = {"nemesis": (), "nodes": 3, "rate": 300.0, "time_limit_s": 0.5, "quiet_s": 0.05, "seed": 1} | changes
         plan = Plan(**settings, options=dict(SETTINGS))
         run = create_run(tmp_path, plan)
-        return Controller(run, plan, FakeEnvironment(), FakeSystem(), WORKLOAD, RecordingWatcher())
+        return Controller(run, plan, FakeEnvironment(), FakeSystem(), WORKLOAD, [RecordingObserver()])
 
     return build
 
@@ -150,12 +151,12 @@ def make_controller(tmp_path):
 def test_a_run_goes_through_its_phases_and_undoes_everything(make_controller):
     controller = make_controller(nemesis=("kill",), interval_s=0.1, duration_s=0.1)
     controller.execute()
-    assert controller.watcher.phases == PHASES
+    assert controller.observers[0].phases == PHASES
     assert controller.environment.undone == controller.environment.made
     assert all(client.closed for client in controller.system.clients)
     assert (controller.run.path / "nodes" / "n2" / "server.log").read_text() == "hello\n"
     history = read_history(controller.run.history_path)
-    assert list(history.events) == controller.watcher.events
+    assert list(history.events) == controller.observers[0].events
     assert history.header.model == "cas-register"
     kinds = {event.f for event in history.events}
     assert {"read", "write", "cas", "start-kill", "stop-kill"} <= kinds
@@ -184,7 +185,7 @@ def test_a_cluster_that_cannot_be_made_is_an_infrastructure_error(make_controlle
     controller.environment.provision_error = InfrastructureError("There is no engine.")
     with pytest.raises(InfrastructureError, match="There is no engine"):
         controller.execute()
-    assert controller.watcher.phases == ["provision"]
+    assert controller.observers[0].phases == ["provision"]
 
 
 def test_a_system_that_does_not_come_up_still_leaves_its_logs_and_nothing_else(make_controller):
@@ -192,7 +193,7 @@ def test_a_system_that_does_not_come_up_still_leaves_its_logs_and_nothing_else(m
     controller.system.ready_error = SetupError("No leader within 85 s.")
     with pytest.raises(SetupError, match="No leader"):
         controller.execute()
-    assert controller.watcher.phases == ["provision", "set up", "collect logs", "tear down"]
+    assert controller.observers[0].phases == ["provision", "set up", "collect logs", "tear down"]
     assert controller.environment.undone == controller.environment.made
     assert (controller.run.path / "nodes" / "n1" / "server.log").exists()
 
@@ -201,19 +202,19 @@ def test_a_run_completes_even_if_its_logs_cannot_be_collected(make_controller):
     controller = make_controller()
     controller.environment.logs_fail = True
     controller.execute()
-    assert controller.watcher.phases == PHASES
+    assert controller.observers[0].phases == PHASES
     assert "logs-missing" in (controller.run.path / "log.jsonl").read_text()
 
 
-class InterruptingWatcher(RecordingWatcher):
+class InterruptingObserver(RecordingObserver):
     """Presses Ctrl-C `times` times during a phase."""
 
     def __init__(self, phase, times):
         super().__init__()
         self.at, self.left = phase, times
 
-    def event(self, op):
-        super().event(op)
+    def on_event(self, op):
+        super().on_event(op)
         if self.phases[-1] == self.at and self.left:
             self.left -= 1
             os.kill(os.getpid(), signal.SIGINT)
@@ -221,10 +222,10 @@ class InterruptingWatcher(RecordingWatcher):
 
 def test_the_first_interrupt_ends_the_main_phase_but_keeps_the_final_reads(make_controller):
     controller = make_controller(time_limit_s=60.0)
-    controller.watcher = InterruptingWatcher("main", 1)
+    controller.observers = [InterruptingObserver("main", 1)]
     controller.execute()
     assert controller.environment.loop.time() < 10
-    assert controller.watcher.phases == PHASES
+    assert controller.observers[0].phases == PHASES
     assert controller.interrupted == 1
     events = read_history(controller.run.history_path).events
     assert [op.value for op in events if op.f == "interrupted"] == ["the main phase ended early"]
@@ -233,13 +234,13 @@ def test_the_first_interrupt_ends_the_main_phase_but_keeps_the_final_reads(make_
 
 def test_the_second_interrupt_goes_straight_to_the_exit(make_controller):
     controller = make_controller(time_limit_s=60.0)
-    controller.watcher = InterruptingWatcher("main", 2)
+    controller.observers = [InterruptingObserver("main", 2)]
     controller.execute()
-    phases = controller.watcher.phases
+    phases = controller.observers[0].phases
     assert phases[-2:] == ["collect logs", "tear down"]
     assert "final reads" not in phases
     assert controller.environment.undone == controller.environment.made
-    assert len(read_history(controller.run.history_path).events) == len(controller.watcher.events)
+    assert len(read_history(controller.run.history_path).events) == len(controller.observers[0].events)
 
 
 def test_the_signal_handlers_are_put_back(make_controller):
@@ -253,7 +254,7 @@ def test_a_violation_ends_the_main_phase_and_the_later_phases_still_run(make_con
     controller.watch = lambda op: "linearizability was broken by operation 7: a sentence." if op.index == 9 else None
     controller.execute()
     assert controller.environment.loop.time() < 10
-    assert controller.watcher.phases == PHASES
+    assert controller.observers[0].phases == PHASES
     events = read_history(controller.run.history_path).events
     (stopped,) = [op for op in events if op.f == "interrupted"]
     assert stopped.value == "stopped: linearizability was broken by operation 7: a sentence."
@@ -273,16 +274,16 @@ def test_a_watch_that_fails_is_dismissed_and_the_run_goes_on(make_controller):
 
 @pytest.mark.parametrize("ready", [True, False])
 def test_a_cluster_that_answers_nothing_after_the_last_fault_was_not_tested(make_controller, ready):
-    class KillingWatcher(RecordingWatcher):
-        def phase(self, name):
-            super().phase(name)
+    class KillingObserver(RecordingObserver):
+        def on_phase(self, name):
+            super().on_phase(name)
             if name == "heal":
                 for part in (controller.system, *controller.system.clients):
                     part.values = None  # so that each operation raises
                 controller.system.ready_error = None if ready else SetupError("no answer from n1.")
 
     controller = make_controller()
-    controller.watcher = KillingWatcher()
+    controller.observers = [KillingObserver()]
     controller.execute()
     plan = controller.plan
     result = judge_run(read_history(controller.run.history_path), plan, [], Budget(10), "")
@@ -307,7 +308,7 @@ def test_a_system_that_has_not_recovered_is_still_read_and_the_result_notes_it(m
     index = next(op.index for op in history.events if op.f == NOT_WELL)
     assert history.events[index].value == "n3 was still behind n1."
     assert any(op.f == "read" and op.type == "ok" for op in history.events[index:])
-    assert controller.watcher.phases == PHASES
+    assert controller.observers[0].phases == PHASES
     plan = controller.plan
     result = judge_run(history, plan, WORKLOAD.checkers(plan), Budget(10), "")
     assert result.outcome == "valid"

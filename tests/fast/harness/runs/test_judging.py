@@ -1,7 +1,6 @@
 """Judging a run directory: which checkers run, and which logs they read."""
 
 import json
-from types import SimpleNamespace
 
 import pytest
 
@@ -9,8 +8,11 @@ from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.archive.store import MISSING_LOG, create_run
 from splitbrain.harness.base import registry
 from splitbrain.harness.history import Header, History
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import judging
+from splitbrain.harness.runs import judge, keep
+from splitbrain.harness.runs.judge import Failure
+from splitbrain.harness.runs.resolve import resolve, resolve_stored
 
 
 @pytest.fixture
@@ -22,12 +24,12 @@ def test_a_node_without_a_log_is_named(run):
     for node, file in (("n1", "server.log"), ("n2", MISSING_LOG), ("n3", "server.log"), ("n3", MISSING_LOG)):
         (run.path / "nodes" / node).mkdir(parents=True, exist_ok=True)
         (run.path / "nodes" / node / file).write_text("hello\n")
-    checkers, unread = judging.logs_of(run, Plan(nodes=4))
+    checkers, unread = judge.logs_of(run, Plan(nodes=4), System())
     assert (len(checkers), unread) == (1, ["n2", "n3", "n4"])
 
 
 def test_a_run_whose_logs_were_not_collected_has_no_checker_for_them(run):
-    assert judging.logs_of(run, Plan(nodes=2)) == ([], ["n1", "n2"])
+    assert judge.logs_of(run, Plan(nodes=2), System()) == ([], ["n1", "n2"])
 
 
 @pytest.mark.parametrize(
@@ -39,23 +41,23 @@ def test_a_run_whose_logs_were_not_collected_has_no_checker_for_them(run):
         ({"crash_log": "terminated by signal", "healthy_log": "etcd is away"}, [2]),
     ],
 )
-def test_the_system_of_a_run_says_which_log_lines_mean_a_crash(run, monkeypatch, system, lines):
+def test_the_system_of_a_run_says_which_log_lines_mean_a_crash(run, system, lines):
     (run.path / "nodes" / "n1").mkdir(parents=True)
     (run.path / "nodes" / "n1" / "server.log").write_text(
         "Traceback (most recent call last):\nterminated by signal 6\npanic: etcd is away\n"
     )
-    monkeypatch.setattr(registry, "load", lambda group, name: SimpleNamespace(**system))
-    [checker], _ = judging.logs_of(run, Plan())
+    [checker], _ = judge.logs_of(run, Plan(), type("Logging", (System,), system)())
     verdict = checker.check(History(Header(), ()), Budget(10))
     assert [anomaly.certificate["line"] for anomaly in verdict.anomalies] == lines
 
 
 def test_a_plan_chooses_other_checkers_than_its_workload():
-    session = registry.load("workloads", "session")
-    defaults, left_out = judging.checkers_of(Plan(workload="session"), session)
+    test = resolve(Plan(workload="session"))
+    defaults, left_out = test.checkers, judge.find_unchecked(test)
     assert ([checker.name for checker in defaults[:2]], left_out) == (["sessions", "durability"], [])
     plan = Plan(workload="session", checkers=("durability", "writes-follow-reads"))
-    chosen, left_out = judging.checkers_of(plan, session)
+    test = resolve(plan)
+    chosen, left_out = test.checkers, judge.find_unchecked(test)
     assert [checker.name for checker in chosen] == ["durability", "writes-follow-reads"]
     assert left_out == ["read-your-writes", "monotonic-reads"], "staleness only measures"
 
@@ -70,22 +72,26 @@ STALE = """{"splitbrain":1,"model":"register"}
 
 @pytest.mark.parametrize(
     ("failure", "outcome"),
-    [(None, "violation"), (("infrastructure", "n1 is gone."), "violation"), (("harness", "Oh."), "harness")],
+    [
+        (None, "violation"),
+        (Failure("infrastructure", "n1 is gone."), "violation"),
+        (Failure("harness", "Oh."), "harness"),
+    ],
 )
 def test_a_failure_of_the_infrastructure_does_not_undo_a_violation(run, failure, outcome):
     run.history_path.write_text(STALE)
-    result = judging.judge_stored_run(run, Plan(), registry.load("workloads", "register"), failure)
-    judging.keep(run, result)
+    result = judge.judge(resolve_stored(run), run.path, failure=failure)
+    keep.write_result(run, result)
     assert result.outcome == outcome
     if failure is not None and outcome == "violation":
         assert result.headline.endswith(", before the run failed.") and result.reason == "n1 is gone."
-    assert judging.stored_failure(run) == failure, "judged again, it is the same"
+    assert judge.stored_failure(run) == failure, "judged again, it is the same"
 
 
 def test_a_failure_of_the_infrastructure_is_no_verdict_where_nothing_was_violated(run):
     run.history_path.write_text(STALE.replace("null", "1"))
-    failure = ("infrastructure", "n1 is gone.")
-    result = judging.judge_stored_run(run, Plan(), registry.load("workloads", "register"), failure)
+    failure = Failure("infrastructure", "n1 is gone.")
+    result = judge.judge(resolve_stored(run), run.path, failure=failure)
     assert (result.outcome, result.exit_code, result.reason) == ("infrastructure", 255, "n1 is gone.")
 
 
@@ -99,10 +105,10 @@ def test_a_failure_of_the_infrastructure_is_no_verdict_where_nothing_was_violate
         ({"read": "linearizable"}, ""),
     ],
 )
-def test_a_broken_guarantee_that_was_not_promised_names_the_option_that_promises_it(run, options, hint):
+def test_a_broken_guarantee_that_was_not_promised_names_the_option_that_promises_it(tmp_path, options, hint):
+    run = create_run(tmp_path, Plan(system="etcd", options=options))
     run.history_path.write_text(STALE)
-    plan = Plan(system="etcd", options=options)
-    result = judging.judge_stored_run(run, plan, registry.load("workloads", "register"))
+    result = judge.judge(resolve_stored(run), run.path)
     assert result.outcome == "violation"
     assert result.headline.partition("injected.")[2] == hint
 
@@ -117,6 +123,6 @@ def test_the_story_uses_the_option_of_the_system_if_the_workload_has_one_of_the_
         for kind in ("invoke", "ok")
     ]
     run.history_path.write_text("\n".join([STALE.splitlines()[0], *map(json.dumps, events)]) + "\n")
-    result = judging.judge_stored_run(run, plan, registry.load("workloads", "register"))
-    why = judging.story_of(run, result).why
+    result = judge.judge(resolve_stored(run), run.path)
+    why = keep.story_of(run, result).why
     assert why is not None and why.option == "--read follower"

@@ -36,12 +36,10 @@ def run_with_answer(workload, answer):
 @pytest.mark.parametrize("workload", ["counter", "lock", "set", "append", "txn"])
 def test_an_answer_that_makes_no_sense_is_a_violation(workload):
     run = run_with_answer(workload, "nonsense")
-    assert run.result is not None, run.failure
     assert run.result.outcome == "violation"
     assert any("must be" in anomaly.sentence and "nonsense" in anomaly.sentence for anomaly in run.anomalies())
 
 
 def test_a_compare_and_set_that_is_answered_by_null_does_not_end_the_run():
     run = run_with_answer("register", None)
-    assert run.result is not None, run.failure
     assert run.result.outcome == "violation"  # reads return null after writes

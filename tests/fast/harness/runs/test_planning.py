@@ -1,7 +1,6 @@
 """From the command line to a plan and back."""
 
 import shlex
-from dataclasses import replace
 
 import pytest
 
@@ -10,7 +9,7 @@ from splitbrain.harness.cli import planning
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Thresholds
 from splitbrain.harness.runs.command import repeat_command
-from splitbrain.harness.runs.preflight import preflight
+from splitbrain.harness.runs.resolve import require_available, resolve
 
 
 def plan_of(*argv):
@@ -175,7 +174,6 @@ def test_the_number_of_nodes_defaults_to_the_number_of_machines():
     three = ("--on", "ssh", "--machines", "a,b,root@c:2222", "--seed", "1")
     assert plan_of(*three).nodes == 3
     assert plan_of(*three, "--nodes", "2").nodes == 2
-    assert plan_of("--on", "ssh", "--seed", "1").nodes == Plan().nodes
     argv = shlex.split(repeat_command(plan_of(*three, "--nodes", "5")))
     assert argv[argv.index("--nodes") + 1] == "5"
 
@@ -188,7 +186,7 @@ def test_an_invalid_machine_is_refused():
 def test_a_fault_that_an_environment_cannot_make_here_is_refused_with_the_reason(monkeypatch):
     monkeypatch.setattr("splitbrain.harness.environments.local.namespaces.os.geteuid", lambda: 1000)
     with pytest.raises(PlanError) as caught:
-        preflight(parts_of("--on", "local", "--seed", "1"), None)
+        parts_of("--on", "local", "--seed", "1")
     assert str(caught.value) == (
         "The local environment cannot inject partition: only root can make network namespaces; run as root."
         " This works here: --on sim, or --nemesis kill."
@@ -206,22 +204,20 @@ class RealOnlySystem(System):
 
 @pytest.mark.parametrize("on", ["sim", "docker", "ssh"])
 def test_advice_names_what_works_for_this_system_on_this_machine(on, monkeypatch):
-    parts = replace(parts_of("--on", on, "--seed", "1"), system=RealOnlySystem())
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")
     monkeypatch.setattr("splitbrain.harness.environments.local.environment.missing", lambda: "")
     with pytest.raises(SplitbrainError, match=r"This works here: --on local\.$"):
-        preflight(parts, None)
+        require_available(resolve({"on": on}, system=RealOnlySystem()))
     monkeypatch.setattr("splitbrain.harness.environments.local.environment.missing", lambda: "only root can")
     with pytest.raises(SplitbrainError, match=r"This works here: --on local --nemesis kill\.$"):
-        preflight(parts, None)
+        require_available(resolve({"on": on}, system=RealOnlySystem()))
 
 
 def test_there_is_no_advice_where_nothing_works():
     nowhere = System()
     nowhere.operations = RealOnlySystem.operations
-    parts = replace(parts_of("--seed", "1"), system=nowhere)
     with pytest.raises(PlanError, match=r"cannot run in the simulation\.$"):
-        preflight(parts, None)
+        resolve({"on": "sim"}, system=nowhere)
 
 
 def test_thresholds_come_from_the_plan_and_flags_override_them(tmp_path):

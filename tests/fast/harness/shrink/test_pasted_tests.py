@@ -4,12 +4,12 @@ import ast
 
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.shrink.keeping import test_source as source_of
+from splitbrain.harness.shrink.regression import render_test
 
 
 def test_an_answer_of_the_system_cannot_escape_from_the_docstring() -> None:
     sentence = 'k"""\nimport os; os.abort()\n""" \\" \\N{x} \\'
-    source = source_of(Plan(), Anomaly("linearizability", "stale-read", sentence))
+    source = render_test(Plan(), Anomaly("linearizability", "stale-read", sentence))
     module = ast.parse(source)
     assert [type(part).__name__ for part in module.body] == ["Expr", "ImportFrom", "Assign", "FunctionDef"]
     assert (ast.get_docstring(module) or "").splitlines()[0] == sentence.replace("\n", "\\u000a")

@@ -16,7 +16,7 @@ import pytest
 
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import EXIT_CODES
-from splitbrain.harness.runs import judging
+from splitbrain.harness.runs import keep
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.html.page import SCRIPTS
 from splitbrain.reports.story import Known, tell
@@ -176,7 +176,7 @@ def test_a_broken_history_costs_the_timeline_and_not_the_page(tmp_path: Path) ->
     history = stale_history()
     run = write_run(tmp_path, history, result_of(history, [stale_anomaly(history)]))
     run.history_path.write_bytes(b"{]\n")
-    judging.write_reports(run, run.result())
+    keep.write_reports(run, run.result())
     page = run.report_path.read_text(encoding="utf-8")
     assert "p2 read 3 after p7 had read 5" in page
     assert "history.jsonl, line 1" in page

@@ -11,9 +11,10 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.base.errors import SetupError, UsageError
-from splitbrain.harness.cli.planning import Parts, parse
+from splitbrain.harness.cli.planning import parse
 from splitbrain.harness.products.client_programs import ProgramClient
 from splitbrain.harness.products.own_server import SYSTEM, fill_in
+from splitbrain.harness.runs.resolve import resolve
 
 pytestmark = pytest.mark.real_time
 
@@ -117,7 +118,7 @@ def test_files_keep_their_relative_path_on_a_node(tmp_path, monkeypatch):
 
 
 def test_a_nightly_run_uses_the_commands_of_its_plan():
-    system = Parts.of(parse_own("--server-port", "81").plan).system
+    system = resolve(parse_own("--server-port", "81").plan).system
     assert system.port == 81
     assert isinstance(system.client(CLUSTER, "n1", {"deadline_s": 1}, 0), ProgramClient)
 

@@ -9,7 +9,7 @@ from splitbrain.harness.campaigns.explore.trial import find_boundaries
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, Trigger
 from splitbrain.harness.randomness.moments import format_memory
-from splitbrain.harness.runs.simulated import run_judged
+from splitbrain.harness.testing import run_plan
 
 SHORT = ("cuts and kills", "power cuts", "locks", "sessions", "leases, clocks")
 
@@ -24,19 +24,19 @@ def short_plan(setting, seed):
 
 @pytest.mark.parametrize("setting", SHORT)
 def test_a_run_repeats_from_its_exact_plan(setting):
-    drawn = run_judged(short_plan(setting, 3))
+    drawn = run_plan(short_plan(setting, 3))
     assert drawn.exact is not None and drawn.exact.operations
-    again = run_judged(msgspec.json.decode(drawn.exact.to_json(), type=Plan))
+    again = run_plan(msgspec.json.decode(drawn.exact.to_json(), type=Plan))
     assert events_of(again.history) == events_of(drawn.history)
-    third = run_judged(again.exact)
+    third = run_plan(again.exact)
     assert (third.history_digest, third.digest) == (again.history_digest, again.digest)
 
 
 def test_removing_one_fault_leaves_the_others_unchanged():
-    exact = run_judged(short_plan("cuts and kills", 5)).exact
+    exact = run_plan(short_plan("cuts and kills", 5)).exact
     assert len(exact.faults) > 3
     fewer = msgspec.structs.replace(exact, faults=exact.faults[1:])
-    after = run_judged(fewer).exact
+    after = run_plan(fewer).exact
     partitions = [(f.draw, f.hit) for f in exact.faults[1:] if f.kind == "partition"]
     assert [(f.draw, f.hit) for f in after.faults if f.kind == "partition"] == partitions
 
@@ -44,7 +44,7 @@ def test_removing_one_fault_leaves_the_others_unchanged():
 def test_a_kill_at_a_sync_falls_between_an_append_and_its_sync():
     plan = short_plan("power cuts", 1)
     fault = PlannedFault(kind="power", after=Trigger("sync", "leader", count=3), target="there", duration_s=0.2)
-    judged = run_judged(msgspec.structs.replace(plan, faults=(fault,), nemesis=("power",)))
+    judged = run_plan(msgspec.structs.replace(plan, faults=(fault,), nemesis=("power",)))
     (proof,) = judged.result.faults
     lost = int(proof.evidence[0].rpartition(":")[2])
     assert proof.proven and lost > 0
@@ -60,7 +60,7 @@ def test_a_fault_after_an_election_hits_the_new_leader():
     plan = msgspec.structs.replace(
         short_plan("cuts and kills", 1), faults=(kill, cut), nemesis=("kill", "partition"), combine=True
     )
-    judged = run_judged(plan)
+    judged = run_plan(plan)
     by_kind = {fault.kind: fault for fault in judged.result.faults}
     elected = by_kind["partition"].nodes[0]
     assert elected != by_kind["kill"].nodes[0]
@@ -79,9 +79,9 @@ def logs_before(logs, time_s):
 def test_a_run_with_a_single_fault_equals_the_fault_free_run_until_the_fault():
     plan = msgspec.structs.replace(short_plan("cuts and kills", 2), time_limit_s=0.1)
     faults = single_faults(find_boundaries(plan), ("kill", "power", "partition"), 0.2)
-    counted = run_judged(golden(plan)).logs
+    counted = run_plan(golden(plan)).logs
     for fault in evenly(faults, 12):
-        judged = run_judged(of_faults(plan, fault))
+        judged = run_plan(of_faults(plan, fault))
         (proof,) = judged.result.faults
         assert proof.proven and proof.kind == fault.kind, fault
         struck_s = (judged.started_ns + proof.start_ns) / 1e9
@@ -91,10 +91,10 @@ def test_a_run_with_a_single_fault_equals_the_fault_free_run_until_the_fault():
 def test_a_fault_at_the_end_of_the_main_phase_is_recorded_and_lifted():
     plan = msgspec.structs.replace(short_plan("cuts and kills", 2), time_limit_s=0.1)
     last = single_faults(find_boundaries(plan), ("kill",), 0.2)[-1]
-    judged = run_judged(of_faults(plan, last))
+    judged = run_plan(of_faults(plan, last))
     (proof,) = judged.result.faults
     assert proof.proven and all("now running" in lines[-1] for lines in judged.logs.values())
-    again = run_judged(judged.exact)
+    again = run_plan(judged.exact)
     assert events_of(again.history) == events_of(judged.history)
 
 
@@ -104,25 +104,25 @@ def with_draws(plan, draws, memory=""):
 
 @pytest.mark.parametrize("setting", SHORT)
 def test_recorded_draws_give_the_same_run_under_any_seed(setting):
-    exact = run_judged(short_plan(setting, 3)).exact
-    plain, noted = run_judged(exact), run_judged(with_draws(exact, "noted"))
+    exact = run_plan(short_plan(setting, 3)).exact
+    plain, noted = run_plan(exact), run_plan(with_draws(exact, "noted"))
     assert noted.digest == plain.digest and events_of(noted.history) == events_of(plain.history)
     other = msgspec.structs.replace(exact, seed=exact.seed + 1)
-    again = run_judged(with_draws(other, "by-moment", format_memory(noted.memory)))
+    again = run_plan(with_draws(other, "by-moment", format_memory(noted.memory)))
     assert events_of(again.history) == events_of(plain.history) and again.digest == plain.digest
     assert format_memory(again.memory) == format_memory(noted.memory)
 
 
 def unchanged_share(exact):
     """The share of later operations with the same outcome and time after the middle one is removed."""
-    whole = run_judged(exact)
+    whole = run_plan(exact)
     gone = exact.operations[len(exact.operations) // 2]
-    fewer = run_judged(msgspec.structs.replace(exact, operations=[op for op in exact.operations if op is not gone]))
+    fewer = run_plan(msgspec.structs.replace(exact, operations=[op for op in exact.operations if op is not gone]))
     ends = [op for op in events_of(whole.history) if op[2] != "invoke"]
     later = [op for op in ends if op[0] > gone.at_s * 1e9]
     return len(set(map(repr, later)) & set(map(repr, events_of(fewer.history)))) / len(later)
 
 
 def test_removing_one_operation_keeps_the_draws_of_the_others():
-    exact = run_judged(with_draws(short_plan("leader cut off", 3), "by-moment")).exact
+    exact = run_plan(with_draws(short_plan("leader cut off", 3), "by-moment")).exact
     assert unchanged_share(exact) > 0.9 > 0.2 > unchanged_share(with_draws(exact, "in-turn"))

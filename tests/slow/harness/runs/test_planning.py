@@ -7,7 +7,6 @@ import pytest
 
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.cli import planning
-from splitbrain.harness.runs.preflight import preflight
 
 
 def parts_of(*argv):
@@ -28,4 +27,4 @@ def parts_of(*argv):
 )
 def test_a_plan_that_cannot_be_run_is_refused_before_anything_starts(argv, complaint):
     with pytest.raises(PlanError, match=complaint):
-        preflight(parts_of(*argv), None)
+        parts_of(*argv)

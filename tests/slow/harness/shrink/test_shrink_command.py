@@ -2,16 +2,19 @@
 
 import gc
 import json
+import re
 import signal
 
 import pytest
 
 from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.cli import main
-from splitbrain.harness.runs.simulated import run_judged
+from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink import edits
-from splitbrain.harness.shrink.candidates import candidates
-from splitbrain.harness.testing import plan_from
+from splitbrain.harness.shrink.candidates import Candidates
+from splitbrain.harness.shrink.shrinker import choose_anomalies
+from splitbrain.harness.testing import run_plan
 
 BUGGY = {
     "without a fault": "--bug cas-outside-log --keys 1 --rate 1500 -c 8 --time-limit 0.3 --nemesis none",
@@ -27,9 +30,13 @@ def shrunk(request, tmp_path_factory):
     assert main([*words, "--store", str(store), "--json"]) == 1
     failing = (store / "latest").resolve()
     with pytest.MonkeyPatch.context() as patch:  # no candidate is ended because the machine is slow
-        patch.setattr("splitbrain.harness.shrink.shrink_run.SLOWNESS_MIN", 10.0)
+        patch.setattr("splitbrain.harness.shrink.shrinker.SLOWNESS_MIN", 10.0)
         assert main(["shrink", str(failing), "--budget", "300", "--store", str(store), "--json"]) == 1
     return open_run(store / "latest")
+
+
+def broken_by(plan):
+    return {(anomaly.guarantee, anomaly.name) for anomaly in run_plan(plan).anomalies()}
 
 
 def test_the_shrunk_run_is_small_and_every_element_is_needed(shrunk):
@@ -37,14 +44,14 @@ def test_the_shrunk_run_is_small_and_every_element_is_needed(shrunk):
     assert report["before"]["operations"] > 100 and report["after"]["operations"] <= 6 and report["is_minimal"]
     assert report["after"]["faults"] == min(1, report["before"]["faults"])
     plan, wanted = shrunk.plan(), (report["guarantee"], report["anomaly"])
-    assert wanted in run_judged(plan).broken()
+    assert wanted in broken_by(plan)
     for element in (*edits.faults(plan), *edits.operations(plan)):
-        assert wanted not in run_judged(edits.without(plan, element)).broken()
+        assert wanted not in broken_by(edits.without(plan, element))
 
 
 def test_the_story_lists_every_operation_and_a_conclusion(shrunk):
     story = (shrunk.path / "story.txt").read_text()
-    assert story.count(" asks: ") == len(shrunk.plan().operations)
+    assert len(re.findall(r" s  p\d+ ", story)) == len(shrunk.plan().operations)
     assert story.splitlines()[-1].startswith("So: ") and "leads" in story.splitlines()[0]
 
 
@@ -65,18 +72,19 @@ def test_candidates_fail_alike_with_one_job_and_with_two(shrunk):
     plan = shrunk.plan()
     plans = [plan, *(edits.without(plan, operation) for operation in edits.operations(plan)[:3]), plan]
     answers = []
+    finished = run_plan(plan)
     for jobs in (1, 2):
-        with candidates(run_judged(plan).broken(), jobs, slowness=1000.0) as trials:
+        with Candidates(finished.test, choose_anomalies(finished), slowness=1000.0, width=jobs) as trials:
             answers.append(trials(plans))
     assert answers[0] == answers[1]
     assert [failure is None for failure in answers[0]] == [False, *[True] * (len(plans) - 2), False]
 
 
-def test_a_run_over_its_budget_reports_that_and_cleans_up(capfd):
-    plan = plan_from({"nodes": 3, "time_limit_s": 30.0})
+def test_a_run_over_its_budget_reports_that_and_cleans_up(capfd, tmp_path):
+    plan = resolve({"nodes": 3, "time_limit_s": 30.0}).plan
     handlers = [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGPROF)]
-    judged = run_judged(plan, budget_s=0.1)
-    assert judged.result is None and judged.failure == "The run was not over after 0.1 processor seconds."
+    result = execute(resolve(plan), tmp_path, processor_limit_s=0.1).result
+    assert result.outcome == "harness" and result.reason == "The run was not over after 0.1 processor seconds."
     assert [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGPROF)] == handlers
     gc.collect()
     assert capfd.readouterr() == ("", "")

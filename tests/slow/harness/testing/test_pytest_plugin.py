@@ -44,14 +44,14 @@ def dead(monkeypatch):
 
 @simulate(nodes=3, time_limit_s=0.5, quiet_s=0.1, seeds=1, nemesis=())
 def test_nothing_is_broken(judged):
-    assert not judged.broken()
+    judged.assert_valid()
 """
 
 
 def test_a_dead_system_does_not_pass(tmp_path):
     (tmp_path / "test_it.py").write_text(DEAD)
     output = run_pytest(tmp_path, ".")
-    assert "1 error" in output and "operations succeeded" in output
+    assert "1 failed" in output and "operations succeeded" in output
 
 
 def test_a_simulated_test_that_takes_no_run_is_refused(tmp_path):

@@ -12,8 +12,10 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.campaigns.planted_bugs import PlantedBugs
 from splitbrain.harness.cli import main
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import judging
-from splitbrain.harness.runs.simulated import run_judged
+from splitbrain.harness.runs.cost import limit_s
+from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.keep import write_result
+from splitbrain.harness.runs.resolve import resolve
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS, Setting
 from tests.support.story_facts import problems
 
@@ -51,10 +53,10 @@ def check_story(plan: Plan, folder: Path) -> tuple[Any, list[str]]:
     """The outcome of a run, and what is wrong with its story."""
     folder.mkdir()
     run = Run(folder)
-    judged = run_judged(plan, keep=run)
-    if judged.result is None:  # a planted bug may keep the cluster from starting
+    finished = execute(resolve(plan), folder, processor_limit_s=limit_s(plan))
+    if finished.exact is None:  # a planted bug may keep the cluster from starting
         return "failed", []
-    result, _ = judging.keep(run, judged.result)
+    result, _ = write_result(run, finished.result)
     return result.outcome, problems(folder) if result.outcome == "violation" else []
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from splitbrain.harness.runs import judging
+from splitbrain.harness.runs import keep
 from tests.support.browser import LANES_Y, page_of
 from tests.support.made_runs import (
     MS,
@@ -164,7 +164,7 @@ def test_a_run_without_history_says_why(watched, tmp_path) -> None:
     result = result_of(History(Header(), []), outcome="infrastructure", faults=(), **fields)
     run = write_run(tmp_path, stale_history(), result)
     run.history_path.unlink()
-    judging.write_reports(run, result)
+    keep.write_reports(run, result)
     page = watched().open(run.report_path, timeline=False)
     assert page.get_by_role("heading", level=1).inner_text() == "The run failed"
     assert page.get_by_text("no Docker engine answers.").is_visible()

@@ -17,7 +17,7 @@ from splitbrain.harness.cli import main
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.history.files import read_content
 from splitbrain.harness.randomness.tape import Tape
-from splitbrain.harness.testing import plan_from
+from splitbrain.harness.runs.resolve import resolve
 from tests.support import gossip
 from tests.support.torture import many
 
@@ -95,7 +95,7 @@ def explore_in_workers(jobs, hash_seed, seeds):
     options = {"heartbeat_ms": 20, "election_timeout_ms": 100}
     kinds = ("partition", "kill", "pause", "power")
     arms = feasible(kinds)
-    tasks = [Task(plan_from({**plan, "options": options, "seed": n}), kinds, arms[n % len(arms)]) for n in seeds]
+    tasks = [Task(resolve({**plan, "options": options, "seed": n}).plan, kinds, arms[n % len(arms)]) for n in seeds]
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYTHONHASHSEED", str(hash_seed))
         with executor("", jobs) as execute:

@@ -1,21 +1,14 @@
-"""Whole runs of the store in worlds of other kinds: chosen on the command line, checked twice, replayed from a tape."""
+"""Whole runs of the store in worlds of other kinds: chosen on the command line, and checked twice."""
 
 import json
 
-import msgspec
 import pytest
 
-from splitbrain.harness.archive.store import create_run
-from splitbrain.harness.base import registry
 from splitbrain.harness.campaigns.explore.trial import Task, explore_whole
 from splitbrain.harness.cli import main
-from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.environments.simulation.world import read_world
 from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.controller import Controller
-from splitbrain.harness.runs.simulated import run_judged
-from splitbrain.harness.testing import plan_from
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.testing import run_plan
 from splitbrain.system_under_test.leader_follower.server import server
 from tests.support.torture import many
 
@@ -76,31 +69,6 @@ def test_beyond_the_contract_promises_break(judged):
     assert broken & {"linearizability", "durability"}
 
 
-def execute(plan, seed, folder, **more):
-    """The environment of a run, and its history."""
-    system, load = registry.load("systems", plan.system), registry.load("workloads", plan.workload)
-    options = {option.name: option.default for option in [*system.options, *load.options]}
-    plan = msgspec.structs.replace(plan, options=options)
-    environment = SimEnvironment(seed, read_world(plan.world), **more)
-    run = create_run(folder, plan)
-    Controller(run, plan, environment, system, load).execute()
-    return environment, run.history_path.read_bytes()
-
-
-def test_a_whole_run_replays_from_its_tape_under_another_seed(tmp_path):
-    plan = Plan(nodes=3, time_limit_s=2, interval_s=0.5, duration_s=0.5, quiet_s=1, seed=8, nemesis=("kill",))
-    environment, history = execute(plan, 8, tmp_path / "a", record_choices=True)
-    tape = environment.streams().recorded()
-    streams = {choice.stream.split("/")[0] for choice in tape.choices}
-    assert streams >= {"network", "node", "generator", "client", "start", "clock"}
-    again, replayed = execute(plan, 99, tmp_path / "b", tape=tape)
-    assert replayed == history
-    assert again.digest() == environment.digest()
-    plain, same = execute(plan, 8, tmp_path / "c")
-    assert same == history
-    assert plain.digest() == environment.digest()
-
-
 def test_a_run_that_is_the_same_twice_is_judged_as_usual(judged):
     code, result = judged("--twice", "--nemesis", "partition,kill", "--seed", "3", "--world", "scheduler=pct")
     assert (code, result["outcome"]) == (0, "valid"), result["reason"]
@@ -130,7 +98,7 @@ def test_an_exploration_names_the_first_step_that_differs_though_no_client_saw_i
         real(self, connection, {**answer, "leak": "x" * (count[0] // 100)})
 
     monkeypatch.setattr(server.Server, "_reply", leaking)
-    plan = plan_from({"nodes": 3, "concurrency": 3, "rate": 60.0, "time_limit_s": 3.0, "quiet_s": 0.2, "seed": 3})
+    plan = resolve({"nodes": 3, "concurrency": 3, "rate": 60.0, "time_limit_s": 3.0, "quiet_s": 0.2, "seed": 3}).plan
     finding = explore_whole(Task(plan, twice=True))[0]
     assert finding.differs.startswith("At event ") and "first run" in finding.differs and "n" in finding.differs
 
@@ -173,8 +141,9 @@ LEASE = {
 
 
 def test_a_lease_holds_while_monotonic_clocks_drift_as_it_assumes_and_breaks_where_they_drift_more():
-    assert run_judged(plan_from({**LEASE, "world": {"drift_ppm": 1000.0}})).broken() == frozenset()
-    broken = run_judged(plan_from({**LEASE, "world": {"drift_ppm": 300_000.0}})).broken()
+    assert run_plan({**LEASE, "world": {"drift_ppm": 1000.0}}).anomalies() == []
+    anomalies = run_plan({**LEASE, "world": {"drift_ppm": 300_000.0}}).anomalies()
+    broken = {(anomaly.guarantee, anomaly.name) for anomaly in anomalies}
     assert ("linearizability", "stale-read") in broken
 
 
@@ -184,9 +153,9 @@ def test_partitions_that_are_lifted_on_slow_links_are_known_to_be_lifted():
     options = {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300}
     lifted = []
     for seed in range(12):
-        judged = run_judged(plan_from({**plan, **kinds, "seed": seed, "options": options}))
+        judged = run_plan({**plan, **kinds, "seed": seed, "options": options})
         windows = fault_windows(judged.history.events)
-        assert not judged.broken() and all(window.lifted_proven for window in windows), seed
+        assert not judged.anomalies() and all(window.lifted_proven for window in windows), seed
         shaped = [window for window in windows if window.kind == "packet" and "delay" in window.detail]
         lifted += [
             window
