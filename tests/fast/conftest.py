@@ -9,6 +9,7 @@ from __future__ import annotations
 import multiprocessing.process
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -32,7 +33,7 @@ class Guard:
     def audit(self, event: str, arguments: tuple[Any, ...]) -> None:
         if not self.is_active:
             return
-        if event == "subprocess.Popen" and arguments[0] == "git":
+        if event == "subprocess.Popen" and Path(arguments[0]).name == "git":
             raise FileNotFoundError(2, "No such file or directory", "git")
         if event in STARTS_A_PROCESS:
             self.refuse(f"starts a process ({event} {arguments[:2]})")
@@ -51,6 +52,9 @@ class Guard:
             with pytest.MonkeyPatch.context() as patch:
                 # A spawned process raises no audit event.
                 patch.setattr(multiprocessing.process.BaseProcess, "start", lambda _: self.refuse("starts a process"))
+                # To refuse plans early, `resolve` lets a process try the kernel's packet queues. Here they just work.
+                for module in ("docker.availability", "local.environment"):
+                    patch.setattr(f"splitbrain.harness.environments.{module}.no_queue", lambda: None)
                 return (yield)
         finally:
             self.is_active = False

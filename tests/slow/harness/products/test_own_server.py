@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.base.errors import SetupError, UsageError
-from splitbrain.harness.cli.planning import parse
+from splitbrain.harness.cli.planning import parse, parse_fields
 from splitbrain.harness.products.client_programs import ProgramClient
 from splitbrain.harness.products.own_server import SYSTEM, fill_in
 from splitbrain.harness.runs.resolve import resolve
@@ -123,7 +123,6 @@ def test_a_nightly_run_uses_the_commands_of_its_plan():
     assert isinstance(system.client(CLUSTER, "n1", {"deadline_s": 1}, 0), ProgramClient)
 
 
-def test_repeated_services_add_up(monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.environments.compose.environment.ComposeEnvironment.count", lambda *_: 3)
-    _, parts = parse(["--on", "compose", "--client", "ask", "--service", "a,b", "--service", "c"])
-    assert parts.plan.options["service"] == "a,b,c"
+def test_repeated_services_add_up():
+    _, fields = parse_fields(["--on", "compose", "--client", "ask", "--service", "a,b", "--service", "c"])
+    assert fields["options"]["service"] == "a,b,c"

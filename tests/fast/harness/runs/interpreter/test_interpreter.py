@@ -352,10 +352,10 @@ def test_a_full_disk_ends_the_run(tmp_path):
 
         flush, harness.recorder.flush = harness.recorder.flush, full
         try:
-            await asyncio.wait_for(harness.runs.interpreter.run(clients(stagger(0.01, repeat(READ)))), 10)
+            await asyncio.wait_for(harness.interpreter.run(clients(stagger(0.01, repeat(READ)))), 10)
         finally:
             harness.recorder.flush = flush
-            await harness.runs.interpreter.close()
+            await harness.interpreter.close()
             harness.recorder.close()
 
     with pytest.raises(StoreError, match="no space left"):
