@@ -60,6 +60,8 @@ def run(
         )
     except subprocess.TimeoutExpired as error:
         raise InfrastructureError(f"`{' '.join(arguments)}` did not end within {timeout_s:g} s.") from error
+    except OSError as error:
+        raise InfrastructureError(f"the program {arguments[0]} cannot be started: {error.strerror}.") from error
 
 
 def check(

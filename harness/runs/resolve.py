@@ -137,7 +137,7 @@ def resolve(
         InfrastructureError: The environment's options don't work on this machine.
     """
     selection = select(plan, system=system, workload=workload)
-    filled = msgspec.structs.replace(selection.plan, options=_fill_in_options(selection))
+    filled = msgspec.structs.replace(selection.plan, options=fill_in_options(selection))
     nodes_are_set = isinstance(plan, Plan) or "nodes" in plan
     filled = _count_machines(filled, selection.environment, nodes_are_set=nodes_are_set)
     _check_numbers(filled)
@@ -264,7 +264,8 @@ def _find_defaults(system: System) -> dict[str, Any]:
     return defaults
 
 
-def _fill_in_options(selection: Selection) -> dict[str, Setting]:
+def fill_in_options(selection: Selection) -> dict[str, Setting]:
+    """Return the value of every option: the plan's, after checking it, or else the default."""
     known = {option.name: option for option in selection.options}
     settings = {name: option.default for name, option in known.items()}
     for name, value in selection.plan.options.items():
