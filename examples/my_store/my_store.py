@@ -5,6 +5,8 @@ to any node that is asked, and it answers from what it has. So a read from the o
 quickly the leader's connection to it comes back. The honest variant (`honest=True`) reads from the leader only.
 
 One request per line, as JSON: {"f": "read", "key": "x"}, {"f": "write", "key": "x", "value": 1}.
+
+    splitbrain run examples/my_store/my_store.py --faults partition --time-limit 5
 """
 
 import asyncio

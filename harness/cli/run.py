@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -98,8 +99,12 @@ def _check_combination(given: argparse.Namespace, test: Test) -> None:
 def _require_writable(store: Path) -> None:
     """Refuse a store that cannot be made, without making it."""
     existing = next(folder for folder in (store, *store.absolute().parents) if os.path.lexists(folder))
-    if not (existing.is_dir() and os.access(existing, os.W_OK | os.X_OK)):
-        raise StoreError(f"No run can be kept in {store}: {existing} is no writable folder. Name one with --store.")
+    try:
+        tempfile.TemporaryFile(dir=existing).close()
+    except OSError as error:
+        raise StoreError(
+            f"No run can be kept in {store}: {existing} cannot be written ({error.strerror}). Name another --store."
+        ) from error
 
 
 def _run_once(test: Test, store: Path, given: argparse.Namespace) -> int:

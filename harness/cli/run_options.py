@@ -6,11 +6,10 @@ import argparse
 import sys
 import textwrap
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from splitbrain.harness.archive.pruning import parse_limit
 from splitbrain.harness.base import registry, system_files
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.campaigns.options import add_campaign_options
@@ -24,6 +23,9 @@ from splitbrain.harness.products.client_programs import CLIENT
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.runs.command import THRESHOLDS, format_value
 from splitbrain.harness.runs.resolve import Selection, find_environments_with
+
+if TYPE_CHECKING:
+    from splitbrain.harness.archive.pruning import Limit
 
 USAGE: Final = "splitbrain run [SYSTEM | FILE.py | PLAN.toml | SCENARIO.txt...] [OPTIONS]"
 EXAMPLES: Final = """examples:
@@ -159,11 +161,17 @@ def _add_runs(parser: Parser) -> None:
     results = parser.add_argument_group("results")
     add = results.add_argument
     arguments.add_store(results)
-    add("--keep", type=parse_limit, metavar="LIMIT", help="afterwards, remove the oldest runs beyond 30d, 500 or 20GB")
+    add("--keep", type=_parse_limit, metavar="LIMIT", help="afterwards, remove the oldest runs beyond 30d, 500 or 20GB")
     arguments.add_json(results)
     add("--twice", action="store_true", help="sim: repeat the run, and check that it is identical")
     add("--dry", action="store_true", help="check and print the plan, and run nothing")
     add("--debug", action="store_true", help="show the traceback of an error")
+
+
+def _parse_limit(text: str) -> Limit:
+    from splitbrain.harness.archive.pruning import parse_limit  # only --keep pays for importing the archive
+
+    return parse_limit(text)
 
 
 def _add_time(group: argparse._ArgumentGroup, option: str, field: str, meaning: str, defaults: Plan) -> None:
@@ -194,7 +202,7 @@ def _add_own_server(parser: Parser) -> None:
 
 class _NeedsOwnServer(argparse.Action):
     def __call__(self, parser: argparse.ArgumentParser, *_: Any, **__: Any) -> None:
-        parser.error(f"{self.option_strings[0]} is for your own server: use it with --client CMD and without --system")
+        parser.error(f"{self.option_strings[0]} is for your own server: use it with --client CMD, and name no system")
 
 
 def _advise_on_option(option: str) -> str:

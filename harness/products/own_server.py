@@ -105,7 +105,7 @@ class OwnServer(System):
         if not settings.get("client"):
             raise PlanError("Say how clients talk to your server: --client CMD (docs/test-your-system.md).")
         if not settings["server"] and not environment_traits(plan.on).attaches:
-            raise PlanError("Say how a node starts: --server CMD; or name a product with --system.")
+            raise PlanError("Say how a node starts: --server CMD; or name a product, as in `splitbrain run etcd`.")
         if settings["server"] and environment_traits(plan.on).attaches:
             raise PlanError(f"--on {plan.on} uses servers that already run: leave out --server.")
         needs_image = any(option.name == "image" for option in environment_traits(plan.on).options)

@@ -234,9 +234,10 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
     system_options = tuple(system.options)
     if isinstance(system, OwnServer) or CLIENT.name in plan.options:
         system_options = (*system_options, CLIENT)
-        if any(option.name == "cas" for option in workload.options):
-            # Few client programs support compare-and-set.
-            plan = msgspec.structs.replace(plan, options={"cas": False, **plan.options})
+    # Few client programs support compare-and-set.
+    lacks_cas = CLIENT in system_options or "cas" not in system.operations
+    if lacks_cas and any(option.name == "cas" for option in workload.options):
+        plan = msgspec.structs.replace(plan, options={"cas": False, **plan.options})
     return Selection(
         plan=plan,
         system=system,
@@ -362,7 +363,8 @@ def _check_fit(test: Test) -> None:
 
     plan = test.plan
     workload = test.workload
-    missing = sorted(workload.operations - test.system.operations)
+    needed = workload.operations if plan.options.get("cas", True) else workload.operations - {"cas"}
+    missing = sorted(needed - test.system.operations)
     if missing:
         raise PlanError(
             f"The {plan.workload} workload needs the operation {missing[0]}, which {plan.system} doesn't support."

@@ -51,6 +51,7 @@ def test_the_commands_of_a_page_exit_as_it_says(page: Path, workspace: tuple[Pat
 def options(tickets: Path) -> set[str]:
     """Every option of every subcommand, of every workload's, environment's and system's `run` too."""
     from splitbrain.harness.cli import COMMANDS
+    from splitbrain.harness.cli.runs import COMMANDS as RUNS_COMMANDS
 
     points = PROJECT["project"]["entry-points"]
     runs = [["run", "--workload", name] for name in points["splitbrain.workloads"]]
@@ -60,13 +61,18 @@ def options(tickets: Path) -> set[str]:
     code = (
         "import sys, json; from splitbrain.harness.cli import main; print(*[main(w) for w in json.loads(sys.argv[1])])"
     )
-    arguments = json.dumps([[*words, "--help"] for words in [*([name] for name in COMMANDS), *runs]])
+    commands = [[name] for name in COMMANDS]
+    commands += [["runs", name] for name in RUNS_COMMANDS]
+    commands += [["demo", "anomalies"], ["demo", "bugs"], ["run", "--matrix"]]
+    arguments = json.dumps([*([*words, "--help"] for words in commands), *([*words, "--help-all"] for words in runs)])
     environment = {**os.environ, "COLUMNS": "200", "PYTHONHASHSEED": "0"}
     done = subprocess.run(
         [sys.executable, "-c", code, arguments], capture_output=True, text=True, timeout=COMMAND_S, env=environment
     )
     assert done.returncode == 0 and set(done.stdout.splitlines()[-1]) == {"0", " "}, done.stdout[-500:] + done.stderr
-    return {"--help", "--version", "--debug"} | set(re.findall(r"(?<![\w-])--[a-z][a-z_-]*", done.stdout))
+    return {"--help", "--version", "--completion", "--debug"} | set(
+        re.findall(r"(?<![\w-])--[a-z][a-z_-]*", done.stdout)
+    )
 
 
 # Options that a page invents as an example.

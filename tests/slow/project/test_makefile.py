@@ -9,9 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
-from splitbrain.harness.archive.store import Run
+from splitbrain.harness.archive.store import Run, find_runs
 from tests.support import ROOT
 from tests.support.documents import text
 
@@ -60,16 +58,6 @@ def test_the_gate_runs_every_test_once(tmp_path: Path) -> None:
     assert sorted(collected) == sorted(expected)
 
 
-def demo_arguments() -> list[list[str]]:
-    """Arguments of each `splitbrain run` of the demonstration, as make would run it."""
-    lines = [line.partition(";")[0] for line in make("--dry-run", "demo").splitlines() if "splitbrain run" in line]
-    return [shlex.split(line)[1:] for line in lines]
-
-
-def test_the_demonstration_has_a_promise_kept_and_a_promise_broken() -> None:
-    assert [words[-1] for words in demo_arguments()] == ["quorum", "async"]
-
-
 def readme_output() -> str:
     """The output of the second run, as README.md quotes it."""
     block = re.search(r"^    VIOLATION .*\n(?:(?:    .*)?\n)+?(?=\S)", text(Path("README.md")), re.MULTILINE)
@@ -77,14 +65,16 @@ def readme_output() -> str:
     return re.sub(r"^    ", "", block[0], flags=re.MULTILINE).strip()
 
 
-@pytest.mark.parametrize(("index", "code", "outcome"), [(0, 0, "valid"), (1, 1, "violation")], ids=["kept", "broken"])
-def test_the_demo_has_the_documented_outcome(index: int, code: int, outcome: str, tmp_path: Path) -> None:
-    words = [*SPLITBRAIN, *demo_arguments()[index]]
+def test_the_demo_keeps_one_promise_and_breaks_one_as_documented(tmp_path: Path) -> None:
+    (command,) = [line for line in make("--dry-run", "demo").splitlines() if "bin/splitbrain" in line]
+    words = [*SPLITBRAIN, *shlex.split(command)[1:]]
     environment = {**os.environ, "COLUMNS": "80"}
     done = subprocess.run(words, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=DEMO_S)
-    run = Run(tmp_path / "store" / "latest")
-    assert (done.returncode, run.result().outcome) == (code, outcome), done.stdout + done.stderr
-    assert run.result().faults and all(fault.proven for fault in run.result().faults)
-    assert run.report_path.stat().st_size > 0
-    if outcome == "violation":
-        assert readme_output() == done.stdout.strip(), f"README.md shows another end than:\n{done.stdout}"
+    assert done.returncode == 0, done.stdout + done.stderr
+    runs = [Run(folder) for folder in find_runs(tmp_path / "store")]
+    outcomes = {run.plan().options["replication"]: run.result().outcome for run in runs}
+    assert outcomes == {"quorum": "valid", "async": "violation"}
+    for run in runs:
+        assert run.result().faults and all(fault.proven for fault in run.result().faults)
+        assert run.report_path.stat().st_size > 0
+    assert f"\n{readme_output()}\n\n" in done.stdout, f"README.md shows another end than:\n{done.stdout}"

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 
-from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.show import has_browser
 from splitbrain.harness.interfaces import arguments
@@ -28,15 +25,6 @@ def test_no_browser_is_started_in_ci_or_where_there_is_no_desktop(
     environment: dict[str, str], platform: str, expected: bool
 ) -> None:
     assert has_browser(environment, platform) is expected
-
-
-def test_open_without_a_run_says_what_to_do(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("SPLITBRAIN_STORE", raising=False)
-    with pytest.raises(UsageError, match="There is no run in store yet"):
-        from splitbrain.harness.cli import browse
-
-        browse.main([])
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import io
 import re
 import sys
-from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
@@ -17,7 +16,7 @@ from splitbrain.harness.history.verdict import Outcome
 from splitbrain.reports.story import Known, Story, tell
 from splitbrain.reports.story.picture import draw
 from splitbrain.reports.story.structure import LogLine, Moment, NodeRow, Shown, Span
-from splitbrain.reports.terminal.report import LINES_MAX, print_findings, print_verdict, story_text
+from splitbrain.reports.terminal.report import LINES_MAX, print_verdict, story_text
 from tests.support.made_runs import (
     MS,
     Counts,
@@ -218,48 +217,6 @@ def test_a_reader_that_went_away_is_no_error(tmp_path: Path, monkeypatch: pytest
     monkeypatch.setattr(sys, "stdout", ClosedPipe())
     result = violation(stale_history())
     print_verdict(result, tell(result, Known()), Run(tmp_path))
-    print_findings(FINDINGS)
-
-
-@dataclass(frozen=True)
-class FakeFinding:
-    """Has the fields of `harness.environments.doctor.Diagnosis`."""
-
-    environment: str
-    capability: str
-    available: bool
-    detail: str
-    remedy: str = ""
-
-
-FINDINGS = (
-    FakeFinding("sim", "run", True, "needs nothing but Python"),
-    FakeFinding("docker", "engine", False, "/var/run/docker.sock: no such file", "Start Docker, or use --on sim."),
-    FakeFinding("docker", "partition", True, "iptables in the image"),
-)
-
-
-def test_findings_are_grouped_by_environment_with_a_remedy_under_what_is_missing() -> None:
-    console = screen()
-    print_findings(FINDINGS, console)
-    assert (
-        output_of(console)
-        == """\
-sim  1 of 1
-  ✓ run        needs nothing but Python
-docker  1 of 2
-  ✗ engine     /var/run/docker.sock: no such file
-               → Start Docker, or use --on sim.
-  ✓ partition  iptables in the image
-"""
-    )
-
-
-def test_findings_fit_a_narrow_ascii_screen() -> None:
-    console = screen(width=60, encoding="ascii")
-    print_findings([FakeFinding("docker", "engine", False, "long " * 40, "remedy " * 20 + "→ é")], console)
-    assert output_of(console).isascii()
-    assert max(len(line) for line in output_of(console).splitlines()) <= 60
 
 
 def stale_part(name: str, stale: int, reads: int) -> Verdict:

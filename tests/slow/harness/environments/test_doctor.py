@@ -58,7 +58,13 @@ def test_the_simulation_needs_nothing_and_comes_first(monkeypatch: pytest.Monkey
     monkeypatch.setenv("DOCKER_HOST", "unix:///nowhere")
     findings = doctor.examine()
     assert (findings[0].environment, findings[0].available) == ("sim", True)
-    assert list(dict.fromkeys(finding.environment for finding in findings)) == ["sim", "docker", "local", "ssh"]
+    assert list(dict.fromkeys(finding.environment for finding in findings)) == [
+        "sim",
+        "compose",
+        "docker",
+        "local",
+        "ssh",
+    ]
 
 
 def test_each_environment_lists_every_fault_with_a_remedy_for_the_unavailable_ones(
@@ -100,7 +106,7 @@ def test_a_good_machine_can_do_all_that_the_environment_offers(monkeypatch: pyte
     monkeypatch.delenv("SPLITBRAIN_BASE_IMAGE", raising=False)
     monkeypatch.setattr("sys.platform", "linux")
     findings = examine(monkeypatch, FakeEngine(MADE_BASE))
-    assert findings["engine"].detail == "version 28.2.2, API 1.50"
+    assert findings["engine"].detail == "Docker 28.2.2, API 1.50"
     assert findings["base image"].detail == f"{MADE_BASE} is on this machine"
     lacking = lacking_with_loop()
     assert findings.keys() >= general_faults().keys()

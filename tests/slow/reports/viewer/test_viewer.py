@@ -116,6 +116,6 @@ def test_a_run_without_a_history_says_so_and_survives_every_key(tmp_path: Path) 
     assert "no history" in empty and "zoom in" in keys
 
 
-def test_the_viewer_refuses_to_run_without_a_terminal(store: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["view", "--store", str(store)]) == 254
-    assert "needs a terminal" in capsys.readouterr().err
+def test_without_a_terminal_the_runs_are_listed(store: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["show", str(store)]) == 0
+    assert len(capsys.readouterr().out.splitlines()) == len(list(store.glob("*/2*/plan.json"))) > 0

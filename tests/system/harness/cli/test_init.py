@@ -39,10 +39,24 @@ def test_a_new_product_is_known_by_its_name(installed: Path) -> None:
 
 @pytest.mark.docker
 @pytest.mark.parametrize(("read", "outcome"), [("primary", "valid"), ("replica", "violation")])
-def test_a_new_product_runs_at_once(installed: Path, read: str, outcome: str) -> None:
+def test_a_new_product_runs_at_once_without_being_installed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, read: str, outcome: str
+) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    assert cli.main(["init", "my-store", "--folder", str(tmp_path / "my-store")]) == 0
     faults = ("--nemesis", "partition", "--interval", "1", "--duration", "2")
     done = splitbrain(
-        installed, "run", "--system", "my-store", "--read", read, "--time-limit", "10", "--seed", "1", "--json", *faults
+        tmp_path,
+        "run",
+        "my-store/my_store_system.py",
+        "--read",
+        read,
+        "--time-limit",
+        "10",
+        "--seed",
+        "1",
+        "--json",
+        *faults,
     )
     assert done.stdout, done.stderr
     assert json.loads(done.stdout)["outcome"] == outcome, done.stdout

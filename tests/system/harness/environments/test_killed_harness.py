@@ -157,9 +157,9 @@ def test_a_harness_on_local_that_is_killed_leaves_nothing_behind(tmp_path: Path)
 
 
 SIMULATIONS = {
-    "explore": ["--nodes", "3", "--time-limit", "0.3", "--nemesis", "kill", "--jobs", "2"],
-    "explore, branched": ["--nodes", "3", "--time-limit", "0.5", "--nemesis", "kill", "--branch", "2"],
-    "matrix": ["leader-follower", "--only", "replication=async", "--jobs", "2"],
+    "hunt": ["--nodes", "3", "--time-limit", "0.3", "--nemesis", "kill", "--jobs", "2"],
+    "hunt, branched": ["--nodes", "3", "--time-limit", "0.5", "--nemesis", "kill", "--branch", "2"],
+    "run, matrix": ["leader-follower", "--matrix", "--only", "replication=async", "--jobs", "2"],
 }
 
 

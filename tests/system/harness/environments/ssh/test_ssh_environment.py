@@ -203,7 +203,7 @@ def test_doctor_looks_at_each_machine_and_cleanup_cleans_what_a_killed_harness_l
 ) -> None:
     address = machines.addresses["n1"]
     machines.shell("n1", "sh", "-c", "mkdir -p /opt/splitbrain && echo '2 $(touch /tmp/no)' >/opt/splitbrain/run")
-    assert main(["doctor", "--on", "ssh", "--json", *machines.flags()]) == 0
+    assert main(["doctor", "ssh", "--json", *machines.flags()]) == 255
     findings = {finding["capability"]: finding for finding in json.loads(capsys.readouterr().out)}
     assert findings[address]["detail"] == "it is in use by the run 2 $(touch /tmp/no)"
     assert findings[machines.addresses["n2"]]["available"]

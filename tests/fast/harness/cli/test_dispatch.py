@@ -1,0 +1,70 @@
+"""The thirteen commands: how they are listed, and what a wrong name gets."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from splitbrain.harness.cli import COMMANDS, SUCCESSORS, demo, main, runs
+
+Output = pytest.CaptureFixture[str]
+
+
+def test_the_help_lists_thirteen_commands_in_three_groups(capsys: Output) -> None:
+    assert main(["--help"]) == 0
+    text = capsys.readouterr().out
+    groups = {
+        title: re.findall(r"^  (\w+)", rows, re.MULTILINE)
+        for title, rows in re.findall(r"^([a-z ]+):\n((?:  .*\n)+)", text, re.MULTILINE)
+    }
+    assert groups == {
+        "test": ["run", "hunt", "nightly", "check"],
+        "understand": ["show", "replay", "shrink", "runs"],
+        "set up": ["demo", "init", "list", "doctor", "cleanup"],
+    }
+    assert max(map(len, text.splitlines())) <= 80
+
+
+@pytest.mark.parametrize(
+    "command",
+    [*COMMANDS, *(f"runs {name}" for name in runs.COMMANDS), *(f"demo {name}" for name in demo.COMMANDS)],
+)
+def test_every_command_has_a_help_under_its_own_name_that_fits_80_columns(
+    command: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    assert main([*command.split(), "--help"]) == 0
+    text = capsys.readouterr().out
+    assert text.startswith(f"usage: splitbrain {command} ")
+    assert [line for line in text.splitlines() if len(line) > 80] == []
+    assert main(["help", *command.split()]) == 0
+    assert capsys.readouterr().out == text
+
+
+@pytest.mark.parametrize("old", SUCCESSORS)
+def test_an_old_name_is_refused_and_names_its_successor(old: str, capsys: Output) -> None:
+    assert main([old, "--help"]) == 254
+    assert capsys.readouterr() == ("", f"splitbrain: Unknown command {old!r}. Use `splitbrain {SUCCESSORS[old]}`.\n")
+    assert SUCCESSORS[old].split()[0] in (*COMMANDS, "--completion")
+
+
+@pytest.mark.parametrize(
+    ("words", "advice"),
+    [
+        ("shwo", "Did you mean 'show'?"),
+        ("comapre", "Did you mean 'runs compare'?"),
+        ("etcd@3.5", "Did you mean `splitbrain run etcd@3.5`?"),
+        ("xyzzy", "`splitbrain --help` lists the commands."),
+        ("runs sumary", "Did you mean 'summary'?"),
+        ("demo bug", "Did you mean 'bugs'?"),
+        ("list runs", "`splitbrain runs list`"),
+        ("--completion tcsh", "SHELL cannot be 'tcsh'"),
+        ("check x.jsonl --format edn", "--format needs --convert-to FILE"),
+        ("check x.jsonl --convert-to x.edn --html x.html", "judges nothing: leave out --html"),
+    ],
+)
+def test_a_wrong_command_gets_one_sentence_of_advice(words: str, advice: str, capsys: Output) -> None:
+    assert main(words.split()) == 254
+    (complaint,) = capsys.readouterr().err.splitlines()
+    assert advice in complaint

@@ -1,0 +1,181 @@
+"""What `splitbrain run` takes: a system, a file or a plan; its two help texts; its hints; and --dry."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.cli import main, planning, run, subject
+from splitbrain.harness.environments.docker.environment import DockerEnvironment
+from splitbrain.harness.runs.command import format_value, repeat_command
+
+Output = pytest.CaptureFixture[str]
+
+
+@pytest.fixture(autouse=True)
+def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """An empty folder, on a machine whose Docker engine answers and which needs no namespace."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("COLUMNS", "80")
+    monkeypatch.setattr(DockerEnvironment, "preflight", lambda _self: None)
+    monkeypatch.setattr(DockerEnvironment, "lacking", lambda _self, _options: {})
+    monkeypatch.setattr(run, "enter_namespace", lambda _on: None)
+
+
+def dry(capsys: Output, words: str) -> dict[str, Any]:
+    assert main(["run", *shlex.split(words), "--dry"]) == 0, capsys.readouterr().err
+    plan: dict[str, Any] = json.loads(capsys.readouterr().out)
+    return plan
+
+
+def help_of(capsys: Output, words: str) -> str:
+    assert main(["run", *shlex.split(words)]) == 0
+    return capsys.readouterr().out
+
+
+def stated_defaults(text: str) -> dict[str, str]:
+    """The default that a help text states for each option."""
+    stated = {}
+    for entry in re.split(r"\n(?=  -)|\n\n", text):
+        option = re.match(r"  (--[\w-]+)", entry)
+        default = re.search(r"\(default: (.*?)(?: s)?\)", " ".join(entry.split()))
+        if option and default:
+            stated[option[1]] = default[1]
+    return stated
+
+
+@pytest.mark.parametrize("words", ["etcd@3.5 --nodes 5", "--nodes 5 etcd@3.5", "--nodes=5 --combine etcd@3.5"])
+def test_a_system_may_be_named_anywhere_and_means_the_same_as_the_option(words: str, capsys: Output) -> None:
+    combine = "--combine" if "--combine" in words else ""
+    assert dry(capsys, f"{words} --seed 1") == dry(capsys, f"--system etcd@3.5 --nodes 5 --seed 1 {combine}")
+
+
+def test_the_value_of_an_option_is_not_taken_for_a_system(capsys: Output) -> None:
+    plan = dry(capsys, "--store etcd --seed -1")
+    assert (plan["system"], plan["seed"]) == ("leader-follower", -1)
+
+
+def test_the_words_are_sorted_by_the_switches_that_the_parser_has() -> None:
+    switches = {flag for action in run.build_parser()._actions if action.nargs == 0 for flag in action.option_strings}
+    assert switches == subject.SWITCHES
+
+
+def test_a_system_overrides_the_plan_file_and_options_override_both(capsys: Output) -> None:
+    Path("plan.toml").write_text('system = "postgres"\nrate = 7.0\nconcurrency = 2\n')
+    plan = dry(capsys, "--concurrency 3 plan.toml etcd")
+    assert (plan["system"], plan["rate"], plan["concurrency"]) == ("etcd", 7.0, 3)
+    assert stated_defaults(help_of(capsys, "plan.toml --help"))["--rate"] == "7"
+
+
+def test_faults_means_nemesis(capsys: Output) -> None:
+    assert dry(capsys, "--faults kill,pause")["nemesis"] == ["kill", "pause"]
+
+
+def test_the_repeat_command_names_the_system_first() -> None:
+    plan = planning.parse(["etcd", "--seed", "1", "--read", "serializable"])[1].plan
+    assert repeat_command(plan) == "splitbrain run etcd --on docker --seed 1 --nodes 3 --read serializable"
+
+
+@pytest.mark.parametrize(
+    ("words", "advice"),
+    [
+        ("etdc", "There is no system or file 'etdc'. Did you mean 'etcd'?"),
+        ("postgress@17", "Did you mean 'postgres'?"),
+        ("--system etdc", "Did you mean 'etcd'?"),
+        ("./my_stor.py", "There is no file 'my_stor.py'. Did you mean 'my_store.py'?"),
+        ("my_store", "Did you mean 'my_store.py'?"),
+        ("plna.toml", "Did you mean 'plan.toml'?"),
+        ("stroy.txt", "Did you mean 'story.txt'?"),
+        ("etcd postgres", "one system, not etcd and postgres"),
+        ("plan.toml plan.toml", "one plan"),
+        ("plan.toml story.txt", "A scenario is its own plan"),
+        ("plan.toml --matrix", "leave out plan.toml"),
+        ("history.jsonl", "`splitbrain check history.jsonl`"),
+        (".", "is a folder: name a file in it, such as my_store.py"),
+        ("etcd --server x", "--server is for your own server"),
+        ("--jobs 2", "add --runs N"),
+        ("--runs 2 --twice", "leave out --runs"),
+        ("etcd --twice", "--twice needs the simulation"),
+        ("etcd --on sim", "cannot run in the simulation"),
+        ("--faults kil", "Did you mean 'kill'?"),
+        ("--target nobody", "there is no node or group 'nobody'"),
+        ("--store plan.toml/store", "No run can be kept in plan.toml/store"),
+    ],
+)
+def test_a_dry_run_refuses_what_a_run_refuses_in_the_same_sentence(words: str, advice: str, capsys: Output) -> None:
+    for name in ("my_store.py", "plan.toml", "story.txt"):
+        Path(name).touch()
+    code = main(["run", *words.split()])
+    (complaint,) = capsys.readouterr().err.splitlines()
+    assert code in (254, 255) and advice in complaint
+    assert main(["run", *words.split(), "--dry"]) == code
+    assert capsys.readouterr().err == f"{complaint}\n"
+    assert not Path("store").exists()
+
+
+def test_a_dry_run_without_an_engine_prints_the_plan_and_fails(capsys: Output, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(_self: DockerEnvironment) -> None:
+        raise InfrastructureError("No engine.")
+
+    monkeypatch.setattr(DockerEnvironment, "preflight", refuse)
+    assert main(["run", "--on", "docker", "--dry"]) == 255
+    printed = capsys.readouterr()
+    assert json.loads(printed.out)["on"] == "docker"
+    assert "No engine. This works here: --on sim" in printed.err
+
+
+@pytest.mark.parametrize(
+    ("words", "is_hinted"),
+    [
+        ("--duration 5m", True),
+        ("--duration 30", True),
+        ("--duration 10 --faults none", True),
+        ("--duration 10", False),
+        ("--duration 5m --time-limit 1h", False),
+        ("--time-limit 1", False),
+    ],
+)
+def test_a_duration_that_cannot_be_a_faults_gets_a_hint(words: str, is_hinted: bool, capsys: Output) -> None:
+    assert main(["run", *words.split(), "--dry"]) == 0
+    hint = capsys.readouterr().err
+    assert ("--duration is the length of one fault" in hint and "--time-limit" in hint) == is_hinted
+
+
+@pytest.mark.parametrize("system", registry.names("systems"))
+def test_the_help_is_short_and_states_the_defaults_that_a_dry_run_prints(system: str, capsys: Output) -> None:
+    short = help_of(capsys, f"{system} --help")
+    lines = short.splitlines()
+    assert len(lines) <= 54 and max(map(len, lines)) <= 80
+    assert lines[2] == "examples:"
+    assert "\n  --server CMD " in short and "\n  --client CMD " in short
+
+    plan = dry(capsys, "own --server s --client c --faults kill" if system == "own" else system)
+    fields = {
+        "--system": "system", "--on": "on", "--nodes": "nodes", "--workload": "workload", "--target": "target",
+        "--time-limit": "time_limit_s", "--concurrency": "concurrency", "--rate": "rate", "--interval": "interval_s",
+        "--duration": "duration_s", "--op-timeout": "op_timeout_s", "--quiet-period": "quiet_s",
+        "--check-budget": "check_budget_s", "--partition": "partition",
+    }  # fmt: skip
+    true = {option: format_value(plan[field]) for option, field in fields.items()}
+    true["--nemesis"] = "partition,kill" if system == "own" else format_value(tuple(plan["nemesis"]))
+    for name, value in plan["options"].items():
+        if value != "" and name not in ("server", "client"):
+            true[f"--{name.replace('_', '-')}"] = str(value).lower() if isinstance(value, bool) else str(value)
+    everything = stated_defaults(help_of(capsys, f"{system} --help-all"))
+    assert {option: everything[option] for option in true} == true
+    common = stated_defaults(short)
+    assert common.items() <= everything.items()
+    assert common.keys() >= {"--on", "--nodes", "--workload", "--nemesis", "--time-limit"}
+
+
+def test_the_help_of_etcd_has_its_own_defaults_and_options(capsys: Output) -> None:
+    stated = stated_defaults(help_of(capsys, "etcd --help"))
+    assert (stated["--on"], stated["--nodes"], stated["--read"]) == ("docker", "3", "linearizable")
+    assert "--replication" not in stated

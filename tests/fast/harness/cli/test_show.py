@@ -1,0 +1,74 @@
+"""`splitbrain show` without a terminal, and the commands that default to the latest run."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+
+from splitbrain.harness.cli import main
+
+Output = pytest.CaptureFixture[str]
+SHORT = ["--nodes", "3", "--time-limit", "0.3", "--quiet-period", "0", "--faults", "none", "--json"]
+
+
+@pytest.fixture(autouse=True)
+def empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("SPLITBRAIN_STORE", raising=False)
+    monkeypatch.setenv("CI", "true")  # no browser
+
+
+def make_run(capsys: Output, seed: int, *words: str) -> Path:
+    assert main(["run", *SHORT, "--seed", str(seed), *words]) == 0
+    return Path(json.loads(capsys.readouterr().out)["run"])
+
+
+def output_of(capsys: Output, *words: str) -> str:
+    assert main(words) == 0
+    return capsys.readouterr().out
+
+
+@pytest.mark.parametrize("command", ["show", "show --web", "replay", "shrink"])
+def test_without_any_run_a_command_says_what_to_do(command: str, capsys: Output) -> None:
+    assert main(command.split()) == 254
+    assert "There is no run in store yet. Make one with `splitbrain run`" in capsys.readouterr().err
+
+
+def test_show_and_replay_take_the_latest_run(capsys: Output) -> None:
+    first = make_run(capsys, 1)
+    second = make_run(capsys, 2)
+    assert "seed 2 " in output_of(capsys, "show")
+    assert "seed 1 " in output_of(capsys, "show", str(first))
+    assert output_of(capsys, "replay") == output_of(capsys, "replay", str(second))
+    assert output_of(capsys, "replay") != output_of(capsys, "replay", str(first))
+
+
+def test_the_latest_run_is_found_without_its_link(capsys: Output) -> None:
+    run = make_run(capsys, 1, "--store", "other")
+    Path("other/latest").unlink()
+    assert output_of(capsys, "show", "--web", "--store", "other") == f"{run.resolve() / 'report.html'}\n"
+
+
+def test_each_format_prints_its_own_kind_of_text(capsys: Output) -> None:
+    run = make_run(capsys, 1)
+    assert output_of(capsys, "show") == output_of(capsys, "show", "--format", "terminal")
+    assert len(output_of(capsys, "show", "--format", "details")) > len(output_of(capsys, "show"))
+    assert output_of(capsys, "show", "--format", "markdown").startswith("#")
+    assert ElementTree.fromstring(output_of(capsys, "show", "--format", "junit")).tag.startswith("testsuite")
+    assert json.loads(output_of(capsys, "show", "--format", "json"))["outcome"] == "valid"
+    (run / "junit.xml").unlink()
+    output_of(capsys, "show", "--format", "files")
+    assert (run / "junit.xml").is_file()
+
+
+def test_a_store_is_shown_as_the_list_of_its_runs_or_as_its_page(capsys: Output) -> None:
+    run = make_run(capsys, 1)
+    listed = output_of(capsys, "show", "store")
+    assert listed.split()[:2] == [str(run), "valid"]
+    assert listed == output_of(capsys, "runs", "list") == output_of(capsys, "runs")
+    assert output_of(capsys, "show", "store", "--web") == "store/index.html\n"
+    assert run.name in Path("store/index.html").read_text()
+    assert main(["show", "store", "--format", "junit"]) == 254

@@ -1,0 +1,136 @@
+"""`splitbrain run ./my_store.py`: a system in a file, and when that file is executed."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import shutil
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.base import system_files
+from splitbrain.harness.cli import main
+from tests.support import ROOT
+
+Output = pytest.CaptureFixture[str]
+SHORT = ["--time-limit", "0.3", "--quiet-period", "0", "--faults", "none", "--seed", "1"]
+HONEST = """from pathlib import Path
+
+from store_beside_it import MyStore
+
+Path(__file__).with_name("executed").touch()
+SYSTEM = MyStore(honest=True)
+"""
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """The current folder, with mine/honest.py, which imports a module beside it."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("SPLITBRAIN_STORE", raising=False)
+    monkeypatch.setenv("CI", "true")  # no browser
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    begin_session(monkeypatch, "me")
+    Path("mine").mkdir()
+    shutil.copy(ROOT / "examples/my_store/my_store.py", "mine/store_beside_it.py")
+    Path("mine/honest.py").write_text(HONEST)
+    yield tmp_path
+    sys.modules.pop("store_beside_it", None)
+
+
+def begin_session(monkeypatch: pytest.MonkeyPatch, user: str) -> None:
+    """Forget all that a new process of this user would not know."""
+    monkeypatch.setenv("XDG_STATE_HOME", str(Path.cwd() / user))
+    monkeypatch.setenv(system_files.VARIABLE, "")
+    monkeypatch.setattr(system_files, "_loaded", {})
+    Path("mine/executed").unlink(missing_ok=True)
+
+
+def make_run(capsys: Output, *words: str) -> dict:
+    assert main(["run", *words, *SHORT, "--json"]) == 0, capsys.readouterr()
+    return json.loads(capsys.readouterr().out)
+
+
+def test_a_file_runs_and_later_commands_find_it_from_another_folder(
+    folder: Path, capsys: Output, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    result = make_run(capsys, "./mine/honest.py")
+    run = Path(result["run"]).resolve()
+    assert run.parent == folder / "store" / "honest-register"
+    assert result["title"] == "honest / register on sim"
+
+    begin_session(monkeypatch, "me")
+    monkeypatch.chdir(folder / "store")
+    for command in ("replay", "show", "check"):
+        assert main([command, str(run)]) == 0
+        assert capsys.readouterr().err == ""
+    assert main([*shlex.split(result["command"])[1:], "--dry"]) == 0
+    assert json.loads(capsys.readouterr().out) == result["plan"]
+
+
+def test_the_file_of_someone_elses_run_is_not_executed_until_the_user_runs_it(
+    capsys: Output, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run = make_run(capsys, "mine/honest.py")["run"]
+    assert Path("mine/executed").exists()
+
+    begin_session(monkeypatch, "someone-else")
+    for words in (f"show {run}", f"check {run}"):
+        assert main(words.split()) == 0
+        assert "you have never run it here" in capsys.readouterr().err
+    for words in ("show --format files", "show store --web", "runs index --again", f"runs compare {run} {run}"):
+        assert main(words.split()) == 0
+    for words in ("replay", "shrink", f"run {run}/plan.json --dry", f"run {run}/plan.json --help"):
+        assert main(words.split()) == 254
+        assert "honest.py --dry` allows it" in capsys.readouterr().err
+    assert not Path("mine/executed").exists()
+
+    assert main(["run", "mine/honest.py", "--dry"]) == 0
+    assert main(["replay"]) == 0
+
+
+def test_a_plan_names_a_file_beside_itself(capsys: Output) -> None:
+    Path("mine/plan.toml").write_text('system = "honest.py"\n')
+    assert make_run(capsys, "mine/plan.toml")["plan"]["system"] == str(Path("mine/honest.py").resolve())
+
+
+def test_the_only_class_of_a_file_is_its_system(capsys: Output) -> None:
+    Path("mine/other.py").write_text("from .store_beside_it import MyStore\nclass Other(MyStore):\n    nodes = 4\n")
+    assert main(["run", "mine/other.py", "--dry"]) == 0
+    assert json.loads(capsys.readouterr().out)["nodes"] == 4
+
+
+CLASSES = "from store_beside_it import MyStore\nfrom splitbrain.harness.products import Option\nclass A(MyStore):\n"
+
+
+@pytest.mark.parametrize(
+    ("source", "sentence"),
+    [
+        ("x = 1\ny = (\n", "bad.py, line 2: SyntaxError: '(' was never closed."),
+        ("x = 1\n\nimport nowhere\n", "bad.py, line 3: ModuleNotFoundError: No module named 'nowhere'."),
+        ("import json\njson.loads('')\n", "bad.py, line 2: JSONDecodeError: Expecting value"),
+        ("import sys\nsys.exit(0)\n", "bad.py, line 2: SystemExit: 0."),
+        ("import broken_beside_it\n", "broken_beside_it.py, line 1: ZeroDivisionError: division by zero."),
+        ("x = 1\n", "bad.py defines no system."),
+        ("SYSTEM = 'etcd'\n", "SYSTEM must be an instance of a subclass of System, not str."),
+        (CLASSES + "    pass\nclass B(A):\n    pass\n", "defines several systems (A, B)."),
+        (CLASSES + "    def check_plan(self, plan):\n        plan.nodse\n", "bad.py, line 5: AttributeError: "),
+        (CLASSES + "    options = (Option('rate', 1, ''),)\n", "The option --rate of bad is taken"),
+    ],
+)
+def test_a_mistake_in_the_file_gets_one_sentence(source: str, sentence: str, capsys: Output) -> None:
+    Path("mine/bad.py").write_text(source)
+    Path("mine/broken_beside_it.py").write_text("1 / 0\n")
+    assert main(["run", "mine/bad.py"]) == 254
+    (complaint,) = capsys.readouterr().err.splitlines()
+    assert sentence in complaint
+
+
+def test_init_prints_a_command_that_loads_the_file_that_it_wrote(capsys: Output) -> None:
+    assert main(["init", "my-db"]) == 0
+    (command,) = [line for line in capsys.readouterr().out.splitlines() if line.startswith("  splitbrain run ")]
+    assert main([*shlex.split(command)[1:], "--help"]) == 0
+    assert "options of my_db_system:\n  --read primary|replica" in capsys.readouterr().out

@@ -1,0 +1,61 @@
+"""No document, message, page or workflow names a command that does not exist."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+import pytest
+
+from splitbrain.harness import cli
+from splitbrain.harness.cli import demo, runs
+from tests.support import ROOT
+
+FOLDERS = (
+    ".ci", ".github", ".gitlab", "benchmarks", "checkers", "docs", "examples", "harness", "reports",
+    "system_under_test", "workloads",
+)  # fmt: skip
+SUFFIXES = ("", ".py", ".md", ".toml", ".yml", ".js", ".html", ".txt", ".sh", ".json")
+# Where "splitbrain" is certainly a command, and not the subject of a sentence.
+TYPED = re.compile(r"""(?:`|\$ |<code>|bin/|\$\(BIN\)/)splitbrain ([a-z][a-z-]*)(?: ([a-z][a-z-]*))?""")
+IN_A_LIST = re.compile(r'\["splitbrain", "([a-z][a-z-]*)"(?:, "([a-z][a-z-]*)")?')
+IN_A_WORKFLOW = re.compile(r"(?:  arguments|SPLITBRAIN_ARGUMENTS):(?: >-\n)? +([a-z][a-z-]*)(?![\w:])(?: ([a-z]+))?")
+# Anywhere else, only the words that look like commands are certain to be mistakes.
+REPLACED = re.compile(rf"\bsplitbrain ({'|'.join(cli.SUCCESSORS)}|list runs)(?![\w-])")
+
+
+def find_wrong_commands(text: str) -> Iterator[str]:
+    yield from (match[1] for match in REPLACED.finditer(text))
+    for pattern in (TYPED, IN_A_LIST, IN_A_WORKFLOW):
+        for command, second in pattern.findall(text):
+            inner = {"runs": runs.COMMANDS, "demo": demo.COMMANDS}.get(command)
+            if command not in cli.COMMANDS:
+                yield command
+            elif inner and second and second not in inner:
+                yield f"{command} {second}"
+
+
+def test_every_command_that_is_named_exists() -> None:
+    files = [*ROOT.glob("*.md"), ROOT / "Makefile", *(file for top in FOLDERS for file in (ROOT / top).rglob("*"))]
+    wrong = {}
+    for file in files:
+        if file.suffix in SUFFIXES and file.is_file():
+            text = file.read_text(encoding="utf-8", errors="replace")
+            if "splitbrain" in text and (commands := set(find_wrong_commands(text))):
+                wrong[str(file.relative_to(ROOT))] = commands
+    assert not wrong
+
+
+@pytest.mark.parametrize(
+    ("text", "wrong"),
+    [
+        ("Use `splitbrain frobnicate`.", {"frobnicate"}),
+        ("$ splitbrain runs merge a b", {"runs merge"}),
+        ('f"splitbrain open {path}"', {"open"}),
+        ('["splitbrain", "known", name]', {"known"}),
+        ("  arguments: >-\n    explore --seeds 5", {"explore"}),
+        ("splitbrain needs Python; `splitbrain demo bugs --list` and `splitbrain run etcd` work.", set()),
+    ],
+)
+def test_a_command_that_does_not_exist_is_caught(text: str, wrong: set[str]) -> None:
+    assert set(find_wrong_commands(text)) == wrong
