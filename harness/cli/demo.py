@@ -15,8 +15,8 @@ from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 
 COMMANDS: Final = {
-    "anomalies": "reproduce published anomalies of real products, on Docker",
-    "bugs": "find the bugs that are planted in the built-in store",
+    "anomalies": "reproduce published anomalies, on Docker",
+    "bugs": "find the bugs planted in the built-in store",
 }
 FAULTS: Final = "--on sim --nemesis partition --target leader --time-limit 30 --seed 11"
 RUNS: Final[tuple[tuple[str, Outcome, str], ...]] = (

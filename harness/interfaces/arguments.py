@@ -36,6 +36,20 @@ class Choices:
         return iter(self._find())
 
 
+class _Formatter(argparse.RawDescriptionHelpFormatter):
+    """Wraps a paragraph that is written as one line, keeps the lines of examples, and splits no word at a hyphen."""
+
+    def _fill_text(self, text: str, width: int, indent: str) -> str:
+        if "\n" in text:
+            return super()._fill_text(text, width, indent)
+        return "\n".join(indent + line for line in self._split_lines(text, width - len(indent)))
+
+    def _split_lines(self, text: str, width: int) -> list[str]:
+        import textwrap
+
+        return textwrap.wrap(text, width, break_on_hyphens=False)
+
+
 class Parser(argparse.ArgumentParser):
     """Raises UsageError instead of exiting.
 
@@ -44,7 +58,7 @@ class Parser(argparse.ArgumentParser):
     """
 
     def __init__(self, **settings: Any) -> None:
-        settings.setdefault("formatter_class", argparse.RawDescriptionHelpFormatter)
+        settings.setdefault("formatter_class", _Formatter)
         super().__init__(allow_abbrev=False, **settings)
         self.advise: Callable[[str], str] = lambda _flag: ""
 

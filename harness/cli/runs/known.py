@@ -17,7 +17,7 @@ def build_parser() -> Parser:
     parser = Parser(
         prog="splitbrain runs known",
         description="List the findings of a store, or mark one as known.",
-        epilog="example:\n  splitbrain runs known 3f2a91c0 'Accepted until 2.0.' --link https://example.org/17\n",
+        epilog="example:\n  splitbrain runs known 3f2a91c0 'Until 2.0.' --link https://example.org/17\n",
     )
     parser.add_argument("finding", nargs="?", help="its eight digits, as the list and the pages show them")
     parser.add_argument("reason", nargs="?", help="why it is known")

@@ -11,6 +11,7 @@ import pytest
 import yaml
 
 from tests.support import ROOT
+from tests.support.any_machine import pretend_docker_works
 
 WORKFLOWS = sorted((ROOT / ".github" / "workflows").glob("*.yml"))
 ACTIONS = sorted((ROOT / ".github" / "actions").glob("*/action.yml"))
@@ -98,10 +99,15 @@ def test_the_nightly_run_has_cases_on_both_environments() -> None:
 @pytest.mark.parametrize("replication", MATRIX["replication"])
 @pytest.mark.parametrize("environment", MATRIX["environment"])
 def test_a_nightly_case_is_a_plan(
-    environment: str, replication: str, case: dict[str, Any], capsys: pytest.CaptureFixture[str]
+    environment: str,
+    replication: str,
+    case: dict[str, Any],
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     from splitbrain.harness.cli import main
 
+    pretend_docker_works(monkeypatch)
     assert main(["run", "--dry", "--on", environment, "--replication", replication, *shlex.split(case["flags"])]) == 0
     assert f'"replication": "{replication}"' in capsys.readouterr().out
     assert set(case["accept"][replication].split()) <= {"0", "1"}, "only a definite outcome can be what was promised"

@@ -15,6 +15,7 @@ from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.cli import main, planning, run, subject
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.runs.command import format_value, repeat_command
+from tests.support.any_machine import pretend_docker_works
 
 Output = pytest.CaptureFixture[str]
 
@@ -24,8 +25,7 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """An empty folder, on a machine whose Docker engine answers and which needs no namespace."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("COLUMNS", "80")
-    monkeypatch.setattr(DockerEnvironment, "preflight", lambda _self: None)
-    monkeypatch.setattr(DockerEnvironment, "lacking", lambda _self, _options: {})
+    pretend_docker_works(monkeypatch)
     monkeypatch.setattr(run, "enter_namespace", lambda _on: None)
 
 
