@@ -36,7 +36,7 @@ def is_file(system: str) -> bool:
 def short_name(system: str) -> str:
     """A plan's `system` as it appears in titles and in the names of folders.
 
-    >>> short_name("/home/me/my_store.py"), short_name("etcd@3.5")
+    >>> short_name("/project/my_store.py"), short_name("etcd@3.5")
     ('my_store', 'etcd@3.5')
     """
     return Path(system).stem if is_file(system) else system

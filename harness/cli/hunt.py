@@ -151,7 +151,7 @@ def _parse_seeds(text: str) -> tuple[int, int]:
 
 _EXAMPLES: Final = """examples:
   splitbrain hunt plan.toml --seeds 0..999 --jobs 4
-  splitbrain hunt --bug no-fencing --nodes 3 --time-limit 3 --seeds 0..99 --first
+  splitbrain hunt --bug no-fencing --nodes 3 --time-limit 3 --first
   splitbrain hunt --nodes 3 --time-limit 1 --nemesis kill,power --single-faults
   splitbrain hunt --bugs all --seeds 1..96 --jobs 2
 """

@@ -121,7 +121,7 @@ def _refuse_other_than_scenario(word: str) -> None:
         raise UsageError(f"{word}: the name of a plan file ends in {' or '.join(PLAN_SUFFIXES)}.")
     if os.path.isfile(path / "plan.json"):  # noqa: PTH113 - Path raises for a name that is too long
         raise UsageError(f"{word} is a run directory: `splitbrain run {path / 'plan.json'}` runs its plan again.")
-    if os.path.isdir(word or "/nowhere"):  # noqa: PTH112
+    if os.path.isdir(word):  # noqa: PTH112 - as above
         example = min(path.glob("*.py"), default=path / "FILE")
         raise UsageError(f"{word} is a folder: name a file in it, such as {example}.")
     if os.access(word, os.X_OK):

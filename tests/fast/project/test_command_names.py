@@ -19,7 +19,7 @@ SUFFIXES = ("", ".py", ".md", ".toml", ".yml", ".js", ".html", ".txt", ".sh", ".
 # Where "splitbrain" is certainly a command, and not the subject of a sentence.
 TYPED = re.compile(r"""(?:`|\$ |<code>|bin/|\$\(BIN\)/)splitbrain ([a-z][a-z-]*)(?: ([a-z][a-z-]*))?""")
 IN_A_LIST = re.compile(r'\["splitbrain", "([a-z][a-z-]*)"(?:, "([a-z][a-z-]*)")?')
-IN_A_WORKFLOW = re.compile(r"(?:  arguments|SPLITBRAIN_ARGUMENTS):(?: >-\n)? +([a-z][a-z-]*)(?![\w:])(?: ([a-z]+))?")
+IN_A_WORKFLOW = re.compile(r"(?: {6}arguments|SPLITBRAIN_ARGUMENTS):(?: >-\n)? +([a-z][a-z-]*)(?![\w:])(?: ([a-z]+))?")
 # Anywhere else, only the words that look like commands are certain to be mistakes.
 REPLACED = re.compile(rf"\bsplitbrain ({'|'.join(cli.SUCCESSORS)}|list runs)(?![\w-])")
 
@@ -53,7 +53,7 @@ def test_every_command_that_is_named_exists() -> None:
         ("$ splitbrain runs merge a b", {"runs merge"}),
         ('f"splitbrain open {path}"', {"open"}),
         ('["splitbrain", "known", name]', {"known"}),
-        ("  arguments: >-\n    explore --seeds 5", {"explore"}),
+        ("      arguments: >-\n    explore --seeds 5", {"explore"}),
         ("splitbrain needs Python; `splitbrain demo bugs --list` and `splitbrain run etcd` work.", set()),
     ],
 )

@@ -14,6 +14,7 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.cli import main, planning, run, subject
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
+from splitbrain.harness.environments.local.environment import LocalEnvironment
 from splitbrain.harness.runs.command import format_value, repeat_command
 from tests.support.any_machine import pretend_docker_works
 
@@ -26,6 +27,7 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("COLUMNS", "80")
     pretend_docker_works(monkeypatch)
+    monkeypatch.setattr(LocalEnvironment, "lacking", lambda _self, _options: {})
     monkeypatch.setattr(run, "enter_namespace", lambda _on: None)
 
 

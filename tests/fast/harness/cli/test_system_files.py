@@ -67,7 +67,7 @@ def test_a_file_runs_and_later_commands_find_it_from_another_folder(
     for command in ("replay", "show", "check"):
         assert main([command, str(run)]) == 0
         assert capsys.readouterr().err == ""
-    assert main([*shlex.split(result["command"])[1:], "--dry"]) == 0
+    assert main([*shlex.split(result["repeat"])[1:], "--dry"]) == 0
     assert json.loads(capsys.readouterr().out) == result["plan"]
 
 

@@ -52,7 +52,7 @@ def test_a_plan_file_can_be_anywhere_among_the_arguments(tmp_path):
 
 
 def test_a_plan_file_of_another_name_is_refused_not_ignored(tmp_path):
-    with pytest.raises(PlanError, match=r"plan\.yaml: the name of a plan file ends in \.toml or \.json"):
+    with pytest.raises(UsageError, match=r"plan\.yaml: the name of a plan file ends in \.toml or \.json"):
         plan_of(str(tmp_path / "plan.yaml"), "--seed", "1")
 
 
@@ -128,7 +128,7 @@ def test_a_plan_file_with_a_mistake_is_refused_in_one_sentence(tmp_path, toml, c
         (["--rate", "nan"], "above 0, not 'nan'"),
         (["--replication", "asink"], "cannot be 'asink'. Did you mean 'async'"),
         (["--fencing", "perhaps"], "must be true or false, not 'perhaps'"),
-        (["nowhere.toml"], "nowhere.toml: the plan cannot be read: No such file"),
+        (["nowhere.toml"], "There is no file 'nowhere.toml'"),
     ],
 )
 def test_wrong_arguments_are_refused_in_one_sentence(argv, complaint):
