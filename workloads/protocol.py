@@ -23,7 +23,13 @@ class Streamed(Protocol):
 
 
 class Workload(Protocol):
-    """A way to use the system, together with the promises that it tests."""
+    """A way to use the system, together with the promises that it tests.
+
+    Two attributes are optional, and false by default:
+
+    - `sets_pace`: its generator keeps to the plan's rate by itself.
+    - `reads_ranges`: its transactions read ranges of keys, so the system must support that.
+    """
 
     @property
     def name(self) -> str:

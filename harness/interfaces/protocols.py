@@ -361,6 +361,12 @@ class Traced(Protocol):
     def digest(self) -> str:
         """Return a hash of everything that has happened so far, in order."""
 
+    def streams(self) -> Streams:
+        """Return the random streams of the latest event loop. All code in the run must draw from them."""
+
+    def note(self, op: Op) -> None:
+        """Add this event of the history to the digest."""
+
 
 @runtime_checkable
 class ConfiguresWorld(Protocol):
@@ -368,17 +374,6 @@ class ConfiguresWorld(Protocol):
 
     def configure(self, fields: Mapping[str, Any]) -> None:
         """Apply a plan's `world` to all later event loops. Raises PlanError for an unknown field."""
-
-
-@runtime_checkable
-class Taped(Protocol):
-    """An environment whose random choices can be recorded and replayed, and whose digest covers the history."""
-
-    def streams(self) -> Streams:
-        """Return the random streams of the latest event loop. All code in the run must draw from them."""
-
-    def note(self, op: Op) -> None:
-        """Add this event of the history to the digest."""
 
 
 # ── systems under test ───────────────────────────────────────────────────────────────────────────────────────────────

@@ -7,8 +7,8 @@ a fault be removed from a run without reshuffling the rest.
     >>> Streams(7).stream("network").random() == Streams(7).stream("network").random()
     True
 
-Draws can be recorded on a tape and replayed (`tape.py`), or be keyed by time (`moments.py`). Both modules are imported
-on demand: this file is also copied into containers, where it may use only the standard library.
+Draws can be keyed by time, for the shrinker (`moments.py`). That module is imported on demand: this file is also copied
+into containers, where it may use only the standard library.
 """
 
 from __future__ import annotations
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from splitbrain.harness.randomness.moments import Draws, Memory
-    from splitbrain.harness.randomness.tape import Deck, Tape
 
 __all__ = ["Random", "Streams"]
 
@@ -34,21 +33,14 @@ class Streams:
 
     Attributes:
         seed: The seed from which all streams are derived.
-        taped: Whether draws are replayed from a tape or recorded on one.
     """
 
-    def __init__(self, seed: int, tape: Tape | None = None, *, record: bool = False) -> None:
+    def __init__(self, seed: int) -> None:
         self.seed = seed
-        self.taped = record or tape is not None
         self._streams: dict[str, Random] = {}
         self._salt = ""
-        self._deck: Deck | None = None
         self._now_ns: Callable[[], int] | None = None
         self._remembered: Memory | None = None
-        if self.taped:
-            from splitbrain.harness.randomness.tape import Deck
-
-            self._deck = Deck(tape)
 
     def by_moment(self, now_ns: Callable[[], int], remembered: Memory) -> None:
         """Make new streams key their draws by time, and replay `remembered`."""
@@ -71,8 +63,7 @@ class Streams:
         if self._remembered is not None:
             name = _strip_number(name)
         if name not in self._streams:
-            source = self._new_source(name)
-            self._streams[name] = source if self._deck is None else self._deck.random(name, source)
+            self._streams[name] = self._new_source(name)
         return self._streams[name]
 
     def _new_source(self, name: str) -> Random:
@@ -85,17 +76,8 @@ class Streams:
             return InTurnRandom(seed, self._now_ns)
         return MomentRandom(seed, self._now_ns, self._remembered.get(name, {}))
 
-    def recorded(self) -> Tape:
-        """The tape of all draws so far; raises ValueError if the streams do not record."""
-        if self._deck is None:
-            raise ValueError("These streams do not record; make them with record=True.")
-        return self._deck.recorded()
-
     def reseed(self, salt: str) -> None:
-        """Switch all streams to new seeds, to explore a different continuation of the same run.
-
-        Recorded draws are kept, so a tape still replays the whole run.
-        """
+        """Switch all streams to new seeds, to explore a different continuation of the same run."""
         self._salt = f"/{salt}"
         for name, stream in self._streams.items():
             stream.seed(self._seed_of(name))

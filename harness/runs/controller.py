@@ -21,7 +21,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -38,14 +38,13 @@ from splitbrain.harness.generator import Generator, clients, nemesis, phases, st
 from splitbrain.harness.generator import any_ as either
 from splitbrain.harness.generator.steering import HurriedFaults, PausableClients, Steering
 from splitbrain.harness.history.answers import AnswerCheck
-from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.holders import Holders
 from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL, STOPPED, Op
 from splitbrain.harness.history.recorder import Recorder
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.interfaces.product_protocol import HasOldData
-from splitbrain.harness.interfaces.protocols import Client, Cluster, Taped, Traced
+from splitbrain.harness.interfaces.protocols import Client, Cluster, Traced
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault
@@ -55,6 +54,9 @@ from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.harness.runs.observer import Observer, find_steering
 from splitbrain.harness.runs.scenario.language import Scenario
 from splitbrain.harness.runs.scenario.play import Playback, Player
+
+if TYPE_CHECKING:
+    from splitbrain.workloads.protocol import Workload
 
 DEADLINES_S: Final = {
     "provision": 900.0,
@@ -69,33 +71,13 @@ STATES_S: Final = 30.0
 """Deadline for asking every node whether its server runs."""
 
 
-class Load(Protocol):
-    """The part of a workload that the controller uses."""
-
-    def header(self, plan: Plan) -> Header:
-        """What the operations mean."""
-
-    def generator(self, plan: Plan) -> Generator:
-        """Client operations of the main phase. The controller adds time limit and rate, but see `SetsPace`."""
-
-    def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Client operations after the last fault was lifted."""
-
-
-@runtime_checkable
-class SetsPace(Protocol):
-    """A workload whose generator keeps to the plan's rate by itself."""
-
-    sets_pace: bool
-
-
 @dataclass
 class Controller:
     """Drives one run.
 
     Attributes:
         run: The directory to write to.
-        plan, environment, system, load: What to run, and where.
+        plan, environment, system, workload: What to run, and where.
         observers: Follow the run.
         watch: Called with every event of the main phase. If it returns a violation's description, the phase ends.
         scenario: Supplies the main phase instead of the workload; `playback` says what happened at its steps.
@@ -112,7 +94,7 @@ class Controller:
     plan: Plan
     environment: Environment
     system: System
-    load: Load
+    workload: Workload
     observers: Sequence[Observer] = ()
     watch: Callable[[Op], str | None] | None = None
     scenario: Scenario | None = None
@@ -162,7 +144,7 @@ class Controller:
                 self.run.log("abandoned", reason="asked to end at once")
 
     async def _run(self, stop: asyncio.Event) -> None:
-        streams = self.environment.streams() if isinstance(self.environment, Taped) else Streams(self.plan.seed)
+        streams = self.environment.streams() if isinstance(self.environment, Traced) else Streams(self.plan.seed)
         self._enter("provision")
         cluster_context = self.environment.cluster(self.system, self.plan.node_names(), self.settings, self.run.run_id)
         async with _enter_with_deadlines(
@@ -188,10 +170,12 @@ class Controller:
         fault_nemesis = FaultNemesis(self.plan, faults, cluster, situation_of(self.system, cluster), holders.node)
         triggered = any(fault.after is not None for fault in faults)
         leader = await self.system.leader(cluster) if triggered else None
-        self.recorder = recorder = Recorder(self.run.history_path, self.load.header(self.plan), self.environment.now_ns)
+        self.recorder = recorder = Recorder(
+            self.run.history_path, self.workload.header(self.plan), self.environment.now_ns
+        )
         recorder.listeners += [observer.on_event for observer in self.observers]
         recorder.listeners.append(holders.event)
-        if isinstance(self.environment, Taped):
+        if isinstance(self.environment, Traced):
             recorder.listeners.append(self.environment.note)
         if self.watch is not None:
             recorder.listeners.append(lambda op: self._look_for_violation(op, stop))
@@ -260,7 +244,7 @@ class Controller:
         plan = self.plan
         slack_s = plan.op_timeout_s + 120.0
         async with self._main(2 * plan.time_limit_s + slack_s, stop), triggers as watch:
-            await interpreter.run(_main_phase(plan, self.load, faults, find_steering(self.observers)), stop=stop)
+            await interpreter.run(_main_phase(plan, self.workload, faults, find_steering(self.observers)), stop=stop)
         self._enter("heal")
         async with _deadline("heal", DEADLINES_S["heal"]):
             if watch is not None and (overdue := fault_nemesis.overdue_ops(watch.struck)):
@@ -304,7 +288,7 @@ class Controller:
             if plan.operations is not None:
                 reads = final_script(plan.operations, plan.concurrency)
             else:
-                reads = self.load.final_reads(plan, recorder.events)
+                reads = self.workload.final_reads(plan, recorder.events)
             await interpreter.run(clients(reads))
         return final_index
 
@@ -350,7 +334,7 @@ class Controller:
             cluster=cluster,
             recorder=recorder,
             open_client=partial(self._open_client, cluster, streams),
-            answers=AnswerCheck(self.load.header(self.plan)),
+            answers=AnswerCheck(self.workload.header(self.plan)),
             playback=self.playback,
         )
 
@@ -367,7 +351,7 @@ class Controller:
             nemesis=fault_nemesis,
             random=streams.stream("generator"),
             op_timeout_s=self.plan.op_timeout_s,
-            answers=AnswerCheck(self.load.header(self.plan)),
+            answers=AnswerCheck(self.workload.header(self.plan)),
         )
 
     async def _collect_logs(self, cluster: Cluster) -> None:
@@ -410,13 +394,13 @@ def _home(cluster: Cluster, worker: int) -> str:
     return cluster.nodes[worker % len(cluster.nodes)]
 
 
-def _main_phase(plan: Plan, load: Load, faults: Sequence[PlannedFault], steering: Steering | None) -> Generator:
+def _main_phase(plan: Plan, workload: Workload, faults: Sequence[PlannedFault], steering: Steering | None) -> Generator:
     """Build the generator of the main phase: client operations and faults side by side, until the time limit."""
     if plan.operations is not None:
         work = main_script(plan.operations, plan.concurrency)
     else:
-        work = load.generator(plan)
-        if not isinstance(load, SetsPace):
+        work = workload.generator(plan)
+        if not getattr(workload, "sets_pace", False):
             work = stagger(1.0 / plan.rate, work)
     script: Generator = FaultScript.of(faults, plan.combine) if faults else None
     if steering is not None:

@@ -85,7 +85,7 @@ def execute(
         plan=test.plan,
         environment=environment,
         system=test.system,
-        load=test.workload,
+        workload=test.workload,
         observers=observers,
         watch=_build_watch(test),
         scenario=test.scenario,
@@ -103,7 +103,7 @@ def execute(
         finished = replace(
             finished, exact=controller.exact, playback=controller.playback, started_ns=controller.started_ns
         )
-        if isinstance(environment, SimEnvironment) and finished.history is not None:
+        if isinstance(environment, SimEnvironment) and run.history_path.exists():
             finished = _add_simulation(finished, environment)
     if failure is not None and test.environment.is_simulated:
         with discard_quietly():

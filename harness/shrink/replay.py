@@ -50,7 +50,7 @@ def replay(run: Run, trace_form: str | None = None) -> tuple[dict[str, Any], byt
     test = resolve_simulated(run)
     with scratch_folder() as folder:
         again = execute(test, folder, record="everything" if trace_form else "nothing")
-        if again.history is None:
+        if not again.history_digest or (trace_form and again.history is None):
             raise SplitbrainError(f"{run.path}: the replay failed: {again.result.reason}")
         verdict = without_certificates(again.result).to_json()
         digests = {

@@ -29,7 +29,6 @@ from splitbrain.harness.environments.disk import checked_path
 from splitbrain.harness.environments.simulation.file import PIECE_SURVIVES, File, lost_of
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.harness.randomness.streams import Random
-from splitbrain.harness.randomness.tape import happens
 
 CAPACITY_BYTES: Final = 1 << 30
 NameChange = tuple[tuple[str, File | None], ...]
@@ -159,8 +158,8 @@ class SimDisk:
     def _surviving_names(self) -> Sequence[NameChange]:
         pending = self._pending_names
         if self._world.names == "subset":
-            return [change for change in pending if not happens(self._random, "lost name", 1 - PIECE_SURVIVES)]
-        return pending[: len(pending) - lost_of(self._random, "lost names", len(pending))]
+            return [change for change in pending if self._random.random() >= 1 - PIECE_SURVIVES]
+        return pending[: len(pending) - lost_of(self._random, len(pending))]
 
     def _commit_names(self, changes: Iterable[NameChange]) -> None:
         for change in changes:

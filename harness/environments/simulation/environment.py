@@ -30,17 +30,14 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Cluster, Option, Simulated, capabilities
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.randomness.streams import Streams
-from splitbrain.harness.randomness.tape import Tape
 
 
 class SimEnvironment:
-    """Implements `harness.interfaces.protocols.Environment`, `Traced`, `Taped` and `ConfiguresWorld`.
+    """Implements `harness.interfaces.protocols.Environment`, `Traced` and `ConfiguresWorld`.
 
     Attributes (may be changed until the loop is created):
         seed: Determines all random choices.
         world: Settings for the scheduler, network, disks and clocks.
-        tape: Choices to replay instead of drawing them from the seed.
-        record_choices: Whether to record a tape, for `streams().recorded()`.
         record: Whether to list all events for `recording()`, or the kinds to list, such as MESSAGES.
     """
 
@@ -55,20 +52,16 @@ class SimEnvironment:
         seed: int,
         world: World | None = None,
         *,
-        tape: Tape | None = None,
         record: bool | frozenset[str] = False,
-        record_choices: bool = False,
     ) -> None:
         self.seed = seed
         self.world = World() if world is None else world
-        self.tape = tape
         self.record = record
-        self.record_choices = record_choices
         self._loop: SimLoop | None = None
 
     def new_event_loop(self) -> asyncio.AbstractEventLoop:
         """Create a loop whose virtual time starts at 0."""
-        streams = Streams(self.seed, self.tape, record=self.record_choices)
+        streams = Streams(self.seed)
         kinds = None if isinstance(self.record, bool) else self.record
         self._loop = SimLoop(
             streams, self.world, Recording(kinds, MESSAGES_MAX if kinds else EVENTS_MAX) if self.record else None

@@ -21,7 +21,6 @@ from collections.abc import Iterator
 from typing import Final, Literal
 
 from splitbrain.harness.randomness.streams import Random
-from splitbrain.harness.randomness.tape import decide, happens, uniform_below
 
 SECTOR_BYTES: Final = 512
 KEEPS_NOTHING: Final = 0.4
@@ -78,15 +77,15 @@ class File:
 
     def _keep_prefix(self, random: Random, model: Survivors, torn: Torn) -> int:
         pending, kept_bytes = self.pending, 0
-        kept = len(pending) - lost_of(random, "lost changes", len(pending))
+        kept = len(pending) - lost_of(random, len(pending))
         for index, (keep, data) in enumerate(pending[:kept]):
             if index == kept - 1:
                 data = data[: len(data) - self._draw_torn_bytes(random, torn, keep, len(data))]
             apply(self.synced, keep, data)
             kept_bytes += len(data)
-        if model == "ext4" and pending and happens(random, "size ahead", SIZE_GOES_AHEAD):
+        if model == "ext4" and pending and random.random() < SIZE_GOES_AHEAD:
             first = max(0, kept - 1)  # the one that may be torn, or the first that is lost
-            ahead = uniform_below(random, "size of", len(pending) - first)
+            ahead = random.randrange(len(pending) - first)
             keep, data = pending[first + ahead]
             resize(self.synced, keep + len(data))
         return kept_bytes
@@ -94,7 +93,7 @@ class File:
     @staticmethod
     def _draw_torn_bytes(random: Random, torn: Torn, start: int, size: int) -> int:
         """How many bytes of a write that begins at `start` are missing at its end."""
-        lost = lost_of(random, "torn off", size)
+        lost = lost_of(random, size)
         if torn == "byte" or lost in (0, size):
             return lost
         # Round the tear down to a sector: a write of bytes 500 to 1100 that tears at 1050 keeps those up to 1024.
@@ -103,10 +102,10 @@ class File:
     def _keep_pieces(self, random: Random, torn: Torn) -> int:
         kept_bytes = 0
         for keep, data in self.pending:
-            if not data and not happens(random, "lost truncation", 1 - PIECE_SURVIVES):
+            if not data and random.random() >= 1 - PIECE_SURVIVES:
                 del self.synced[keep:]
             for start, stop in pieces(keep, keep + len(data), torn):
-                if happens(random, "lost piece", 1 - PIECE_SURVIVES):
+                if random.random() < 1 - PIECE_SURVIVES:
                     continue
                 resize(self.synced, max(len(self.synced), stop))
                 self.synced[start:stop] = data[start - keep : stop - keep]
@@ -126,9 +125,9 @@ def pieces(start: int, end: int, torn: Torn) -> Iterator[tuple[int, int]]:
         start = stop
 
 
-def lost_of(random: Random, label: str, count: int) -> int:
-    """Draw from `random` how many of `count` unsynced items are lost at the end. `label` names the choice."""
-    return decide(random, label, count + 1, lambda source: count - _draw_survivors(count, source))
+def lost_of(random: Random, count: int) -> int:
+    """Draw from `random` how many of `count` unsynced items are lost at the end."""
+    return count - _draw_survivors(count, random)
 
 
 def _draw_survivors(count: int, random: Random) -> int:

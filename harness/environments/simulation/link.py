@@ -22,7 +22,6 @@ from typing import Final, Literal
 from splitbrain.harness.environments.simulation.world import Delay, World
 from splitbrain.harness.interfaces.protocols import LinkShape
 from splitbrain.harness.randomness.streams import Random, Streams
-from splitbrain.harness.randomness.tape import TapedRandom, happens, uniform_below
 
 MILLISECOND_NS: Final = 1_000_000
 SLOW_SHARE: Final = 0.01
@@ -118,13 +117,13 @@ class Link:
             return
         shape, world, stream = self.shape, self._world, self._losses
         leaves_ns = self._leaves_ns(now_ns, size)
-        if _any_happens(stream, "lost", world.loss, shape.loss, shape.corrupt):
+        if _any_happens(stream, world.loss, shape.loss, shape.corrupt):
             return
         late_ns = 0
-        if _any_happens(stream, "overtaken", world.reorder, shape.reorder):
-            late_ns = 1 + uniform_below(stream, "late", OVERTAKEN_NS)
+        if _any_happens(stream, world.reorder, shape.reorder):
+            late_ns = 1 + stream.randrange(OVERTAKEN_NS)
         launch(leaves_ns + self._travel_ns() + late_ns)
-        if _any_happens(stream, "doubled", world.duplicate, shape.duplicate):
+        if _any_happens(stream, world.duplicate, shape.duplicate):
             launch(leaves_ns + self._travel_ns())
 
     def _travel_ns(self) -> int:
@@ -133,7 +132,7 @@ class Link:
         if shape.jitter_ms:
             span = int(2 * shape.jitter_ms * MILLISECOND_NS) + 1
             extra_ms -= shape.jitter_ms
-            extra_ms += uniform_below(self._losses, "jitter", span) / MILLISECOND_NS
+            extra_ms += self._losses.randrange(span) / MILLISECOND_NS
         return max(0, self.delay_ns() + int(extra_ms * MILLISECOND_NS))
 
     def _leaves_ns(self, now_ns: int, size: int) -> int:
@@ -146,17 +145,17 @@ class Link:
     def _retransmissions_ns(self) -> int:
         late_ns, timeout_ns = 0, RETRANSMIT_MIN_NS
         for _ in range(LOSSES_MAX):
-            if not _any_happens(self._losses, "lost", self._world.loss, self.shape.loss, self.shape.corrupt):
+            if not _any_happens(self._losses, self._world.loss, self.shape.loss, self.shape.corrupt):
                 break
             late_ns, timeout_ns = late_ns + timeout_ns, 2 * timeout_ns
         return late_ns
 
 
-def _any_happens(stream: Random, label: str, *shares: float) -> bool:
+def _any_happens(stream: Random, *shares: float) -> bool:
     none_happens = 1.0
     for probability in shares:
         none_happens *= 1 - probability
-    return none_happens < 1 and happens(stream, label, 1 - none_happens)
+    return none_happens < 1 and stream.random() < 1 - none_happens
 
 
 def _delay_of(world: World, source: str, destination: str) -> Delay | None:
@@ -176,8 +175,6 @@ def delays(delay: Delay | None, random: Random) -> Callable[[], int]:
         extra_ns = {"uniform": _uniform, "lognormal": _lognormal, "heavy-tail": _heavy_tail}[delay.kind](
             int(delay.span_ms * MILLISECOND_NS)
         )
-    if isinstance(random, TapedRandom):
-        return lambda: shortest_ns + random.decide("delay", DELAY_MAX_NS, extra_ns)
     if delay is not None and delay.kind == "uniform":
         return _inlined_uniform(shortest_ns, int(delay.span_ms * MILLISECOND_NS), random.random)
     return lambda: shortest_ns + extra_ns(random)

@@ -24,7 +24,6 @@ from splitbrain.harness.environments.simulation.process import CURRENT, Process,
 from splitbrain.harness.environments.simulation.trouble import MachineDisk, Trouble
 from splitbrain.harness.interfaces.protocols import Disk, Machine, ProcessState
 from splitbrain.harness.randomness.streams import Random
-from splitbrain.harness.randomness.tape import decide, happens, uniform_below
 
 if TYPE_CHECKING:
     from splitbrain.harness.environments.simulation.loop import SimLoop
@@ -77,8 +76,8 @@ class SimNode:
         self.lines: list[str] = []
         world = loop.world
         stream = loop.streams.stream(f"clock/{name}")
-        drift_ppm = _draw_signed(stream, "drift", world.drift_ppm)
-        offset_ns = int(_draw_signed(stream, "offset", world.offset_ms) * 1_000_000) if world.offset_ms else 0
+        drift_ppm = _draw_signed(stream, world.drift_ppm)
+        offset_ns = int(_draw_signed(stream, world.offset_ms) * 1_000_000) if world.offset_ms else 0
         self.clock = WallClock(loop, drift_ppm, offset_ns)
         self.monotonic = MonotonicClock(loop, drift_ppm)
         self.disk = SimDisk(loop.streams.stream(f"disk/{name}"), world=world)
@@ -232,8 +231,8 @@ class SimNode:
 
         # A stream for each moment, so that one fault does not change what another draws.
         draws = self.loop.streams.stream(f"blows/{self.name}/{self.loop.virtual_ns}")
-        if happens(draws, "at an effect", STRIKE_AT_EFFECT_SHARE):
-            life.effects_to_strike = 1 + uniform_below(draws, "effects", STRIKE_EFFECTS_MAX)
+        if draws.random() < STRIKE_AT_EFFECT_SHARE:
+            life.effects_to_strike = 1 + draws.randrange(STRIKE_EFFECTS_MAX)
             life.strike = strike
             self._update_effect_hook()
             with contextlib.suppress(TimeoutError):
@@ -248,7 +247,7 @@ class SimNode:
         """Maybe kill the server while it reads its disk, and start it again a little later."""
         share = self.loop.world.recovery_crashes
         stream = self.loop.streams.stream(f"recovery/{self.name}") if share else None
-        if stream is None or not happens(stream, "in recovery", share):
+        if stream is None or stream.random() >= share:
             return
 
         def strike() -> None:
@@ -259,7 +258,7 @@ class SimNode:
         loop = self.loop
         loop.call_at_ns(loop.virtual_ns + RECOVERY_NS, self._disarm, (life, strike), loop.kernel_context)
         life.strike = strike
-        life.effects_to_strike = 1 + uniform_below(stream, "effects", RECOVERY_EFFECTS_MAX)
+        life.effects_to_strike = 1 + stream.randrange(RECOVERY_EFFECTS_MAX)
 
     def _disarm(self, life: Life, strike: Callable[[], None]) -> None:
         """Cancel a recovery crash that has not happened within RECOVERY_NS."""
@@ -378,9 +377,9 @@ def _close_coroutine(coroutine: Any) -> None:
         return
 
 
-def _draw_signed(random: Random, label: str, span: float) -> float:
-    """Draw a value between -span and span, such that choice 0 on a tape gives 0."""
+def _draw_signed(random: Random, span: float) -> float:
+    """Draw a value between -span and span. Stored seeds depend on exactly this arithmetic."""
     steps = 1 << 30
-    step = decide(random, label, steps, lambda source: int(source.random() * steps))
+    step = int(random.random() * steps)
     share = 2 * step / steps
     return span * (share if share < 1 else 1 - share)

@@ -8,7 +8,7 @@ cluster, work that becomes ready on several machines at once runs in any order. 
   with the highest priority runs. At d - 1 random steps, the running owner drops below all others. In a run with k steps
   and n owners, it hits a bug that needs d ordering constraints with probability at least 1 / (n k^(d-1)).
 
-Both draw from the stream "callbacks". On a tape, the choice 0 means first in, first out.
+Both draw from the stream "callbacks".
 
 Limits: callbacks of the same plain function share one owner. The cost grows with the number of ready callbacks.
 """
@@ -23,7 +23,6 @@ from typing import Any, Final
 from splitbrain.harness.environments.simulation.handles import Due
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.harness.randomness.streams import Random
-from splitbrain.harness.randomness.tape import uniform_below
 
 PRIORITIES: Final = 1 << 20
 WINDOW: Final = 64
@@ -59,7 +58,7 @@ class RandomQueue(ReadyQueue):
         count = min(len(self), WINDOW)
         if count == 1:
             return self.pop()
-        owner = owner_of(self[uniform_below(self._random, "next", count)])
+        owner = owner_of(self[self._random.randrange(count)])
         index, chosen = next((index, due) for index, due in enumerate(self) if owner_of(due) is owner)
         del self[index]
         return chosen
@@ -73,7 +72,7 @@ class PctQueue(ReadyQueue):
         self._priorities: weakref.WeakKeyDictionary[Any, int] = weakref.WeakKeyDictionary()
         self._changes: dict[int, int] = {}
         for number in range(1, depth):
-            step = uniform_below(random, "change", steps)
+            step = random.randrange(steps)
             if step:  # 0, the mildest, is no change
                 self._changes[step] = -number
         self._step = 0
@@ -98,7 +97,7 @@ class PctQueue(ReadyQueue):
         except TypeError:  # without weak references, an owner cannot keep a priority
             return 0
         if known is None:
-            known = PRIORITIES - 1 - uniform_below(self._random, "priority", PRIORITIES)
+            known = PRIORITIES - 1 - self._random.randrange(PRIORITIES)
             self._set(owner, known)
         return known
 

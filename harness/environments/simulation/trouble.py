@@ -23,7 +23,6 @@ from splitbrain.harness.environments.simulation.disk import SimDisk
 from splitbrain.harness.environments.simulation.process import Killed, Process
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.harness.randomness.streams import Random
-from splitbrain.harness.randomness.tape import happens, uniform_below
 
 if TYPE_CHECKING:
     from splitbrain.harness.environments.simulation.loop import SimLoop
@@ -49,7 +48,7 @@ class Trouble:
     def __init__(self, random: Random, world: World) -> None:
         self.breakage: Breakage | None = None
         self._random = random
-        bad = happens(random, "bad disk", world.bad_disks) if 0 < world.bad_disks < 1 else world.bad_disks > 0
+        bad = random.random() < world.bad_disks if 0 < world.bad_disks < 1 else world.bad_disks > 0
         self._lying_syncs = world.lying_syncs if bad else 0.0
         self._flipped_reads = world.flipped_reads if bad else 0.0
         self._failed_writes = world.failed_writes if bad else 0.0
@@ -60,7 +59,7 @@ class Trouble:
         if number is not None and not (number == errno.ENOSPC and what not in GROWING):
             return number
         if self._failed_writes and what in ("append", "write", "sync"):
-            return errno.EIO if happens(self._random, "write fails", self._failed_writes) else None
+            return errno.EIO if self._random.random() < self._failed_writes else None
         return None
 
     def answer(self, what: str) -> str | None:
@@ -72,13 +71,13 @@ class Trouble:
         """Whether this sync reports success without doing anything."""
         if self.breakage == "lying-fsync":
             return True
-        return bool(self._lying_syncs) and happens(self._random, "sync lies", self._lying_syncs)
+        return bool(self._lying_syncs) and self._random.random() < self._lying_syncs
 
     def read_back(self, content: bytes) -> bytes:
         """Return the content, possibly with one flipped bit."""
-        if not (content and self._flipped_reads and happens(self._random, "read flips", self._flipped_reads)):
+        if not (content and self._flipped_reads and self._random.random() < self._flipped_reads):
             return content
-        bit = uniform_below(self._random, "flipped bit", len(content) * 8)
+        bit = self._random.randrange(len(content) * 8)
         flipped = bytearray(content)
         flipped[bit // 8] ^= 1 << bit % 8
         return bytes(flipped)

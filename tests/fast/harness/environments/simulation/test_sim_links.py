@@ -90,12 +90,6 @@ def test_delays_are_distributed_as_the_world_says(kind, median, high):
     assert drawn[int(len(drawn) * 0.999)] == pytest.approx(high, rel=0.2)
 
 
-def test_a_recorded_link_draws_the_same_delays():
-    for kind in ("uniform", "lognormal", "heavy-tail"):
-        plain, taped = (delays(Delay(kind), Streams(5, record=record).stream("link")) for record in (False, True))
-        assert [plain() for _ in range(500)] == [taped() for _ in range(500)]
-
-
 def test_single_links_can_be_of_another_kind():
     received = []
     world = World(links={"n1>n2": Delay("uniform", min_ms=300, span_ms=10)})

@@ -10,12 +10,11 @@ from splitbrain.harness.environments.simulation.environment import SimEnvironmen
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.world import Delay, World, read_world
 from splitbrain.harness.randomness.streams import Streams
-from splitbrain.harness.randomness.tape import Tape
 from tests.support.little import ProgramSystem, ask, echo
 
 
-def run(main, scheduler, seed=1, tape=None, record=False, depth=3):
-    loop = SimLoop(Streams(seed, tape, record=record), World(scheduler=scheduler, pct_depth=depth, pct_steps=100))
+def run(main, scheduler, seed=1, depth=3):
+    loop = SimLoop(Streams(seed), World(scheduler=scheduler, pct_depth=depth, pct_steps=100))
     try:
         return loop.run_until_complete(main(loop)), loop
     finally:
@@ -92,16 +91,6 @@ def test_pct_finds_a_bug_of_depth_two_as_often_as_promised_and_never_at_depth_on
     owners, steps = 4, 24
     assert hit_rate(depth=1, steps=steps) == 0
     assert hit_rate(depth=2, steps=steps) >= 1 / (owners * steps)
-
-
-@pytest.mark.parametrize("scheduler", ["random", "pct"])
-def test_a_tape_replays_a_schedule_and_goes_on_first_in_first_out(scheduler):
-    order, loop = run(race, scheduler, 5, record=True)
-    tape = loop.streams.recorded()
-    again, replayed = run(race, scheduler, 99, tape)
-    assert again == order
-    assert replayed.trace.digest() == loop.trace.digest()
-    assert run(race, scheduler, 5, Tape())[0] == run(race, "fifo")[0]
 
 
 @pytest.mark.parametrize("scheduler", ["random", "pct"])

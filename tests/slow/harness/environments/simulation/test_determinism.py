@@ -14,9 +14,7 @@ from splitbrain.harness.campaigns.executors import executor
 from splitbrain.harness.campaigns.explore.templates import feasible
 from splitbrain.harness.campaigns.explore.trial import Task
 from splitbrain.harness.cli import main
-from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.history.files import read_content
-from splitbrain.harness.randomness.tape import Tape
 from splitbrain.harness.runs.resolve import resolve
 from tests.support import gossip
 from tests.support.torture import many
@@ -121,20 +119,6 @@ def test_hard_worlds_are_the_same_twice_for_many_seeds(world):
     digests = [gossip.run(seed, world)[0] for seed in range(4)]
     assert digests == [gossip.run(seed, world)[0] for seed in range(4)]
     assert len(set(digests)) == 4
-
-
-@pytest.mark.parametrize("world", ["usual", "hard"])
-def test_a_run_is_replayed_from_its_tape_whatever_the_seed(world):
-    environment = SimEnvironment(6, gossip.WORLDS[world], record_choices=True)
-    first = gossip.play(environment)
-    tape = Tape.from_json(environment.streams().recorded().to_json())
-    assert {choice.stream.split("/")[0] for choice in tape.choices} >= {"network", "disk", "node", "blows", "start"}
-    assert gossip.run(6, world) == first
-    assert gossip.play(SimEnvironment(999, gossip.WORLDS[world], tape=tape)) == first
-    partial = gossip.play(SimEnvironment(6, gossip.WORLDS[world], tape=tape.first(len(tape.choices) // 2)))
-    assert partial[0] != first[0]
-    common = next(place for place, (a, b) in enumerate(zip(first[1], partial[1], strict=False)) if a != b)
-    assert common > 5
 
 
 def history(store):

@@ -11,7 +11,6 @@ from splitbrain.harness.environments.simulation.branching import Child, fork_eac
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.world import Turn, World, format_turns, read_world
 from splitbrain.harness.randomness.streams import Streams
-from splitbrain.harness.randomness.tape import Tape
 
 BRANCH_S = 0.5
 
@@ -76,17 +75,6 @@ def test_a_branch_is_run_again_from_its_turn():
         again = []
         loop = draw_numbers(again, turns=read_world({"turns": format_turns([report.turn])}).turns)
         assert [again, loop.trace.digest()] == json.loads(report.data)
-
-
-def test_the_tape_of_a_branch_replays_it_under_any_seed():
-    branch, again = [], []
-    recorded = draw_numbers(branch, turns=(Turn(550_000_000, "b1"),), streams=Streams(7, record=True))
-    tape = Tape.from_json(recorded.streams.recorded().to_json())
-    replayed = draw_numbers(again, streams=Streams(99, tape=tape))
-    assert again == branch and replayed.trace.digest() == recorded.trace.digest()
-    plain = []
-    draw_numbers(plain)
-    assert plain[:5] == branch[:5] and plain[5:] != branch[5:]
 
 
 @pytest.fixture
