@@ -49,9 +49,9 @@ def timed(act):
     return result, best
 
 
-def on_a_loop(main, scheduler="fifo", record=False):
+def on_a_loop(main, scheduler="fifo"):
     """Run `main(loop)` and return the number of callbacks."""
-    loop = SimLoop(Streams(1, record=record), World(scheduler=scheduler))
+    loop = SimLoop(Streams(1), World(scheduler=scheduler))
     loop.run_until_complete(main(loop))
     loop.close()
     return loop.steps
@@ -194,8 +194,6 @@ def main():
         for scheduler in ("fifo", "random", "pct"):
             events, seconds = timed(lambda program=program, scheduler=scheduler: on_a_loop(program, scheduler))
             print(f"{name:<22}{events / seconds / 1000:8.0f} thousand callbacks/s   ({scheduler})")
-        events, seconds = timed(lambda program=program: on_a_loop(program, "random", record=True))
-        print(f"{name:<22}{events / seconds / 1000:8.0f} thousand callbacks/s   (random, choices recorded)")
     if has_simloop():
         compare_with_simloop()
     _, seconds = timed(lambda: on_a_loop(ping_pong))

@@ -201,15 +201,15 @@ def _judge(test: Test, run: Run, failure: Failure | None, observers: Sequence[Ob
 def _judge_within(test: Test, run: Run, failure: Failure | None, budget: Budget) -> FinishedRun:
     try:
         history, result = read_and_judge(test, run.path, budget, failure=failure)
-    except BudgetError as error:
-        result = result_of_failure(test, failure or Failure("inconclusive", str(error)))
-        return FinishedRun(
-            test, run, msgspec.structs.replace(result, headline="The history could not be read in time.")
-        )
+    except BudgetError:
+        reason = f"Reading it takes longer than {budget.seconds:g} s. Give the checkers more with --check-budget."
+        failure = failure or Failure("inconclusive", reason)
     except HistoryError as error:
-        result = result_of_failure(test, failure or Failure("harness", str(error)))
-        return FinishedRun(test, run, msgspec.structs.replace(result, headline="The history could not be read."))
-    return FinishedRun(test, run, result, history)
+        failure = failure or Failure("harness", str(error))
+    else:
+        return FinishedRun(test, run, result, history)
+    result = msgspec.structs.replace(result_of_failure(test, failure), headline="The history could not be read.")
+    return FinishedRun(test, run, result)
 
 
 def _add_simulation(finished: FinishedRun, environment: SimEnvironment) -> FinishedRun:

@@ -120,7 +120,7 @@ class Branches:
         folder.mkdir()
         controller.run = Run(folder)
         controller.plan = turned(controller.plan, child.turn)
-        controller.recorder.continue_in(controller.run.history_path, controller.load.header(controller.plan))
+        controller.recorder.continue_in(controller.run.history_path, controller.workload.header(controller.plan))
 
 
 def turned(plan: Plan, turn: Turn) -> Plan:
