@@ -5,22 +5,17 @@
 A violation that it finds counts like any other.
 
     >>> from splitbrain.checkers.sessions import Token
-    >>> Extra(Token()).name
-    'token'
+    >>> Extra(Token()).info.role
+    'advisory'
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Final
+from dataclasses import dataclass, replace
 
-import msgspec
-
-from splitbrain.checkers.protocol import Budget, Checker
+from splitbrain.checkers.protocol import Budget, Checker, CheckerInfo
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Verdict
-
-EXTRA: Final = "extra"
 
 
 @dataclass(frozen=True)
@@ -30,11 +25,8 @@ class Extra:
     checker: Checker
 
     @property
-    def name(self) -> str:
-        return self.checker.name
+    def info(self) -> CheckerInfo:
+        return replace(self.checker.info, role="advisory")
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        verdict = self.checker.check(history, budget)
-        if verdict.answer != "unknown":
-            return verdict
-        return msgspec.structs.replace(verdict, counts={**verdict.counts, EXTRA: 1})
+        return self.checker.check(history, budget)

@@ -33,4 +33,6 @@ def malformed_answers(history: History) -> Verdict | None:
     if not count:
         return None
     summary = f"{count:,} answer{'' if count == 1 else 's'} of the system made no sense."
-    return Verdict("answers", "invalid", summary, tuple(anomalies), {"anomalies": count})
+    return Verdict(
+        "answers", "invalid", summary, tuple(anomalies), {"anomalies": count}, guarantees={"answers": "invalid"}
+    )

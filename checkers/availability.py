@@ -28,6 +28,7 @@ Simultaneous faults are each measured by themselves.
 
 from __future__ import annotations
 
+import dataclasses
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -38,20 +39,53 @@ from numpy.typing import NDArray
 
 from splitbrain.checkers.datatypes.calls import calls_of
 from splitbrain.checkers.finding import finding
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.statistics import OUTAGE_S, asked_ns, unserved_ns
 from splitbrain.checkers.wording import format_count
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.op import NOT_WELL
 from splitbrain.harness.history.operations import OK, Operations
-from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict
+from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Answer, Verdict
 
 LISTED_MAX: Final = 1000
 ANOMALIES_MAX: Final = 100
 DIP_S: Final = 1.0
 TIMELY: Final = "timely-recovery"
 """The guarantee that a slow recovery breaks."""
+
+KINDS: Final = (
+    AnomalyKind(
+        name="unavailable",
+        headline="Too few operations succeeded",
+        one="bound on success was missed",
+        many="bounds on success were missed",
+        severity=43,
+    ),
+    AnomalyKind(
+        name="long-outage",
+        headline="The system was silent for too long",
+        one="outage was too long",
+        many="outages were too long",
+        severity=41,
+    ),
+    AnomalyKind(
+        name="slow-recovery",
+        headline="The system recovered too slowly",
+        one="recovery took too long",
+        many="recoveries took too long",
+        severity=40,
+    ),
+)
+
+
+_INFO: Final = CheckerInfo(
+    name="availability",
+    kinds=KINDS,
+    polls_budget=True,
+    cost="O(n log n)",
+    source="outages and time to recover, per fault",
+)
 
 
 @dataclass(frozen=True)
@@ -64,16 +98,22 @@ class Availability:
         unavailable_s_max: The maximum time without a success, or None.
     """
 
-    name: str = "availability"
     ok_share_min: float | None = None
     recovery_s_max: float | None = None
     unavailable_s_max: float | None = None
+
+    @property
+    def info(self) -> CheckerInfo:
+        """Without a bound, it only measures."""
+        if (self.ok_share_min, self.recovery_s_max, self.unavailable_s_max) == (None, None, None):
+            return dataclasses.replace(_INFO, role="measure", guarantees=())
+        return _INFO
 
     def check(self, history: History, budget: Budget) -> Verdict:
         operations, windows = history.operations, fault_windows(history.fault_events)
         if not len(operations):
             reason = "there are no client operations"
-            return Verdict(self.name, "unknown", "No client sent an operation.", reason=reason)
+            return Verdict(self.info.name, "unknown", "No client sent an operation.", reason=reason)
         measures = _shares(operations, windows)
         stretches = unserved_ns(operations, history)
         lengths = (stretches[:, 1] - stretches[:, 0]) / 1e9
@@ -102,7 +142,7 @@ class Availability:
         certificate = {"outages_s": outages[:LISTED_MAX], "faults": faults[:LISTED_MAX]}
         answer: Answer = "invalid" if anomalies else "valid"
         text, shown = _summary(measures, len(windows)), tuple(anomalies[:ANOMALIES_MAX])
-        return Verdict(self.name, answer, text, shown, counts, measures, certificate=certificate)
+        return Verdict(self.info.name, answer, text, shown, counts, measures, certificate=certificate)
 
     def _check_success_share(
         self, history: History, operations: Operations, measures: dict[str, float]

@@ -16,23 +16,25 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import Executor, as_completed
+from concurrent.futures import Executor, Future, as_completed
 from dataclasses import dataclass
-from typing import Final, Protocol, overload
+from typing import Any, Final, Protocol, overload
 
 import numpy as np
 
-from splitbrain.checkers.compose import checked, result_of
-from splitbrain.checkers.protocol import LEFT, Budget, Checker
+from splitbrain.checkers.compose import checked
+from splitbrain.checkers.facts import failed, with_facts
+from splitbrain.checkers.protocol import Budget, Checker, CheckerInfo
+from splitbrain.checkers.wording import format_key
 from splitbrain.harness.base.workers import workers
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.verdict import Verdict, worst
+from splitbrain.harness.history.verdict import UNDECIDED_KEYS_MAX, Verdict, worst
 
 PARTS: Final = 16
 """The maximum number of parts into which a history is divided."""
 ANOMALIES_MAX: Final = 100
-REASONS_SHOWN: Final = 3
+KEYS_NAMED_MAX: Final = 3
 
 
 class Part(Sequence[Op]):
@@ -74,8 +76,8 @@ class Divided:
     processes: int
 
     @property
-    def name(self) -> str:
-        return self.checker.name
+    def info(self) -> CheckerInfo:
+        return self.checker.info
 
     def check(self, history: History, budget: Budget) -> Verdict:
         with workers(self.processes) as pool:
@@ -100,7 +102,15 @@ def check_by_key(history: History, checker: Keyed, budget: Budget, executor: Exe
     futures = [executor.submit(checked, part, checker, Budget(budget.left_s())) for part in parts]
     for done, _ in enumerate(as_completed(futures), 1):
         budget.report(f"{done} of {len(parts)} parts are done")
-    return merged(checker, [result_of(future, checker.name) for future in futures])
+    return merged(checker, [_verdict_of(future, checker.info) for future in futures])
+
+
+def _verdict_of(future: Future[Verdict], info: CheckerInfo) -> Verdict:
+    """Return the verdict from an executor, even if the executor itself fails."""
+    try:
+        return future.result()
+    except Exception as error:
+        return failed(info, error)
 
 
 def divided(history: History, parts: int) -> list[History]:
@@ -133,7 +143,6 @@ def merged(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
     )
     answer = worst(verdict.answer for verdict in verdicts)
     decisive = next((verdict for verdict in verdicts if verdict.answer == answer), None)
-    reasons = dict.fromkeys(verdict.reason for verdict in verdicts if verdict.reason)
     counts: dict[str, int] = {}
     measures: dict[str, float] = {}
     for verdict in verdicts:
@@ -145,18 +154,29 @@ def merged(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:
     certificate = {**decisive.certificate, "keys": keys} if decisive and answer == "valid" and keys else {}
     crashed = next((verdict for verdict in verdicts if not verdict.counts), None)
     summary = crashed.summary if crashed and answer == crashed.answer else checker.summary(counts)
-    shown, reason = tuple(anomalies[:ANOMALIES_MAX]), _merge_reasons(list(reasons), counts)
-    return Verdict(checker.name, answer, summary, shown, counts, measures, reason, certificate)
+    undecided_keys = [key for verdict in verdicts for key in verdict.undecided_keys]
+    verdict = Verdict(
+        checker=checker.info.name,
+        answer=answer,
+        summary=summary,
+        anomalies=tuple(anomalies[:ANOMALIES_MAX]),
+        counts=counts,
+        measures=measures,
+        reason=_merge_reasons(verdicts, undecided_keys, counts),
+        certificate=certificate,
+        undecided_keys=tuple(undecided_keys[:UNDECIDED_KEYS_MAX]),
+    )
+    return with_facts(verdict, checker.info)
 
 
-def _merge_reasons(reasons: Sequence[str], counts: Mapping[str, int]) -> str:
-    """Combine all reasons that list undecided keys into one sentence, and append the other reasons."""
-    parts = [reason.partition(LEFT) for reason in reasons]
-    names = [rest.removesuffix(".") for _, separator, rest in parts if separator]
-    others = [reason for reason, separator, _ in parts if not separator]
-    if names:
-        why = next(lead for lead, separator, _ in parts if separator).rpartition(": ")[0]
-        decided, left = counts["keys_decided"], counts["keys"] - counts["keys_decided"]
-        more = f" and more, {left} in all" if len(names) > REASONS_SHOWN else ""
-        others.insert(0, f"{why}: {decided} of {decided + left}{LEFT}{', '.join(names[:REASONS_SHOWN])}{more}.")
-    return " ".join(others)
+def _merge_reasons(verdicts: Sequence[Verdict], undecided_keys: Sequence[Any], counts: Mapping[str, int]) -> str:
+    """Say which keys are undecided in all parts together, with one part's reason for it. Append all other reasons."""
+    reasons = [verdict.reason for verdict in verdicts if verdict.reason and not verdict.undecided_keys]
+    if undecided_keys:
+        named = [format_key(key) for key in undecided_keys[:KEYS_NAMED_MAX]]
+        unnamed = counts["keys"] - counts["keys_decided"] - len(named)
+        more = f" and {unnamed} more" if unnamed else ""
+        example = next(verdict.reason for verdict in verdicts if verdict.undecided_keys)
+        decided = f"{counts['keys_decided']} of {counts['keys']} keys were decided; not {', '.join(named)}{more}."
+        reasons.insert(0, f"{decided} One of the processes says: {example}")
+    return " ".join(dict.fromkeys(reasons))

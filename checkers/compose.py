@@ -3,6 +3,8 @@
 A checker that raises an exception has a bug. Its verdict is "unknown" with the error as the reason, so it neither hides
 a violation that another checker found nor passes as valid.
 
+A checker that polls its budget runs in this process. Any other runs in a separate one, which can be killed.
+
     >>> from splitbrain.harness.history import Header, History
     >>> check_all(History(Header(), ()), (), Budget(1.0))
     []
@@ -13,65 +15,61 @@ Limits: a slow checker leaves less time for those after it.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from concurrent.futures import Future
 
+from splitbrain.checkers.facts import failed, undecided, with_facts
 from splitbrain.checkers.protocol import CHECKERS_END, Budget, Checker
-from splitbrain.harness.base.deadline import TimeIsUp, call_within
-from splitbrain.harness.base.errors import HistoryError
-from splitbrain.harness.history import History
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.deadline import TimeIsUp, time_limit
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.validate import MODELS
 from splitbrain.harness.history.verdict import Verdict
 
 
 def check_all(history: History, checkers: Sequence[Checker], budget: Budget) -> list[Verdict]:
-    """Run all checkers.
+    """Run all checkers, and return their verdicts in the same order.
 
     Args:
-        history: The history to check.
-        checkers: The checkers to run.
         budget: The time for all of them together.
-
-    Returns:
-        One verdict per checker, in order.
     """
-    verdicts = []
-    for number, checker in enumerate(checkers, 1):
+    # Those that may never end come last, or they would leave no time in which the others could find a violation.
+    places = sorted(range(len(checkers)), key=lambda place: not ends_by_itself(checkers[place], history.header))
+    verdicts: dict[int, Verdict] = {}
+    for number, place in enumerate(places, 1):
+        name = checkers[place].info.name
         if budget.on_checker is not None:
-            budget.on_checker(checker.name)
-        budget.report(f"{checker.name} ({number} of {len(checkers)} checkers)")
-        verdicts.append(checked(history, checker, budget))
-    return verdicts
+            budget.on_checker(name)
+        budget.report(f"{name} ({number} of {len(checkers)} checkers)")
+        verdicts[place] = checked(history, checkers[place], budget)
+    return [verdicts[place] for place in range(len(checkers))]
 
 
 def checked(history: History, checker: Checker, budget: Budget) -> Verdict:
-    """Run one checker. The verdict is "unknown" if it raises, or runs far beyond its budget.
+    """Run one checker. The verdict is "unknown" if it raises, or runs for CHECKERS_END times its budget."""
+    if ends_by_itself(checker, history.header):
+        return check_here(history, checker, budget)
+    from splitbrain.checkers.separate_process import check_isolated
 
-    Args:
-        history: The history to check.
-        checker: The checker to run.
-        budget: Its time. It is stopped after CHECKERS_END times as long.
-    """
+    return check_isolated(history, checker, budget)
+
+
+def ends_by_itself(checker: Checker, header: Header) -> bool:
+    """Whether all code that a checker runs on a history with this header polls the budget."""
+    if not checker.info.polls_budget:
+        return False
+    model = header.model
+    if not model or model in MODELS or not checker.info.judged:
+        return True
+    # The checker may call the model that the header names, and a plug-in's model cannot poll.
+    return model not in registry.names("models")
+
+
+def check_here(history: History, checker: Checker, budget: Budget) -> Verdict:
+    """Run a checker in this process, and complete its verdict."""
+    info = checker.info
     try:
-        return call_within(budget.limit_s(CHECKERS_END), checker.check, history, budget)
+        with time_limit(budget.limit_s(CHECKERS_END)):
+            return with_facts(checker.check(history, budget), info)
     except TimeIsUp:
-        reason = f"it was still running long after its budget of {budget.seconds:g} s, and was stopped."
-        return Verdict(checker.name, "unknown", f"{checker.name} could not be judged.", reason=reason)
+        return undecided(info, f"it was still running long after its budget of {budget.seconds:g} s, and was stopped.")
     except Exception as error:
-        return failed(checker.name, error)
-
-
-def result_of(future: Future[Verdict], name: str) -> Verdict:
-    """Return the verdict from an executor, even if the executor itself fails."""
-    try:
-        return future.result()
-    except Exception as error:
-        return failed(name, error)
-
-
-def failed(name: str, error: Exception) -> Verdict:
-    """Build the verdict of a checker that failed, or whose process failed."""
-    reason = " ".join(str(error).split())
-    if isinstance(error, RecursionError):
-        reason = "a value of the history is nested too deeply to be compared."
-    elif not isinstance(error, HistoryError):
-        reason = f"the checker failed with {type(error).__name__}{': ' + reason if reason else ''}."
-    return Verdict(name, "unknown", f"{name} could not be judged.", reason=reason)
+        return failed(info, error)

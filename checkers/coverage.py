@@ -30,7 +30,7 @@ from typing import Final
 import numpy as np
 import numpy.typing as npt
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.statistics import OUTAGE_S
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.effects import faults_of, without_effect
@@ -71,7 +71,13 @@ class Coverage:
     sessions: bool = False
     scripted: bool = False
     unread_logs: tuple[str, ...] = ()
-    name: str = "coverage"
+    info = CheckerInfo(
+        name="coverage",
+        role="coverage",
+        polls_budget=True,
+        cost="O(n)",
+        source="whether a run tested anything; judges no guarantee",
+    )
 
     def check(self, history: History, budget: Budget) -> Verdict:
         """Judge the test, not the system."""
@@ -97,11 +103,13 @@ class Coverage:
         if self.unread_logs:
             reasons.append(f"The log of {', '.join(self.unread_logs)} could not be read.")
         if reasons:
-            return Verdict(self.name, "unknown", "This run proves nothing.", counts=counts, reason=" ".join(reasons))
+            return Verdict(
+                self.info.name, "unknown", "This run proves nothing.", counts=counts, reason=" ".join(reasons)
+            )
         text = f"{succeeded:,} of {len(operations):,} operations succeeded."
         if windows:
             text = f"{during:,} operations ran while faults were active ({proven:,} of {len(windows):,} proven)."
-        return Verdict(self.name, "valid", text, counts=counts)
+        return Verdict(self.info.name, "valid", text, counts=counts)
 
     def _check_service(self, history: History, windows: Sequence[FaultWindow]) -> Iterator[str]:
         """Reasons why the cluster served too little before the final reads."""
@@ -195,7 +203,7 @@ def _leaves_a_majority(window: FaultWindow, windows: Sequence[FaultWindow], node
     stop = NEVER if window.stop_index is None else window.stop_index
     active = [other for other in windows if other.overlaps(window.start_index, stop)]
     hit = {node for other in active for node in other.nodes}
-    in_blocks = any(other.detail.count("|") > 1 for other in active)  # "n1 | n2 n3 | n4 n5"
+    in_blocks = any(len(other.sides) > 2 for other in active)
     return 2 * len(hit) < nodes and not in_blocks
 
 

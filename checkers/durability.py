@@ -29,7 +29,7 @@ from typing import Any, Final, NamedTuple
 
 from splitbrain.checkers.certificates.durability import verify_durability
 from splitbrain.checkers.json_values import Token, token_of
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.wording import format_key, format_plain, format_version
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.faults import fault_windows
@@ -75,7 +75,13 @@ class Lost(NamedTuple):
 class Durability:
     """Acknowledged writes survive every fault."""
 
-    name: str = "durability"
+    info = CheckerInfo(
+        name="durability",
+        polls_budget=True,
+        models=REGISTER_MODELS,
+        cost="O(n log n)",
+        source="acknowledged writes against final reads",
+    )
     verify = staticmethod(verify_durability)
 
     def check(self, history: History, budget: Budget) -> Verdict:
@@ -83,12 +89,12 @@ class Durability:
         accesses = _accesses_by_key(history)
         if not accesses:
             why_not = "no operation is a read, a write or a cas."
-            return Verdict(self.name, "unknown", "Nothing was written or read.", reason=why_not)
+            return Verdict(self.info.name, "unknown", "Nothing was written or read.", reason=why_not)
         keys = {code: own for code, own in accesses.items() if any(map(_is_acknowledged, own))}
         start, why_not = final_round(history)
         if keys and why_not:
-            return Verdict(self.name, "unknown", "There is no final read of what was written.", reason=why_not)
-        return _Judge(history, self.name).verdict(keys, start, budget)
+            return Verdict(self.info.name, "unknown", "There is no final read of what was written.", reason=why_not)
+        return _Judge(history, self.info.name).verdict(keys, start, budget)
 
 
 @dataclass

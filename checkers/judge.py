@@ -10,12 +10,11 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from itertools import zip_longest
 from types import MappingProxyType
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 import numpy as np
 
-from splitbrain.checkers.advisory import EXTRA
 from splitbrain.checkers.answers import malformed_answers
 from splitbrain.checkers.availability import Availability, fault_measures
 from splitbrain.checkers.compose import check_all
@@ -98,7 +97,7 @@ def judge_run(
     if (malformed := malformed_answers(history)) is not None:
         verdicts = [malformed, *verdicts]
     result = _result(history, verdicts, f"{short_name(plan.system)} / {plan.workload} on {plan.on}", plan)
-    headline = _add_faults_to_headline(result.headline, result)
+    headline = result.headline
     if unchecked:
         headline += f" {_format_guarantees(unchecked)} {'was' if len(unchecked) < 2 else 'were'} not checked."
     return msgspec.structs.replace(result, headline=headline, repeat=repeat)
@@ -110,19 +109,19 @@ def _kinds_that_must_happen(plan: Plan) -> tuple[str, ...]:
     return tuple(sorted(timed)) or plan.nemesis
 
 
-def _add_faults_to_headline(headline: str, result: Result) -> str:
-    """Name the kinds of faults under which the outcome was reached."""
-    if not result.faults:
-        return f"{headline} No faults were injected."
-    if result.outcome not in ("valid", "violation"):
-        return headline
-    kinds = Counter(fault.kind for fault in result.faults)
+def _write_run_headline(decision: _Decision, faults: Sequence[FaultWindow]) -> str:
+    """Write the headline of a run, with the kinds of faults under which the outcome was reached."""
+    if not faults:
+        return f"{decision.clause}. No faults were injected."
+    if decision.outcome not in ("valid", "violation"):
+        return f"{decision.clause}."
+    kinds = Counter(fault.kind for fault in faults)
     if len(kinds) <= KINDS_NAMED_MAX:
         last = [*kinds.values()][-1]
         under = f"{_join_words([f'{count} {kind}' for kind, count in kinds.items()])} fault{'s' if last > 1 else ''}"
     else:
-        under = f"{len(result.faults)} faults of {len(kinds)} kinds"
-    return f"{headline.removesuffix('.')} under {under}."
+        under = f"{len(faults)} faults of {len(kinds)} kinds"
+    return f"{decision.clause} under {under}."
 
 
 def stream_result(
@@ -138,8 +137,8 @@ def stream_result(
         duration_ns: The time of the last event.
         truncated: Why the history is incomplete, or "".
     """
-    outcome, headline, reason = _decide_outcome(verdicts, counts)
-    result = Result(outcome, headline, title, counts, tuple(verdicts), reason=reason, duration_ns=duration_ns)
+    outcome, clause, reason = _decide_outcome(verdicts, counts)
+    result = Result(outcome, f"{clause}.", title, counts, tuple(verdicts), reason=reason, duration_ns=duration_ns)
     return msgspec.structs.replace(result, faults=_proofs(fault_windows(faults)), truncated=truncated)
 
 
@@ -159,16 +158,16 @@ def failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) -> Res
 
 def _result(history: History, verdicts: Sequence[Verdict], title: str, plan: Plan | None = None) -> Result:
     counts = count(history.operations)
-    outcome, headline, reason = _decide_outcome(verdicts, counts)
+    decision = _decide_outcome(verdicts, counts)
     windows = faults_of(history)
     interrupted, ended = _ended_early(history)
     return Result(
-        outcome=outcome,
-        headline=headline,
+        outcome=decision.outcome,
+        headline=_write_run_headline(decision, windows) if plan else f"{decision.clause}.",
         title=title,
         counts=counts,
         verdicts=tuple(verdicts),
-        reason=reason,
+        reason=decision.reason,
         plan=msgspec.to_builtins(plan) if plan else {},
         duration_ns=max((op.time or 0 for op in history.events[-1:]), default=0),
         faults=_proofs(windows, fault_measures(history, windows)),
@@ -204,6 +203,7 @@ def _proofs(windows: Sequence[FaultWindow], measures: Sequence[dict[str, Any]] =
             measured.get("recovery_s"),
             measured.get("unavailable_s"),
             measured.get("dip"),
+            window.sides,
         )
         for window, measured in zip_longest(windows, measures, fillvalue=NOTHING)
         if isinstance(window, FaultWindow)
@@ -229,50 +229,44 @@ def _describe_unrecovered(history: History) -> str:
     return ""
 
 
-def _decide_outcome(verdicts: Sequence[Verdict], counts: Counts) -> tuple[Outcome, str, str]:
-    """Return (outcome, headline, reason)."""
+class _Decision(NamedTuple):
+    """An outcome, with its headline as a clause without a full stop."""
+
+    outcome: Outcome
+    clause: str
+    reason: str = ""
+
+
+def _decide_outcome(verdicts: Sequence[Verdict], counts: Counts) -> _Decision:
     broken = [verdict for verdict in verdicts if verdict.answer == "invalid"]
     if broken:
         named = [anomaly.guarantee for verdict in flat(broken) for anomaly in verdict.anomalies]
         # Session guarantees can be violated in combination: "a+b".
         guarantees = {name: None for combined in named for name in combined.split("+")}
         names = _format_guarantees(list(guarantees) or [verdict.checker for verdict in broken])
-        return "violation", f"{names} {'was' if len(guarantees) < 2 else 'were'} broken.", ""
+        return _Decision("violation", f"{names} {'was' if len(guarantees) < 2 else 'were'} broken")
     for verdict in verdicts:
-        if verdict.checker == Coverage.name and verdict.answer == "unknown":
-            return "untested", "This run proves nothing.", verdict.reason or verdict.summary
+        if verdict.role == "coverage" and verdict.answer == "unknown":
+            return _Decision("untested", "This run proves nothing", verdict.reason or verdict.summary)
     if not counts.ok:
         reason = f"None of the {counts.operations:,} operations succeeded." if counts.operations else NO_OPERATION
-        return "untested", "This history proves nothing.", reason
-    undecided = [verdict for verdict in verdicts if verdict.answer == "unknown" and not verdict.counts.get(EXTRA)]
+        return _Decision("untested", "This history proves nothing", reason)
+    undecided = [verdict for verdict in verdicts if verdict.answer == "unknown" and verdict.role != "advisory"]
     if undecided:
+        names = _format_guarantees([verdict.checker for verdict in undecided])
         reasons = " ".join(f"{verdict.checker}: {verdict.reason or verdict.summary}" for verdict in undecided)
-        return (
-            "inconclusive",
-            f"{_format_guarantees([verdict.checker for verdict in undecided])} could not be decided.",
-            reasons,
-        )
-    held = [verdict for verdict in verdicts if verdict.answer == "valid" and not _only_measures(verdict)]
+        return _Decision("inconclusive", f"{names} could not be decided", reasons)
+    held = [name for verdict in verdicts for name in _name_what_held(verdict)]
     if not held:
-        return "untested", "No guarantee was checked.", "The checkers that ran only measure."
-    return "valid", f"{_format_guarantees([name for verdict in held for name in _promises(verdict)])} held.", ""
+        return _Decision("untested", "No guarantee was checked", "The checkers that ran only measure.")
+    return _Decision("valid", f"{_format_guarantees(held)} held")
 
 
-def _promises(verdict: Verdict) -> list[str]:
-    """Name the guarantees that a valid verdict confirms."""
-    if verdict.checker == "sessions" and verdict.parts:
-        return [part.checker for part in verdict.parts]
-    level = verdict.certificate.get("level") if verdict.checker == "transactions" else None
-    return [f"{level} transactions" if level else verdict.checker]
-
-
-def _only_measures(verdict: Verdict) -> bool:
-    """Whether a verdict confirms no guarantee, because its checker only measures or reads logs."""
-    if verdict.checker == "staleness":
-        return not any(bound is not None for bound in verdict.certificate.get("bounds", {}).values())
-    if verdict.checker == "availability":
-        return not verdict.counts.get("bounds")
-    return verdict.checker in ("statistics", "log-pattern", Coverage.name)
+def _name_what_held(verdict: Verdict) -> list[str]:
+    """Name the guarantees that a verdict confirms."""
+    if verdict.answer != "valid" or verdict.role not in ("guarantee", "advisory") or not verdict.guarantees:
+        return []
+    return [verdict.title] if verdict.title else list(verdict.guarantees)
 
 
 def count(operations: Operations) -> Counts:

@@ -24,10 +24,10 @@ from pathlib import Path
 from typing import Final
 
 from splitbrain.checkers.certificates import Checks
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_count
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
 
 PATTERN: Final = (
     r"\bpanic(?:ked)?\b|\bfatal error\b|\bassertion\b.*\bfailed\b"
@@ -38,6 +38,16 @@ LINE_BYTES_MAX: Final = 64 * 1024
 SHOWN_MAX: Final = 100
 LINE_SHOWN_MAX: Final = 300
 _LINES_PER_BUDGET_CHECK: Final = 4096
+
+KINDS: Final = (
+    AnomalyKind(
+        name="log-line",
+        headline="A server reported a crash",
+        one="log line reports a crash",
+        many="log lines report a crash",
+        severity=44,
+    ),
+)
 
 
 @dataclass(frozen=True)
@@ -50,7 +60,14 @@ class LogPattern:
         healthy: A regular expression for exceptions to `pattern`, or "".
     """
 
-    name: str = "log-pattern"
+    info = CheckerInfo(
+        name="log-pattern",
+        guarantees=(),
+        kinds=KINDS,
+        polls_budget=True,
+        cost="O(bytes)",
+        source="a regular expression over node logs",
+    )
     folder: Path | None = None
     pattern: str = PATTERN
     healthy: str = ""
@@ -60,10 +77,10 @@ class LogPattern:
         try:
             matcher = _CrashMatcher(self.pattern, self.healthy)
         except re.error as error:
-            return _unknown(self.name, f"{error.pattern!r} is no regular expression: {error}")
+            return _unknown(self.info.name, f"{error.pattern!r} is no regular expression: {error}")
         if self.folder is None or not self.folder.is_dir():
             reason = f"there are no node logs at {self.folder}" if self.folder else "no logs were given"
-            return _unknown(self.name, reason)
+            return _unknown(self.info.name, reason)
         anomalies: list[Anomaly] = []
         counts = {"files": 0, "lines": 0, "anomalies": 0}
         problem = ""
@@ -78,12 +95,12 @@ class LogPattern:
                 problem = f"{path} cannot be read: {error.strerror}"
         if anomalies:
             text = f"{counts['anomalies']:,} of {counts['lines']:,} log lines mean a crash."
-            return Verdict(self.name, "invalid", text, tuple(anomalies), counts)
+            return Verdict(self.info.name, "invalid", text, tuple(anomalies), counts)
         if problem:
-            return _unknown(self.name, problem)
+            return _unknown(self.info.name, problem)
         extent = f"{format_count(counts['lines'], 'log line')} from {format_count(counts['files'], 'file')}"
         text = f"No sign of a crash in {extent}."
-        return Verdict(self.name, "valid", text, counts=counts)
+        return Verdict(self.info.name, "valid", text, counts=counts)
 
     def verify(self, _: History, verdict: Verdict) -> Checks:
         """Look up the lines that anomalies name once more."""

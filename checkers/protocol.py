@@ -2,30 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
-from typing import Final, Protocol
+from collections.abc import Callable
+from dataclasses import KW_ONLY, dataclass, field
+from typing import Final, Protocol, get_args
 
 from splitbrain.harness.base import deadline
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.history.verdict import AnomalyKind, Role, Verdict
 
 SEARCH_ENDS: Final = 1.1
 CHECKERS_END: Final = 1.2
 RECHECK_ENDS: Final = 1.4
 """Hard limits, as multiples of the budget: for a search, for a whole checker, and for the re-check of certificates.
 
-They keep a check within twice its budget even if it never calls `Budget.spent`. See `Budget.limit_s`.
+At a hard limit, the next `deadline.checkpoint` raises, or the checker's process is killed. See `Budget.limit_s`.
 """
 LEAST_S: Final = 0.25
 """The minimum time for work that starts late, such as the statistics of a run."""
+REGISTER_MODELS: Final = ("cas-register", "register", "session")
+"""The models whose operations are read, write and cas."""
 
 
 @dataclass(frozen=True)
 class Budget:
     """How long a checker may take. The checker polls `spent`, and answers "unknown" with a reason once it is true.
 
-    `checkers.compose` stops a checker that does not poll after CHECKERS_END times the budget.
+    The process of a checker that does not poll is killed after CHECKERS_END times the budget.
 
     Attributes:
         seconds: Wall time from `started_ns`.
@@ -70,29 +72,62 @@ class Budget:
             self.listener(progress)
 
 
-LEFT: Final = " keys were decided; not "
-"""Separates the number of decided keys from the names of the others in the reason of an "unknown" verdict."""
+@dataclass(frozen=True)
+class CheckerInfo:
+    """What the harness needs to know about a checker. Only the name is required.
 
-
-def left_over(why: str, decided: int, names: Sequence[str], shown: int) -> str:
-    """Say how many keys were decided: the reason of an "unknown" verdict.
-
-    Args:
-        why: Why the others were not.
-        decided: The number of decided keys.
-        names: The names of the others.
-        shown: How many of them to name.
+    Attributes:
+        name: The name under which the checker is registered. It is for people: no code depends on it.
+        role: What its answer means for the outcome; see `harness.history.verdict.Role`.
+        guarantees: What holds if it answers "valid", the most general one first, named as systems name their promises.
+            None means one guarantee with the checker's name, or none if the checker only measures.
+        title: What it judges, for the sentence "... held."; "" for the names of the guarantees.
+        kinds: How reports speak of its anomalies. Those in `checkers.kinds` need not be listed.
+        needs_real_time: Whether it relies on the order of events of different sessions. If a history has no such
+            order, its violations become "unknown".
+        polls_budget: Whether it always ends soon after `Budget.spent` becomes true. If not, it runs in a separate
+            process, which is killed when the time is up.
+        per_key: Whether it judges each key by itself, and reports at most one anomaly for each.
+        models: The models of histories that it understands; () for all.
+        unsupported: Functions of these models that it cannot judge.
+        cost: Its running time, for `splitbrain list checkers`. n is the number of operations, s that of sessions, and k
+            the largest number of concurrent operations. "search" is exponential in k at worst.
+        source: Where its algorithm comes from.
     """
-    more = f" and {len(names) - shown} more" if len(names) > shown else ""
-    return f"{why}: {decided} of {decided + len(names)}{LEFT}{', '.join(names[:shown])}{more}."
+
+    name: str
+    _: KW_ONLY
+    role: Role = "guarantee"
+    guarantees: tuple[str, ...] | None = None
+    title: str = ""
+    kinds: tuple[AnomalyKind, ...] = ()
+    needs_real_time: bool = True
+    polls_budget: bool = False
+    per_key: bool = False
+    models: tuple[str, ...] = ()
+    unsupported: tuple[str, ...] = ()
+    cost: str = ""
+    source: str = ""
+
+    def __post_init__(self) -> None:
+        if self.role not in get_args(Role):
+            raise ValueError(f"the role of a checker is one of {', '.join(get_args(Role))}, not {self.role!r}")
+        if self.guarantees is None:
+            promises = self.role in ("guarantee", "advisory")
+            object.__setattr__(self, "guarantees", (self.name,) if promises else ())
+
+    @property
+    def judged(self) -> tuple[str, ...]:
+        """The guarantees, with the default filled in."""
+        return self.guarantees or ()
 
 
 class Checker(Protocol):
     """A pure function of a history."""
 
     @property
-    def name(self) -> str:
-        """The name under which the checker is registered."""
+    def info(self) -> CheckerInfo:
+        """Its name, and what else the harness needs to know."""
 
     def check(self, history: History, budget: Budget) -> Verdict:
         """Judge a history. The caller turns an exception into an "unknown" verdict."""

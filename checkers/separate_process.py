@@ -1,130 +1,256 @@
-"""Runs a checker in a process of its own, and kills it if it exceeds its time or memory.
+"""Runs a checker or a verifier in another process, and kills that if it exceeds its time or memory.
 
-Checkers ask `Budget.spent` now and then. One that is deep in a library call, or whose state grows fast, does not, and
-here the operating system enforces the budget.
+This is the hard limit for code that does not poll its budget, such as a plug-in's checker or model, and for `--memory`.
 
-    check_isolated(partial(read_history, path), Linearizability("register"), Budget(60.0, mebibytes=4096))
+    check_isolated(history, MyChecker(), Budget(60.0, mebibytes=4096))
 
-The verdict is then "unknown", with the last progress that the checker reported. The process starts fresh and reads the
-history itself, so it shares no state or threads with the caller.
+The verdict is then "unknown", with the last progress that the checker reported.
 
-Limits: starting it costs a few tenths of a second, and the history is read again. Memory is limited by RLIMIT_DATA,
-which only Linux respects.
+The process is a fresh interpreter, since a fork of one with threads can deadlock. It serves one call after another
+until it is killed or its parent ends, so that thousands of small runs start only one.
+
+Limits: the checker and the history are copied, so what the checker changes in them is lost. Memory is limited by
+RLIMIT_DATA, which only Linux respects.
 """
 
 from __future__ import annotations
 
-import contextlib
-import multiprocessing
+import atexit
+import importlib.util
 import os
+import pickle
 import resource
-from collections.abc import Callable
-from dataclasses import dataclass
-from multiprocessing.connection import Connection
-from multiprocessing.process import BaseProcess
+import subprocess
+import sys
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from importlib.machinery import ModuleSpec
+from multiprocessing.connection import Connection, Pipe
 from pathlib import Path
-from typing import Final
+from typing import Any, Final, TypeVar
 
-import msgspec
+import cloudpickle
 
-from splitbrain.checkers.compose import failed
-from splitbrain.checkers.protocol import SEARCH_ENDS, Budget, Checker
-from splitbrain.harness.base.workers import begin
+from splitbrain.checkers.facts import failed, undecided, with_facts
+from splitbrain.checkers.protocol import CHECKERS_END, Budget, Checker, CheckerInfo
+from splitbrain.harness.base import clock, output
+from splitbrain.harness.base.deadline import TimeIsUp
+from splitbrain.harness.base.memory import gc_paused
+from splitbrain.harness.base.workers import end_with
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Verdict
 
-POLL_S: Final = 0.1
+START_S: Final = 30.0
+"""The process may take this long to start and to import the checker, however little is left of the budget."""
 _STATUS: Final = Path("/proc/self/status")
+_PROGRAM: Final = f"import sys; sys.path[:] = sys.argv[3:]; import {__name__} as module; module.serve()"
+
+T = TypeVar("T")
+
+
+class ProcessError(Exception):
+    """The other process gave no result. The message says why, as a clause."""
 
 
 @dataclass(frozen=True)
 class Isolated:
-    """Runs `checker` in a separate process, where `load` reads the history again."""
+    """Runs `checker` in a separate process even if it polls its budget, so that its memory can be limited."""
 
     checker: Checker
-    load: Callable[[], History]
 
     @property
-    def name(self) -> str:
-        return self.checker.name
+    def info(self) -> CheckerInfo:
+        return replace(self.checker.info, polls_budget=False)
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        """Judge the history that `load` returns, which must equal `history`."""
-        return check_isolated(self.load, self.checker, budget)
+        return self.checker.check(history, budget)
 
 
-def check_isolated(load: Callable[[], History], checker: Checker, budget: Budget) -> Verdict:
-    """Run a checker in a process of its own. Never raises: errors become an "unknown" verdict.
+def check_isolated(history: History, checker: Checker, budget: Budget) -> Verdict:
+    """Run a checker in the other process. Errors become an "unknown" verdict."""
+    progress = "nothing was decided"
+
+    def report(text: str) -> None:
+        nonlocal progress
+        progress = text
+        budget.report(text)
+
+    try:
+        return call_isolated(partial(_check, history, checker), replace(budget, listener=report), CHECKERS_END)
+    except TimeIsUp:
+        why = f"it did not end within its budget of {budget.seconds:g} s and was ended"
+    except ProcessError as error:
+        why = str(error)
+    return undecided(checker.info, f"{why}; {progress}.")
+
+
+def _check(history: History, checker: Checker, budget: Budget) -> Verdict:
+    try:
+        return with_facts(checker.check(history, budget), checker.info)
+    except MemoryError:
+        raise
+    except TimeIsUp:
+        return undecided(checker.info, f"its budget of {budget.seconds:g} s was spent.")
+    except Exception as error:
+        return failed(checker.info, error)
+
+
+def call_isolated(function: Callable[[Budget], T], budget: Budget, times: float) -> T:
+    """Call a function in the other process, with what is left of the budget.
 
     Args:
-        load: Reads the history in that process; must be picklable.
-        checker: The checker to run; must be picklable.
-        budget: Its time and memory.
+        times: The hard limit, as in `Budget.limit_s`.
+
+    Raises:
+        TimeIsUp: The process was killed at the hard limit.
+        ProcessError: The function cannot be copied, needs too much memory, or ends the process.
     """
-    context = multiprocessing.get_context("spawn")
-    receiver, sender = context.Pipe(duplex=False)
-    arguments = (os.getpid(), sender, load, checker, budget.left_s(), budget.mebibytes)
-    process = context.Process(target=_work, args=arguments, daemon=True)
-    process.start()
     try:
-        sender.close()
-        return _await_verdict(receiver, process, checker.name, budget)
-    finally:
+        task = cloudpickle.dumps(function)
+    except Exception as error:
+        raise ProcessError(
+            f"it cannot be copied to another process ({error}): let it poll its budget, and set polls_budget"
+        ) from error
+    process = _take_process()
+    try:
+        result: T = process.call(task, budget, times)
+    except BaseException:
         process.kill()
-        process.join()
+        raise
+    _idle.append(process)
+    return result
 
 
-def _await_verdict(receiver: Connection, process: BaseProcess, name: str, budget: Budget) -> Verdict:
-    """Relay the process's progress until it sends a verdict, dies, or runs out of time."""
-    deadline = Budget(budget.limit_s(SEARCH_ENDS))
-    progress = "nothing was decided"
-    while not deadline.spent():
-        if not receiver.poll(POLL_S):
-            continue
+class _Process:
+    """A process that runs `serve`, and the connection to it."""
+
+    def __init__(self) -> None:
+        self.connection, theirs = Pipe()
+        with theirs:
+            self.child = subprocess.Popen(  # noqa: S603 - this interpreter, and a program of our own
+                [sys.executable, "-c", _PROGRAM, str(os.getpid()), str(theirs.fileno()), *map(str, sys.path)],
+                stdin=subprocess.DEVNULL,
+                pass_fds=[theirs.fileno()],
+                start_new_session=True,  # Ctrl-C reaches only the parent, which decides
+            )
+
+    def call(self, task: bytes, budget: Budget, times: float) -> Any:
+        """Send a task, and relay its progress until it has a result."""
         try:
-            kind, content = receiver.recv()
-        except EOFError:
-            process.join(deadline.left_s())
-            return _unknown(name, f"its process ended with status {process.exitcode} before it had a verdict", progress)
-        if kind == "verdict":
-            return msgspec.json.decode(content, type=Verdict)
-        progress = content
-        budget.report(content)
-    return _unknown(name, f"it did not end within its budget of {budget.seconds:g} s and was ended", progress)
+            self.connection.send((sys.path, Path.cwd(), _list_source_files(), task))
+            self._receive(Budget(max(START_S, budget.limit_s(times)), clock.monotonic_ns))  # it has loaded the task
+            self.connection.send((budget.seconds, budget.seconds - budget.left_s(), budget.mebibytes))
+            limit = Budget(budget.limit_s(times), clock.monotonic_ns)
+            while True:
+                kind, content = self._receive(limit)
+                if kind == "result":
+                    return content
+                budget.report(content)
+        except (EOFError, ConnectionError):
+            self.kill()
+            raise ProcessError(
+                f"its process ended with status {self.child.returncode} before it had a verdict"
+            ) from None
+
+    def _receive(self, limit: Budget) -> tuple[str, Any]:
+        # `poll` refuses a very long time, and a budget may be infinite.
+        while not limit.spent():
+            if self.connection.poll(min(limit.left_s(), START_S)):
+                kind, content = self.connection.recv()
+                if kind == "error":
+                    raise ProcessError(content)
+                return kind, content
+        raise TimeIsUp
+
+    def kill(self) -> None:
+        """End the process at once."""
+        self.child.kill()
+        self.child.wait()
+        self.connection.close()
 
 
-def _unknown(name: str, why: str, progress: str) -> Verdict:
-    return Verdict(name, "unknown", f"{name} could not be decided.", reason=f"{why}; {progress}.")
+_idle: list[_Process] = []
+os.register_at_fork(after_in_child=_idle.clear)  # they belong to the parent
+
+
+def _take_process() -> _Process:
+    """An idle process that is still alive, or else a new one."""
+    while True:
+        try:
+            process = _idle.pop()
+        except IndexError:
+            return _Process()
+        if process.child.poll() is None:
+            return process
+        process.kill()
+
+
+@atexit.register
+def end_idle_processes() -> None:
+    """End the processes that wait for another call."""
+    while _idle:
+        _idle.pop().kill()
+
+
+def _list_source_files() -> dict[str, str]:
+    """The file of each imported module, by its name."""
+    # `vars`, since a module that imports its names on demand would take `getattr` for a use.
+    modules = [(name, module) for name, module in list(sys.modules.items()) if hasattr(module, "__dict__")]
+    return {name: file for name, module in modules if isinstance(file := vars(module).get("__file__"), str)}
 
 
 # ── in the other process ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _work(
-    parent: int, sender: Connection, load: Callable[[], History], checker: Checker, seconds: float, mebibytes: int
-) -> None:
-    """Run the checker, and send its progress and then its verdict to the parent."""
+class _ParentsModules:
+    """The last finder of imports. It knows the modules that the parent loaded from a path, such as `./my_store.py`."""
 
-    so_far = "nothing was decided"
+    def __init__(self) -> None:
+        self.files: dict[str, str] = {}
 
-    def report(progress: str) -> None:
-        nonlocal so_far
-        so_far = progress
-        with contextlib.suppress(OSError):
-            sender.send(("progress", progress))
+    def find_spec(self, name: str, _path: Sequence[str] | None = None, _target: object = None) -> ModuleSpec | None:
+        """See `importlib.abc.MetaPathFinder`."""
+        return importlib.util.spec_from_file_location(name, self.files[name]) if name in self.files else None
 
-    begin(parent)
+
+def serve() -> None:
+    """Run one task after another. The arguments of the program are its parent's id and the connection."""
+    end_with(int(sys.argv[1]))
+    output.guard()
+    connection = Connection(int(sys.argv[2]))
+    modules = _ParentsModules()
+    sys.meta_path.append(modules)
+    while True:
+        try:
+            sys.path[:], folder, modules.files, task = connection.recv()
+        except EOFError:
+            return
+        os.chdir(folder)
+        try:
+            connection.send(_run_task(task, connection))
+        except Exception as error:
+            connection.send(("error", f"it failed in its process with {type(error).__name__}: {error}"))
+
+
+def _run_task(task: bytes, connection: Connection) -> tuple[str, Any]:
+    with gc_paused():
+        function = pickle.loads(task)  # noqa: S301 - from our parent
+    connection.send(("loaded", None))
+    seconds, spent_s, mebibytes = connection.recv()
+    budget = Budget(
+        seconds,
+        started_ns=max(0, clock.monotonic_ns() - int(spent_s * 1e9)),
+        listener=lambda progress: connection.send(("progress", progress)),
+    )
     _limit_memory(mebibytes)
-    budget = Budget(seconds, listener=report)  # reading the history is part of it
     try:
-        verdict = checker.check(load(), budget)
+        return "result", function(budget)
     except MemoryError:
+        return "error", f"it needed more than its {mebibytes:,} MiB" if mebibytes else "it ran out of memory"
+    finally:
         _limit_memory(0)
-        verdict = _unknown(checker.name, f"it needed more than its {mebibytes:,} MiB", so_far)
-    except Exception as error:
-        verdict = failed(checker.name, error)
-    sender.send(("verdict", msgspec.json.encode(verdict)))
-    sender.close()
+        sys.stdout.flush()  # this process ends by being killed
 
 
 def _limit_memory(mebibytes: int) -> None:

@@ -26,7 +26,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.operations import FAIL, INFO, OK
 from splitbrain.harness.history.verdict import Verdict
@@ -45,7 +45,14 @@ Times = NDArray[np.int64]
 class Statistics:
     """Counts, latencies and outages. It only measures, and never finds a violation."""
 
-    name: str = "statistics"
+    info = CheckerInfo(
+        name="statistics",
+        role="measure",
+        needs_real_time=False,
+        polls_budget=True,
+        cost="O(n log n)",
+        source="counts, latencies, outages; judges nothing",
+    )
 
     def check(self, history: History, budget: Budget) -> Verdict:
         operations = history.operations
@@ -60,7 +67,7 @@ class Statistics:
             measures["unavailable_s_max"] = float(outages.max())
             measures["unavailable_s_total"] = math.fsum(long)
             counts["outages"] = len(long)
-        return Verdict(self.name, "valid", _summary(ok, total, measures), counts=counts, measures=measures)
+        return Verdict(self.info.name, "valid", _summary(ok, total, measures), counts=counts, measures=measures)
 
 
 def _summary(ok: int, total: int, measures: dict[str, float]) -> str:

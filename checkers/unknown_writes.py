@@ -13,7 +13,7 @@ import msgspec
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import canonical
 from splitbrain.harness.history.operations import NEVER
-from splitbrain.harness.history.verdict import Anomaly, Verdict, flat
+from splitbrain.harness.history.verdict import Anomaly, Verdict, as_unknown, flat
 
 
 def without_explained(history: History, verdict: Verdict) -> Verdict:
@@ -31,13 +31,21 @@ def without_explained(history: History, verdict: Verdict) -> Verdict:
         f"the history does not say what p{write.process} wrote (event {write.index}), and that may explain this:"
         f" {anomalies[0].sentence}"
     )
-    return Verdict(verdict.checker, "unknown", "The value of a write is not known.", reason=reason)
+    return msgspec.structs.replace(
+        as_unknown(verdict, reason),
+        summary="The value of a write is not known.",
+        anomalies=(),
+        counts={},
+        certificate={},
+        parts=(),
+        kinds=(),
+    )
 
 
 def _explains(history: History, verdict: Verdict, anomaly: Anomaly) -> int | None:
     """The first write of an unknown value that may explain an anomaly."""
     events, rows = history.events, history.operations
-    if verdict.checker != "linearizability":
+    if not verdict.per_key:
         return next(iter(history.unknown), None)
     end = int(rows.response[rows.invoke.searchsorted(anomaly.ops)].max(initial=0)) if anomaly.ops else NEVER
     key = canonical(anomaly.key)

@@ -8,9 +8,14 @@ import msgspec
 
 from splitbrain.checkers.json_values import thawed
 from splitbrain.harness.history.op import Version
+from splitbrain.harness.history.verdict import Anomaly
 
-APPLIED_TWICE: Final = " Either the system applied it twice, or a client that retries by itself sent it twice."
-"""Follows a sentence about something that happened too often: the system is not the only possible cause."""
+APPLIED_TWICE: Final = "Either the system applied it twice, or a client that retries by itself sent it twice."
+
+
+def maybe_retried(anomaly: Anomaly) -> Anomaly:
+    """Add to an anomaly in which something happened too often that the system is not the only possible cause."""
+    return msgspec.structs.replace(anomaly, sentence=f"{anomaly.sentence} {APPLIED_TWICE}", other_cause=APPLIED_TWICE)
 
 
 def format_value(value: Any) -> str:

@@ -170,8 +170,6 @@ def _conclusive_checkers(a: Result, b: Result) -> set[str]:
 
 def _findings(a: Story, b: Story, conclusive_in_b: set[str]) -> Iterator[Finding]:
     """What is new in B first, then what both have, then what A alone has."""
-    from splitbrain.reports.story.kinds import headline_of
-
     before, after = ({group.name: group for group in story.groups} for story in (a, b))
     found = []
     for name in dict.fromkeys([*after, *before]):
@@ -179,14 +177,14 @@ def _findings(a: Story, b: Story, conclusive_in_b: set[str]) -> Iterator[Finding
         absent: Change = "resolved" if group.checker in conclusive_in_b else "untested"
         change: Change = "new" if name not in before else absent if name not in after else "open"
         a_text, b_text = (groups[name].text if name in groups else "" for groups in (before, after))
-        found.append(Finding(headline_of(name, group.guarantee, group.count), a_text, b_text, change))
+        found.append(Finding(group.headline, a_text, b_text, change))
     return iter(sorted(found, key=lambda finding: ("new", "open", "untested", "resolved").index(finding.change)))
 
 
 def _promises(a: Result, b: Result) -> Iterator[Promise]:
     verdicts = [{verdict.checker: verdict for verdict in result.verdicts} for result in (a, b)]
     for name in dict.fromkeys([*verdicts[0], *verdicts[1]]):
-        if name not in ("statistics", "availability"):  # these are the figures
+        if any(side[name].role != "measure" for side in verdicts if name in side):  # measures are the figures
             yield Promise(
                 inert(name, 60).replace("-", " ").capitalize(), *(_answer(side.get(name)) for side in verdicts)
             )

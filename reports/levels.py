@@ -9,25 +9,23 @@ many levels, and `undecided` names those that are still worth judging.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, Literal, NamedTuple
 
-from splitbrain.harness.history.verdict import Verdict, flat
-from splitbrain.reports.summary import JUDGED_BY
-from splitbrain.reports.text import count_text
+from splitbrain.harness.history.verdict import Verdict, answers_by_guarantee, flat
+from splitbrain.reports.text import count_text, counted
 
 State = Literal["held", "broken", "unknown"]
 TRANSACTIONS: Final = "transactions"
+"""The guarantee that transactions keep the isolation level that was asked for."""
 IMPLIED: Final = "broken below"
-_WORD: Final = re.compile(r"[a-z][a-z-]*")
 
 
 class Level(NamedTuple):
     """One level.
 
     Attributes:
-        name: the name of its checker, or the guarantee that anomalies name.
+        name: the guarantee, as verdicts and anomalies name it.
         title, meaning: its display name and a short explanation.
         column, row: its position in the picture, with the strongest on top.
         implies: the next weaker levels.
@@ -91,22 +89,17 @@ ISOLATION: Final = (
 
 def levels_for(verdicts: Sequence[Verdict]) -> tuple[Level, ...]:
     """Return the hierarchy of levels that these verdicts belong to; empty for others, such as a queue's."""
-    names = {verdict.checker for verdict in flat(verdicts)}
-    if TRANSACTIONS in names:
+    names = set(answers_by_guarantee(verdicts))
+    # Objects can be causal too.
+    if names & {TRANSACTIONS, *(level.name for level in ISOLATION)} - {"causal"}:
         return ISOLATION
     return OBJECTS if names & {"linearizability", *(level.name for level in OBJECTS[2:])} else ()
 
 
-def states_of(verdicts: Sequence[Verdict], isolation: str = "") -> dict[str, Kept]:
-    """What is known of each level, from the verdicts and from what the levels imply.
-
-    Args:
-        isolation: the level that transactions were asked to keep; "" for the strictest.
-    """
+def states_of(verdicts: Sequence[Verdict]) -> dict[str, Kept]:
+    """What is known of each level, from the verdicts and from what the levels imply."""
     levels = levels_for(verdicts)
-    judged = (
-        _isolation_states(verdicts, isolation or ISOLATION[0].name) if levels is ISOLATION else _object_states(verdicts)
-    )
+    judged = _isolation_states(verdicts) if levels is ISOLATION else _object_states(verdicts)
     known = dict.fromkeys((level.name for level in levels), Kept("unknown", "not judged")) | dict(judged)
     stricter = _broken_by_one_order(verdicts) if levels is OBJECTS else set()
     if stricter and known["linearizability"].state == "unknown":
@@ -131,6 +124,16 @@ def weakest_broken(verdicts: Sequence[Verdict]) -> list[str]:
     return [level.name for level in levels_for(verdicts) if level.name in broken and broken.isdisjoint(level.implies)]
 
 
+def broken_promises(verdicts: Sequence[Verdict]) -> list[str]:
+    """The broken guarantees that a system can promise. It promises TRANSACTIONS as a whole, not each level."""
+    broken = []
+    for verdict in verdicts:
+        answers = answers_by_guarantee([verdict])
+        names = [TRANSACTIONS] if TRANSACTIONS in answers else list(answers)
+        broken += [name for name in names if answers[name] == "invalid"]
+    return list(dict.fromkeys(broken))
+
+
 def undecided(states: Mapping[str, Kept]) -> Iterator[str]:
     """Levels that a checker of their own could decide, the weakest first."""
     yield from (
@@ -144,26 +147,32 @@ def _broken_by_one_order(verdicts: Sequence[Verdict]) -> set[str]:
     The levels above ask less of that order, and may still hold. If p0 writes 1, then p1 writes 2, and p2 reads 2 and 1,
     reads are not monotonic in real time, yet the history is sequentially consistent.
     """
-    failed = [verdict for verdict in flat(verdicts) if verdict.summary.startswith(f"{JUDGED_BY}one order")]
-    return {verdict.checker for verdict in flat(failed)} - {"causal-convergent"}
+    failed = [verdict for verdict in flat(verdicts) if verdict.answer == "invalid" and verdict.shared_order]
+    return set(answers_by_guarantee(failed)) - {"causal-convergent"}
 
 
 def _object_states(verdicts: Sequence[Verdict]) -> Iterator[tuple[str, Kept]]:
     """Yield the state of each level that has a verdict of its own. Its first verdict comes last, and so counts."""
     for verdict in flat(verdicts[::-1]):
-        counts = verdict.counts
-        if verdict.answer == "unknown":
-            yield verdict.checker, Kept("unknown", "not decided")
-        elif verdict.answer == "valid":
-            yield verdict.checker, Kept("held", "held")
-        elif verdict.checker == "linearizability":
-            yield verdict.checker, Kept("broken", f"{counts.get('anomalies', 1)} of {counts.get('keys', 1)} keys")
-        elif verdict.checker == "durability":
-            yield verdict.checker, Kept("broken", _format_share(counts, "acknowledged_writes", "writes"))
-        elif not counts:  # a session guarantee that would hold by itself
-            yield verdict.checker, Kept("broken", "with another one")
-        else:
-            yield verdict.checker, Kept("broken", _format_share(counts, "reads", "reads"))
+        for guarantee, answer in verdict.guarantees.items():
+            if answer == "unknown":
+                yield guarantee, Kept("unknown", "not decided")
+            elif answer == "valid":
+                yield guarantee, Kept("held", "held")
+            else:
+                yield guarantee, Kept("broken", _describe_damage(verdict))
+
+
+def _describe_damage(verdict: Verdict) -> str:
+    counts = verdict.counts
+    if verdict.per_key:
+        return f"{counts.get('anomalies', 1)} of {counts.get('keys', 1)} keys"
+    if "acknowledged_writes" in counts:
+        return _format_share(counts, "acknowledged_writes", "writes")
+    if not counts:
+        # Without anomalies, it is a session guarantee that would hold by itself.
+        return counted(len(verdict.anomalies), "anomaly", "anomalies") if verdict.anomalies else "with another one"
+    return _format_share(counts, "reads", "reads")
 
 
 def _format_share(counts: Mapping[str, int], total: str, noun: str) -> str:
@@ -171,16 +180,20 @@ def _format_share(counts: Mapping[str, int], total: str, noun: str) -> str:
     return f"{anomalies} of {count_text(counts[total])} {noun}" if total in counts else f"{anomalies} {noun}"
 
 
-def _isolation_states(verdicts: Iterable[Verdict], asked: str) -> Iterator[tuple[str, Kept]]:
+def _isolation_states(verdicts: Iterable[Verdict]) -> Iterator[tuple[str, Kept]]:
     """Yield the states of the isolation levels. After a violation, the checker has tested the weaker levels too."""
-    verdict = next(verdict for verdict in verdicts if verdict.checker == TRANSACTIONS)
-    if verdict.answer == "valid":
-        yield asked, Kept("held", "held")
-    elif verdict.answer == "invalid":
-        yield from ((name, Kept("held", "nothing found")) for name in implied_levels(asked))
-        broken = set(_WORD.findall(verdict.summary))  # the summary names all broken levels, an anomaly just one
-        yield from ((level.name, Kept("broken", IMPLIED)) for level in ISOLATION if level.name in broken)
-        yield from ((anomaly.guarantee, Kept("broken", anomaly.name)) for anomaly in verdict.anomalies)
+    for verdict in sorted(verdicts, key=lambda verdict: verdict.answer == "invalid"):  # violations count
+        if verdict.answer == "unknown" or levels_for([verdict]) is not ISOLATION:
+            continue
+        for level, answer in verdict.guarantees.items():
+            if answer == "valid":
+                yield level, Kept("held", "held")
+            elif answer == "invalid":
+                yield level, Kept("broken", IMPLIED)
+            else:
+                yield level, Kept("held", "nothing found")
+        for anomaly in verdict.anomalies:
+            yield anomaly.guarantee, Kept("broken", anomaly.name)
 
 
 def implied_levels(name: str, levels: Sequence[Level] = ISOLATION) -> Iterator[str]:

@@ -27,8 +27,6 @@ ANSWER_GLYPHS: Final[dict[Answer, tuple[str, str]]] = {
     "invalid": ("✗", "x"),
 }
 
-JUDGED_BY: Final = "Judged by "
-"""How a summary begins that names the definition by which it judges. Such a summary is always shown."""
 _WORST_FIRST: Final[dict[Answer, int]] = {"invalid": 0, "unknown": 1, "valid": 2}
 
 

@@ -16,11 +16,11 @@ TYPE_CHECKING = False  # importing `typing` would cost every command several mil
 
 if TYPE_CHECKING:
     from splitbrain.checkers.datatypes.models import Model
-    from splitbrain.checkers.protocol import Budget, Checker
+    from splitbrain.checkers.protocol import Budget, Checker, CheckerInfo
     from splitbrain.harness.history import Header, History
     from splitbrain.harness.history.op import Op
     from splitbrain.harness.history.result import Result
-    from splitbrain.harness.history.verdict import Anomaly, Verdict
+    from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
     from splitbrain.harness.plan import Plan
     from splitbrain.harness.runs.execute import execute
     from splitbrain.harness.runs.finished import FinishedRun
@@ -32,10 +32,10 @@ if TYPE_CHECKING:
 else:
     _HOMES = {
         "checkers.datatypes.models": ("Model",),
-        "checkers.protocol": ("Budget", "Checker"),
+        "checkers.protocol": ("Budget", "Checker", "CheckerInfo"),
         "harness.history": ("Header", "History"),
         "harness.history.op": ("Op",),
-        "harness.history.verdict": ("Anomaly", "Verdict"),
+        "harness.history.verdict": ("Anomaly", "AnomalyKind", "Verdict"),
         "harness.plan": ("Plan",),
         "harness.history.result": ("Result",),
         "harness.runs.execute": ("execute",),
@@ -59,8 +59,10 @@ else:
 
 __all__ = [
     "Anomaly",
+    "AnomalyKind",
     "Budget",
     "Checker",
+    "CheckerInfo",
     "FinishedRun",
     "Header",
     "History",

@@ -35,7 +35,7 @@ start = time.process_time()
 from pathlib import Path
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.certificates.recheck import verify
+from splitbrain.checkers.recheck import verify
 from splitbrain.harness.history.reader import read_history
 imported = time.process_time()
 history = read_history(Path(sys.argv[1]))

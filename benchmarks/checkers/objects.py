@@ -26,10 +26,10 @@ from typing import Any
 import msgspec
 import sessions
 
-from splitbrain.checkers.certificates.recheck import verify
 from splitbrain.checkers.datatypes import Counter, FencedLock, SetFull, TotalQueue
 from splitbrain.checkers.datatypes.checker import Structure
 from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.recheck import verify
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op

@@ -30,8 +30,8 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.checkers.certificates.recheck import verify
 from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.recheck import verify
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Pram, ReadYourWrites, Sequential, Sessions
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.streaming import StreamingRegister, StreamingSessions
@@ -127,7 +127,7 @@ def timed(work: Callable[[], Any]) -> tuple[Any, float]:
 
 def named(checker: Any) -> str:
     """Return the checker's name, with the number of guarantees for `sessions`."""
-    return f"{checker.name} ({len(checker.guarantees)})" if checker.name == "sessions" else str(checker.name)
+    return f"{checker.info.name} ({len(checker.guarantees)})" if type(checker) is Sessions else str(checker.info.name)
 
 
 def row(name: str, history: History, checker: Any) -> None:

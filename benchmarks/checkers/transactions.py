@@ -21,8 +21,8 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.checkers.certificates.recheck import verify
 from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.recheck import verify
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.reading import read_transactions
 from splitbrain.harness.randomness.streams import Streams

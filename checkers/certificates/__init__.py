@@ -1,15 +1,15 @@
 """Re-checks what checkers say, from the raw events: a second opinion on every certificate.
 
     events         the one reader of raw events
-    recheck        runs a checker's verifier for as long as there is time, and says how much was re-checked
     orders         whether an order of operations is legal, and whether a legal order exists
     registers      linearizability of registers
     objects        linearizability of everything else: queues, stacks, sets, locks, counters, lists, any declared model
     sessions       session guarantees, PRAM and causal consistency
     sequential, staleness, durability, token, transactions, invariants
 
-A checker registers its verifier as its method `verify(history, verdict)`, which returns `Checks`. Verifiers share no
-code with checkers, on purpose; only the declaration of a model is used, since it says what an object is.
+A checker registers its verifier as its method `verify(history, verdict)`, which returns `Checks`;
+`checkers.recheck` runs it for as long as there is time. Verifiers share no code with checkers, on purpose;
+only the declaration of a model is used, since it says what an object is.
 """
 
 from collections.abc import Callable, Sequence

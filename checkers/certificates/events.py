@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
+from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import NEMESIS, Op, Version, canonical
 
@@ -76,7 +77,7 @@ def operations(history: History) -> Sequence[Operation]:
     """All client operations, in order of invocation."""
     running: dict[Any, Operation] = {}
     ops = []
-    for event in history.events:
+    for event in with_checkpoints(history.events):
         if event.type == "invoke" and event.process != NEMESIS:
             session = event.process if event.session is None else event.session
             ops.append(Operation(event, event.index, session, event.f, json_of(event.key), event.value))

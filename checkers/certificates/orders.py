@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.certificates.events import NEVER, timeline
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE
+from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 
 CONFIGURATIONS: Final = 200_000
 REPEATED: Final = 3_000
@@ -43,6 +44,7 @@ def reachable(starts: Iterable[Any], successors: Callable[[Any], Iterable[Any]],
     visited = set(starts)
     todo = list(visited)
     while todo:
+        checkpoint()
         yield todo[-1]
         new = [node for node in dict.fromkeys(successors(todo.pop())) if node not in visited]
         visited.update(new)
@@ -61,7 +63,7 @@ def wrong_order(order: Sequence[int], steps: Mapping[int, Step], state: Any, ste
         step: See `Transition`.
     """
     unplaced = dict(steps)
-    for index in order:
+    for index in with_checkpoints(order):
         if unplaced.pop(index, None) is None:
             return f"the order names event {index} twice, or it is no operation of this object that may have happened."
         before, state = state, step(state, steps[index].does)

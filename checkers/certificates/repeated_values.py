@@ -13,6 +13,7 @@ from typing import Any, Final
 from splitbrain.checkers.certificates.events import group, json_of
 from splitbrain.checkers.certificates.orders import reachable
 from splitbrain.checkers.certificates.transaction_facts import Facts, Level, Read, Strength, Txn
+from splitbrain.harness.base.deadline import checkpoint
 
 CONFIGURATIONS: Final = 300_000
 SEARCHED_MAX: Final = 12
@@ -66,6 +67,7 @@ class Witness:
         past = {node: set[Any]() for node in (*commit, *commit.values())}
         past |= {commit[txn]: {txn} for txn in self.txns if commit[txn] is not txn}
         while arcs := [(a, b) for txn in self.txns for a, b in self._force_arcs(txn, commit, past) if a not in past[b]]:
+            checkpoint()
             for first, then in ((a, b) for a, b in arcs if a not in past[b]):
                 for node in [then, *(later for later in past if then in past[later])]:
                     past[node] |= past[first] | {first}

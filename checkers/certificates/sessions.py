@@ -16,20 +16,21 @@ from typing import Any, Final
 from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.certificates.accesses import Access, Accesses, accesses_of
 from splitbrain.checkers.certificates.events import NEVER, group, json_of, operations, select, timeline
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
 RYW, MR, MW, WFR = "read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads"
 ALL: Final = {RYW, MR, MW, WFR}
 LEVELS: Final = {"pram": {RYW, MR, MW}, "causal-convergent": ALL, "causal": ALL}
-"""The guarantees that make up each level. Any other verdict is named after its single guarantee."""
+"""The guarantees that make up each level."""
 
 
 def verify_sessions(history: History, verdict: Verdict) -> Checks:
     """Check the order of writes, or each anomaly."""
     accesses = accesses_of(history)
     if verdict.answer == "valid":
-        return [lambda: next(_check_valid(accesses, verdict.checker, verdict.certificate), "")]
+        return [lambda: next(_check_valid(accesses, set(verdict.guarantees), verdict.certificate), "")]
     return [partial(_check_anomaly, history, accesses, anomaly) for anomaly in verdict.anomalies]
 
 
@@ -45,15 +46,16 @@ def _parse_definition(certificate: Mapping[str, Any]) -> Mapping[str, Any]:
 # ── valid: an order of writes that explains every read ───────────────────────────────────────────────────────────────
 
 
-def _check_valid(accesses: Accesses, name: str, certificate: Mapping[str, Any]) -> Iterator[str]:
+def _check_valid(accesses: Accesses, claimed: set[str], certificate: Mapping[str, Any]) -> Iterator[str]:
     """Why a certificate does not show that the guarantees hold."""
     definition, ops = _parse_definition(certificate), accesses.by_index
     guarantees = set(definition["guarantees"])
-    if guarantees != LEVELS.get(name, {name} if name in ALL else guarantees):
+    needed = {guarantee for name in claimed for guarantee in LEVELS.get(name, {name})}
+    if guarantees != needed:
         yield "its certificate is about other guarantees."
     if untraced := [op.invoke for op in ops.values() if not op.traced and not op.wrote]:
         yield f"no single write explains the read {untraced[0]}."
-    if certificate["by"] == "closure" and name == "causal":
+    if certificate["by"] == "closure" and claimed == {"causal"}:
         positions = {index: position for position, index in enumerate(ops)}
         yield from _Replay(accesses, definition, positions).overwritten()
     elif certificate["by"] == "versions":
@@ -70,7 +72,7 @@ def _check_valid(accesses: Accesses, name: str, certificate: Mapping[str, Any]) 
         for session in {json_of(op.operation.session) for op in ops.values() if not op.wrote}:
             yield from _check_order(accesses, definition, orders[session], session)
     else:
-        yield from _check_order(accesses, definition, certificate["order"], by_version=name != "causal")
+        yield from _check_order(accesses, definition, certificate["order"], by_version=claimed != {"causal"})
 
 
 def _check_order(
@@ -162,6 +164,7 @@ class _Replay:
         """Without real time, a read may be listed before its write. Replay until `implied` stops growing."""
         before = None
         while not self.accesses.timed and before != self.implied:
+            checkpoint()
             before = dict(self.implied)
             for _ in self._events():
                 pass

@@ -14,11 +14,12 @@ from typing import Any, NamedTuple
 
 from splitbrain.checkers.datatypes.calls import Call, by_key, first_anomalies
 from splitbrain.checkers.datatypes.decision import Decision, Violation
+from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import SEARCH_ENDS, Budget
-from splitbrain.harness.base.deadline import TimeIsUp, call_within
+from splitbrain.harness.base.deadline import TimeIsUp, time_limit
 from splitbrain.harness.history import History
 from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.history.verdict import UNDECIDED_KEYS_MAX, Anomaly, Verdict
 
 
 class Ruling(NamedTuple):
@@ -41,7 +42,15 @@ class Ruling(NamedTuple):
         if not self.anomalies:
             return None if self.inapplicable or self.unknowable else list(self.order)
         best = min(self.anomalies, key=lambda anomaly: (len(anomaly.ops), anomaly.culprit or 0))
-        return Violation(best.name, best.rule, best.ops, best.culprit or best.ops[-1], best.sentence, best.certificate)
+        return Violation(
+            name=best.name,
+            rule=best.rule,
+            ops=best.ops,
+            culprit=best.culprit or best.ops[-1],
+            sentence=best.sentence,
+            certificate=best.certificate,
+            other_cause=best.other_cause,
+        )
 
 
 Rules = Callable[[Sequence[Call]], Ruling]
@@ -81,7 +90,8 @@ class Objects:
         if not objects.keys:
             objects.undecided = f"no operation is {' or '.join(sorted(fs))}"
         try:
-            call_within(budget.limit_s(SEARCH_ENDS), objects._judge, rules, history.header, budget)
+            with time_limit(budget.limit_s(SEARCH_ENDS)):
+                objects._judge(rules, history.header, budget)
         except TimeIsUp:
             objects.undecided = "the time ran out"
         return objects
@@ -143,8 +153,16 @@ class Objects:
             from splitbrain.checkers.linearizability.entering import entered
 
             anomalies = entered(first_anomalies(self.anomalies), self.keys.values(), self.model, header)
-            return Verdict(name, "invalid", wrong, anomalies, counts)
+            return Verdict(name, "invalid", wrong, anomalies, counts, undecided_keys=self._list_undecided_keys())
         if self.undecided:
             reason = f"{self.undecided}; objects decided: {self.decided} of {len(self.keys)}."
-            return Verdict(name, "unknown", "Not every object could be decided.", counts=counts, reason=reason)
+            summary = "Not every object could be decided."
+            keys = self._list_undecided_keys()
+            return Verdict(name, "unknown", summary, counts=counts, reason=reason, undecided_keys=keys)
         return Verdict(name, "valid", right, counts=counts, certificate={"keys": self.orders})
+
+    def _list_undecided_keys(self) -> tuple[Any, ...]:
+        decided = {token_of(entry["key"]) for entry in self.orders}
+        decided |= {token_of(anomaly.key) for anomaly in self.anomalies}
+        keys = [calls[0].key for calls in self.keys.values() if token_of(calls[0].key) not in decided]
+        return tuple(keys[:UNDECIDED_KEYS_MAX])

@@ -16,6 +16,7 @@ import msgspec
 import numpy as np
 
 from splitbrain.checkers.json_values import token_of
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, INFO, OK, Operations
 from splitbrain.harness.history.verdict import Anomaly
@@ -78,6 +79,7 @@ def _chunks(history: History) -> Iterator[Sequence[Call]]:
     fs, keys, values, names = rows.fs, rows.keys, list(rows.values), rows.names
     columns = (rows.invoke, rows.response, rows.status, rows.f, rows.key, rows.argument, rows.result, rows.process)
     for start in range(0, len(rows), _CHUNK):
+        checkpoint()
         part = [column[start : start + _CHUNK].tolist() for column in columns]
         errors = _errors(rows, slice(start, start + _CHUNK))
         yield [

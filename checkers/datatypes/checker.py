@@ -15,11 +15,11 @@ from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.datatypes.calls import by_key, first_anomalies
 from splitbrain.checkers.datatypes.decision import Violation
 from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_name
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.history.verdict import UNDECIDED_KEYS_MAX, Anomaly, Verdict
 
 
 @dataclass(frozen=True)
@@ -28,16 +28,17 @@ class Structure:
 
     Attributes:
         model: A key of `FAST_PATHS`.
-        name: The name of the checker; by default "linearizable-" and the model.
+        cost, source: As in `CheckerInfo`.
     """
 
     model: str
-    name: str = ""
+    cost: str = ""
+    source: str = ""
     verify = staticmethod(verify_objects)
 
-    def __post_init__(self) -> None:
-        if not self.name:
-            object.__setattr__(self, "name", f"linearizable-{self.model}")
+    @property
+    def info(self) -> CheckerInfo:
+        return CheckerInfo(name=f"linearizable-{self.model}", polls_budget=True, cost=self.cost, source=self.source)
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
@@ -46,6 +47,7 @@ class Structure:
 
         anomalies: list[Anomaly] = []
         orders, undecided = [], ""
+        undecided_keys = []
         keys = by_key(history)
         for calls in keys.values():
             key = calls[0].key
@@ -54,6 +56,7 @@ class Structure:
                 anomalies.append(decision.anomaly(key))
             elif decision is None:
                 undecided = "the time ran out" if budget.spent() else f"{self.model}{format_name(key)} takes a search"
+                undecided_keys.append(key)
             else:
                 orders.append({"key": key, "order": decision})
         decided = len(orders) + len(anomalies)
@@ -62,29 +65,31 @@ class Structure:
         if anomalies:
             summary = f"{len(anomalies):,} of {len(keys):,} objects are not linearizable."
             shown = entered(first_anomalies(anomalies), keys.values(), self.model, history.header)
-            return Verdict(self.name, "invalid", summary, shown, counts, certificate=certificate)
+            return Verdict(self.info.name, "invalid", summary, shown, counts, certificate=certificate)
         if undecided:
             reason = f"{undecided}; objects decided: {decided} of {len(keys)}."
-            return Verdict(self.name, "unknown", "Not every object could be decided.", counts=counts, reason=reason)
+            summary = "Not every object could be decided."
+            left = tuple(undecided_keys[:UNDECIDED_KEYS_MAX])
+            return Verdict(self.info.name, "unknown", summary, counts=counts, reason=reason, undecided_keys=left)
         summary = f"All {len(keys):,} objects are linearizable."
-        return Verdict(self.name, "valid", summary, counts=counts, certificate=certificate | {"keys": orders})
+        return Verdict(self.info.name, "valid", summary, counts=counts, certificate=certificate | {"keys": orders})
 
 
 def linearizable_queue() -> Structure:
     """First in, first out."""
-    return Structure("queue")
+    return Structure("queue", cost="O(n log n)", source="Lee, Mathur, OOPSLA 2025; Abdulla et al., PLDI 2025")
 
 
 def linearizable_stack() -> Structure:
     """Last in, first out."""
-    return Structure("stack")
+    return Structure("stack", cost="O(n log n) typical, O(n²) at worst", source="Lee, Mathur, OOPSLA 2025")
 
 
 def linearizable_set() -> Structure:
     """Adds, removes and contains, by element."""
-    return Structure("set")
+    return Structure("set", cost="O(n)", source="Abdulla et al., PLDI 2025")
 
 
 def linearizable_mutex() -> Structure:
     """Acquires and releases take turns."""
-    return Structure("mutex")
+    return Structure("mutex", cost="O(n log n)", source="sections as zones")

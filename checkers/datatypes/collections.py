@@ -7,6 +7,7 @@ and is one object.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 from splitbrain.checkers.datatypes.calls import Call
@@ -49,8 +50,16 @@ def _declare_sequence(name: str, put: str, take: str, removes: str, summary: str
     )
 
 
-QUEUE: Final = _declare_sequence("queue", "enqueue", "dequeue", "oldest", "first in, first out")
-STACK: Final = _declare_sequence("stack", "push", "pop", "newest", "last in, first out")
+QUEUE: Final = replace(
+    _declare_sequence("queue", "enqueue", "dequeue", "oldest", "first in, first out"),
+    cost="O(n log n) for unambiguous elements; else search",
+    source="Lee, Mathur, OOPSLA 2025; Abdulla et al., PLDI 2025",
+)
+STACK: Final = replace(
+    _declare_sequence("stack", "push", "pop", "newest", "last in, first out"),
+    cost="O(n log n) typical, O(n²) at worst; else search",
+    source="Lee, Mathur, OOPSLA 2025",
+)
 
 
 def _step_set(state: bool, call: Call) -> Any:
@@ -71,6 +80,8 @@ SET: Final = Model(
     is_read_only=lambda call: call.f == "contains" or changed(call.argument, call.result) is False,
     describe_state=lambda state: "in the set" if state else "not in the set",
     summary="elements one by one: add, remove, contains",
+    cost="O(n) for elements added and removed once; else search",
+    source="Abdulla et al., PLDI 2025",
 )
 
 
@@ -121,6 +132,8 @@ GROW_SET: Final = Model(
     is_read_only=lambda call: call.f == "read" or changed(call.argument, call.result) is False,
     canonicalize=_canonicalize_sets,
     summary="elements are added, the whole is read: add, read",
+    cost="O(size of reads + n log n)",
+    source="nested reads and a sweep by rank",
 )
 LOG: Final = Model(
     "log",
@@ -130,6 +143,8 @@ LOG: Final = Model(
     is_read_only=lambda call: call.f == "read",
     canonicalize=_canonicalize_logs,
     summary="elements are appended, the whole is read: append, read",
+    cost="O(size of reads + n log n)",
+    source="nested reads and a sweep by rank",
 )
 
 
@@ -162,4 +177,6 @@ COUNTER: Final = Model(
     is_read_only=lambda call: call.f == "read",
     explain_undecidable=_explain_fractions,
     summary="a number: increment (returns it), add any amount, read",
+    cost="O(n log k) for adds of one amount; else search",
+    source="credits; Lee, Mathur 2025",
 )

@@ -34,8 +34,8 @@ from splitbrain.checkers.datatypes.calls import Call, by_key, first_to_end
 from splitbrain.checkers.datatypes.decision import Decision, Order, Violation, violation
 from splitbrain.checkers.datatypes.ranks import Placed, inversions, order
 from splitbrain.checkers.finding import finding, verdict_of
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.wording import APPLIED_TWICE, format_name, format_value
+from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.wording import format_name, format_value, maybe_retried
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER
@@ -99,10 +99,9 @@ def _bounds_of(changes: Sequence[Call], start: int) -> Bounds:
 def _explain_bounds(call: Call, number: int, bounds: tuple[int, int]) -> str:
     least, most = bounds
     did = "read" if call.f == "read" else "got"
-    cause = APPLIED_TWICE if number > most else ""
     return (
         f"p{call.process} {did} {number:,} from counter{format_name(call.key)}, which was at least {least:,} and at "
-        f"most {most:,} by then.{cause}"
+        f"most {most:,} by then."
     )
 
 
@@ -115,7 +114,13 @@ def _number(read: Call, start: int) -> Any:
 class CounterBounds:
     """Every read lies between what was certainly and what may have been counted by then."""
 
-    name: str = "counter-bounds"
+    info = CheckerInfo(
+        name="counter-bounds",
+        polls_budget=True,
+        models=("counter",),
+        cost="O(n)",
+        source="the counter test of Jepsen: necessary, not sufficient",
+    )
     verify = staticmethod(verify_counter_bounds)
 
     @gc_paused()
@@ -143,8 +148,9 @@ class CounterBounds:
                 least, most = bounds.at(call.invoke, call.response)
                 if not least <= shown <= most:
                     sentence = _explain_bounds(call, shown, (least, most))
-                    anomalies.append(finding("out-of-bounds", "counter-bounds", [], call, sentence))
-        return verdict_of(self.name, anomalies, {"keys": len(keys), "reads": reads}, _summary(reads), undecided)
+                    anomaly = finding("out-of-bounds", "counter-bounds", [], call, sentence)
+                    anomalies.append(maybe_retried(anomaly) if shown > most else anomaly)
+        return verdict_of(self.info.name, anomalies, {"keys": len(keys), "reads": reads}, _summary(reads), undecided)
 
 
 def _summary(reads: int) -> str:
@@ -155,7 +161,13 @@ def _summary(reads: int) -> str:
 class Counter:
     """Increments are counted once each, in an order that agrees with real time."""
 
-    name: str = "counter"
+    info = CheckerInfo(
+        name="counter",
+        polls_budget=True,
+        models=("counter",),
+        cost="O(n log k)",
+        source="credits: increments are counted as late as they can be",
+    )
     verify = staticmethod(partial(verify_objects, declared="counter"))
 
     @gc_paused()
@@ -166,7 +178,7 @@ class Counter:
         increments = sum(call.ok and call.f != "read" for calls in objects.keys.values() for call in calls)
         wrong = f"{len(objects.anomalies):,} operations returned impossible numbers."
         right = f"All of {increments:,} acknowledged increments were counted once."
-        return objects.verdict(self.name, history.header, {"increments": increments}, wrong, right)
+        return objects.verdict(self.info.name, history.header, {"increments": increments}, wrong, right)
 
 
 def _apply_rules(calls: Sequence[Call], start: Any) -> Ruling:
@@ -347,14 +359,15 @@ class _Numbered:
     def _too_many(self, call: Call, value: int) -> Anomaly:
         sentence = (
             f"p{call.process} got {self._number(call)} from counter{format_name(self.key)}, but there were "
-            f"too few increments by then to take the counter to {value}.{APPLIED_TWICE}"
+            f"too few increments by then to take the counter to {value}."
         )
-        return self._anomaly("counted-twice", "counter-many", (call,), sentence, value=value)
+        return maybe_retried(self._anomaly("counted-twice", "counter-many", (call,), sentence, value=value))
 
     def _out_of_bounds(self, call: Call, bounds: Bounds) -> Anomaly:
         number, limits = self._number(call), self._range(call, bounds)
         name = "lost-increment" if number < limits[0] else "counted-twice"
-        return self._anomaly(name, "counter-bounds", (call,), _explain_bounds(call, number, limits))
+        anomaly = self._anomaly(name, "counter-bounds", (call,), _explain_bounds(call, number, limits))
+        return maybe_retried(anomaly) if number > limits[1] else anomaly
 
 
 # ── adds return nothing ──────────────────────────────────────────────────────────────────────────────────────────────
@@ -370,7 +383,8 @@ def _judge_unnumbered(calls: Sequence[Call], start: int) -> Decision:
     for read in reads:
         number, limits = _number(read, start), bounds.at(read.invoke, read.response)
         if not limits[0] <= number <= limits[1]:
-            return violation("out-of-bounds", "counter-range", [], read, _explain_bounds(read, number, limits))
+            wrong = violation("out-of-bounds", "counter-range", [], read, _explain_bounds(read, number, limits))
+            return wrong.maybe_retried() if number > limits[1] else wrong
     return None
 
 
@@ -496,11 +510,11 @@ class _Unnumbered:
         adds = f"{most:,} adds" if most != 1 else "one add"
         sentence = (
             f"p{read.process} read {_number(read, self.start)} from the counter, but {since} there can have been at "
-            f"most {adds} of {self.amount}.{APPLIED_TWICE}"
+            f"most {adds} of {self.amount}."
         )
         begin = other.invoke if other else -1
         between = [call for call in self.adds if call.response > begin and call.invoke < read.response]
-        return self._violation("counted-twice", "counter-excess", other, read, between, sentence)
+        return self._violation("counted-twice", "counter-excess", other, read, between, sentence).maybe_retried()
 
     def _violation(
         self, name: str, rule: str, other: Call | None, read: Call, between: Sequence[Call], sentence: str

@@ -21,7 +21,8 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from splitbrain.checkers.json_values import Token, token_of
-from splitbrain.checkers.wording import APPLIED_TWICE, format_key
+from splitbrain.checkers.protocol import CheckerInfo
+from splitbrain.checkers.wording import format_key, maybe_retried
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.verdict import Anomaly, Verdict
@@ -34,7 +35,7 @@ MORE: Final = "got a number that is higher than all increments can have made it"
 class StreamingCounter:
     """Judges all counters of a history, event by event."""
 
-    name: str = "counter"
+    info = CheckerInfo("counter")
 
     def __init__(self, header: Header) -> None:
         self.initial = header.initial or 0
@@ -61,9 +62,11 @@ class StreamingCounter:
             return ()
         counter.broken = True
         where = f"At {format_key(begun.key)}, " if begun.key is not None else ""
-        sentence = f"{where}p{begun.process} {problem}.{APPLIED_TWICE if problem == MORE else ''}"
+        sentence = f"{where}p{begun.process} {problem}."
         sentence = sentence[0].upper() + sentence[1:]
         anomaly = Anomaly("non-linearizable", "linearizability", sentence, begun.key, (begun.index,), begun.index)
+        if problem == MORE:
+            anomaly = maybe_retried(anomaly)
         self.anomalies = [*self.anomalies, anomaly][:ANOMALIES_MAX]
         return (anomaly,)
 
@@ -73,11 +76,13 @@ class StreamingCounter:
         counts = {"anomalies": broken, "keys": len(self._keys), "keys_decided": len(self._keys) - len(undecided)}
         if broken:
             summary = f"{broken} of {len(self._keys)} counters returned impossible numbers."
-            return (Verdict(self.name, "invalid", summary, tuple(self.anomalies), counts),)
+            return (Verdict(self.info.name, "invalid", summary, tuple(self.anomalies), counts),)
         if undecided:
             reason = f"{undecided[0].undecided}; counters decided: {counts['keys_decided']} of {len(self._keys)}."
-            return (Verdict(self.name, "unknown", "Not every counter could be decided.", counts=counts, reason=reason),)
-        return (Verdict(self.name, "valid", "Every increment was counted once.", counts=counts),)
+            return (
+                Verdict(self.info.name, "unknown", "Not every counter could be decided.", counts=counts, reason=reason),
+            )
+        return (Verdict(self.info.name, "valid", "Every increment was counted once.", counts=counts),)
 
     def held(self) -> int:
         """Count credits, numbers, and increments that are open or indeterminate."""

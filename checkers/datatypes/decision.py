@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.json_values import thawed
+from splitbrain.checkers.wording import APPLIED_TWICE
 from splitbrain.harness.history.verdict import Anomaly
 
 Order = list[int]
@@ -30,6 +31,7 @@ class Violation(NamedTuple):
         culprit: The operation that reveals the violation.
         sentence: Explains it to a user.
         certificate: The data that the rule needs.
+        other_cause: As in `Anomaly`.
     """
 
     name: str
@@ -38,11 +40,24 @@ class Violation(NamedTuple):
     culprit: int
     sentence: str
     certificate: dict[str, Any]
+    other_cause: str = ""
+
+    def maybe_retried(self) -> Violation:
+        """See `checkers.wording.maybe_retried`."""
+        return self._replace(sentence=f"{self.sentence} {APPLIED_TWICE}", other_cause=APPLIED_TWICE)
 
     def anomaly(self, key: Any) -> Anomaly:
         """Convert it to an anomaly of the object with this key."""
         return Anomaly(
-            self.name, "linearizability", self.sentence, key, self.ops, self.culprit, "", self.rule, self.certificate
+            name=self.name,
+            guarantee="linearizability",
+            sentence=self.sentence,
+            key=key,
+            ops=self.ops,
+            culprit=self.culprit,
+            rule=self.rule,
+            certificate=self.certificate,
+            other_cause=self.other_cause,
         )
 
 

@@ -36,7 +36,7 @@ from splitbrain.checkers.datatypes.by_object import Objects, Ruling
 from splitbrain.checkers.datatypes.calls import Call, first_to_end
 from splitbrain.checkers.datatypes.ranks import Placed, inversions, order
 from splitbrain.checkers.json_values import token_of
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_name
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
@@ -50,7 +50,12 @@ FENCING: Final = "fencing"
 class FencedLock:
     """At most one holder at a time, and tokens that increase."""
 
-    name: str = "fenced-lock"
+    info = CheckerInfo(
+        name="fenced-lock",
+        polls_budget=True,
+        cost="O(n log n)",
+        source="tokens that grow, sections that do not overlap",
+    )
     verify = staticmethod(partial(verify_objects, declared="fenced-lock"))
 
     @gc_paused()
@@ -60,7 +65,7 @@ class FencedLock:
         sections = sum(call.ok and call.f == "acquire" for calls in objects.keys.values() for call in calls)
         wrong = f"{len(objects.anomalies):,} operations broke mutual exclusion or got a wrong token."
         right = f"Locks were acquired {sections:,} times, by one holder at a time and with growing tokens."
-        return objects.verdict(self.name, history.header, {"acquired": sections}, wrong, right)
+        return objects.verdict(self.info.name, history.header, {"acquired": sections}, wrong, right)
 
 
 def apply_rules(calls: Sequence[Call]) -> Ruling:

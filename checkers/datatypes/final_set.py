@@ -25,8 +25,8 @@ from splitbrain.checkers.certificates.invariants import verify_final_set
 from splitbrain.checkers.datatypes.calls import Call, by_key
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import token_of
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.wording import APPLIED_TWICE, format_name, format_times, format_value
+from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.wording import format_name, format_times, format_value, maybe_retried
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
@@ -36,7 +36,14 @@ from splitbrain.harness.history.verdict import Anomaly, Verdict
 class FinalSet:
     """Sets, by their final reads."""
 
-    name: str = "set-final"
+    info = CheckerInfo(
+        name="set-final",
+        polls_budget=True,
+        models=("grow-set", "set", "set-final", "set-full"),
+        unsupported=("remove",),
+        cost="O(n)",
+        source="the set test of Jepsen",
+    )
     verify = staticmethod(verify_final_set)
 
     @gc_paused()
@@ -61,7 +68,7 @@ class FinalSet:
             undecided = undecided or f"no set was read after {counts['never_read']:,} of the acknowledged adds"
         wrong = f"{counts['lost']:,} of {counts['acknowledged_elements']:,} acknowledged elements were lost."
         summary = "The final read shows all that was acknowledged."
-        return verdict_of(self.name, anomalies, counts, summary, undecided, wrong if counts["lost"] else "")
+        return verdict_of(self.info.name, anomalies, counts, summary, undecided, wrong if counts["lost"] else "")
 
 
 def _compare_final_read(final: Call, adds: dict[Hashable, list[Call]], counts: dict[str, int]) -> Iterator[Anomaly]:
@@ -80,8 +87,8 @@ def _compare_final_read(final: Call, adds: dict[Hashable, list[Call]], counts: d
             yield finding("lost", "set-final:lost", [before], final, sentence, element=before.argument)
     for token, element in shown.items():
         if times[token] > 1:
-            sentence = f"{subject} shows {format_value(element)} {format_times(times[token])}.{APPLIED_TWICE}"
-            yield finding("duplicated", "set-final:duplicated", [], final, sentence, element=element)
+            sentence = f"{subject} shows {format_value(element)} {format_times(times[token])}."
+            yield maybe_retried(finding("duplicated", "set-final:duplicated", [], final, sentence, element=element))
         calls = adds.get(token, [])
         if not any((call.ok or call.indeterminate) and call.invoke < final.response for call in calls):
             counts["never_tried"] += not calls

@@ -40,8 +40,8 @@ from splitbrain.checkers.datatypes.by_object import Objects, Ruling
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.datatypes.ranks import Placed, inversions, order
 from splitbrain.checkers.json_values import changed, thawed, token_of
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.wording import APPLIED_TWICE, format_name, format_times, format_value
+from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.wording import format_name, format_times, format_value, maybe_retried
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import NEVER
@@ -54,26 +54,39 @@ GUARANTEE: Final = "linearizability"
 class AppendOnly:
     """Lists: what was appended stays, once, in an order that agrees with real time and that all reads agree on."""
 
-    name: str = "append-only"
+    info = CheckerInfo(
+        name="append-only",
+        polls_budget=True,
+        models=("list", "log"),
+        cost="O(size of reads + n log n)",
+        source="nested reads and a sweep by rank",
+    )
     verify = staticmethod(partial(verify_objects, declared="log"))
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
         """Judge every list."""
-        return _check(self.name, "append", history, budget)
+        return _check(self.info.name, "append", history, budget)
 
 
 @dataclass(frozen=True)
 class SetFull:
     """Sets: what was added stays, and every read shows all that was there."""
 
-    name: str = "set-full"
+    info = CheckerInfo(
+        name="set-full",
+        polls_budget=True,
+        models=("grow-set", "set", "set-final", "set-full"),
+        unsupported=("remove",),
+        cost="O(size of reads)",
+        source="the set-full test of Jepsen, duplicates counted as they are",
+    )
     verify = staticmethod(partial(verify_objects, declared="grow-set"))
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
         """Judge every set."""
-        return _check(self.name, "add", history, budget)
+        return _check(self.info.name, "add", history, budget)
 
 
 def _check(name: str, f: str, history: History, budget: Budget) -> Verdict:
@@ -431,9 +444,9 @@ class GrowOnlyObject:
         insert = self.inserts.get(token_of(element))
         put = self._times_put(token_of(element)) if self.ordered else 1
         shown = f"p{read.process} read {format_value(element)} {format_times(times)} in {self.name}"
-        sentence = f"{shown}, where it can be {format_times(put)} at most.{APPLIED_TWICE}"
+        sentence = f"{shown}, where it can be {format_times(put)} at most."
         ops = (read,) if insert is None else (insert, read)
-        return self._anomaly("duplicate-element", "grown-twice", ops, sentence, element=element)
+        return maybe_retried(self._anomaly("duplicate-element", "grown-twice", ops, sentence, element=element))
 
     def _describe_missing(self, token: Hashable, witness: Call, read: Call, lost: bool) -> Anomaly:
         element = self._element(token, witness)

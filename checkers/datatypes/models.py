@@ -26,6 +26,7 @@ __all__ = [
     "Model",
     "format_value",
     "frozen",
+    "is_built_in",
     "is_model",
     "model",
     "model_names",
@@ -44,6 +45,13 @@ def model_names() -> list[str]:
 def is_model(name: str) -> bool:
     """Whether a model with this name exists."""
     return name in _own_models() or name in _entries()
+
+
+def is_built_in(wanted: Model | str) -> bool:
+    """Whether a model, or the model with this name, comes with splitbrain."""
+    if isinstance(wanted, str):
+        return wanted in _own_models()
+    return _own_models().get(wanted.name) is wanted
 
 
 def model(name: str) -> Model:

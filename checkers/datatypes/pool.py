@@ -24,7 +24,7 @@ from typing import Any, Final
 from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.datatypes.decision import Violation, violation
 from splitbrain.checkers.json_values import token_of
-from splitbrain.checkers.wording import APPLIED_TWICE, format_value
+from splitbrain.checkers.wording import format_value
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK
 
 SHOWN_MAX: Final = 20
@@ -244,10 +244,11 @@ def _describe_duplicate(pool: Pool, number: int, first: Call, other: Call) -> Vi
     put = pool.puts[number]
     sentence = (
         f"p{first.process} and p{other.process} both took {format_value(put.argument)} out of the {pool.noun}, into "
-        f"which it was put once.{APPLIED_TWICE}"
+        f"which it was put once."
     )
     certificate = {"values": [put.argument], "observers": []}
-    return violation("duplicate-element", f"{pool.noun}-values", [put, first], other, sentence, **certificate)
+    duplicate = violation("duplicate-element", f"{pool.noun}-values", [put, first], other, sentence, **certificate)
+    return duplicate.maybe_retried()
 
 
 def _describe_early_take(pool: Pool, number: int, take: Call) -> Violation:

@@ -68,11 +68,15 @@ REGISTER: Final = Model(
     interpret=_interpret_failure,
     describe_call=_describe_register_call,
     summary="one value by key: read, write, cas",
+    cost="O(n log n) for unambiguous values; else search",
+    source="Gibbons, Korach, SIAM J. Comput. 1997",
 )
 CAS_REGISTER: Final = replace(
     REGISTER,
     name="cas-register",
     summary="one value by key: read, write, cas; a failed cas can be an observation (--fail-cas)",
+    cost="O(n log n) for unambiguous values; else search",
+    source="Gibbons, Korach 1997; Lowe, CCPE 2017",
 )
 
 
@@ -122,6 +126,8 @@ MULTI_REGISTER: Final = Model(
     describe_call=_describe_transaction,
     describe_state=lambda state: ", ".join(f"{name} = {format_value(value)}" for name, value in state),
     summary="several registers, read and written together in a txn",
+    cost="search",
+    source="Lowe, CCPE 2017",
 )
 
 
@@ -169,6 +175,8 @@ KV: Final = Model(
     is_read_only=lambda call: call.f == "get",
     canonicalize=_canonicalize_strings,
     summary="strings by key: put, append, get",
+    cost="key by key; search",
+    source="Horn, Kroening, FORTE 2015; Lowe, CCPE 2017",
 )
 
 
@@ -188,6 +196,8 @@ MUTEX: Final = Model(
     initial=False,
     describe_state=lambda state: "held" if state else "free",
     summary="a lock: acquire, release",
+    cost="O(n log n)",
+    source="sections as zones: Gibbons, Korach 1997",
 )
 
 
@@ -227,4 +237,6 @@ FENCED_LOCK: Final = Model(
     interpret=lambda call, _: call if call.status != FAIL or (call.f, call.error) in _REFUSALS else None,
     describe_state=_describe_lock,
     summary="a lock whose acquire returns a growing token, which its release gives back",
+    cost="search; O(n log n) with the checker fenced-lock",
+    source="Lowe, CCPE 2017",
 )

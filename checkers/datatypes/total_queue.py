@@ -27,8 +27,8 @@ from typing import Any, Final
 from splitbrain.checkers.certificates.invariants import verify_total_queue
 from splitbrain.checkers.datatypes.calls import Call, by_key, first_anomalies, first_to_end
 from splitbrain.checkers.json_values import token_of
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.wording import APPLIED_TWICE, format_count, format_name, format_times, format_value
+from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.wording import format_count, format_name, format_times, format_value, maybe_retried
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.infer_model import DRAIN
@@ -42,7 +42,12 @@ GUARANTEE: Final = "total-queue"
 class TotalQueue:
     """Nothing lost, nothing twice, nothing invented."""
 
-    name: str = "total-queue"
+    info = CheckerInfo(
+        name="total-queue",
+        polls_budget=True,
+        cost="O(n)",
+        source="the total-queue test of Jepsen",
+    )
     verify = staticmethod(verify_total_queue)
 
     @gc_paused()
@@ -50,7 +55,7 @@ class TotalQueue:
         """Judge every queue."""
         if DRAIN in history.operations.fs:
             reason = "the history has drains; harness.history.drains makes dequeues of them."
-            return Verdict(self.name, "unknown", "Drains must be expanded into dequeues first.", reason=reason)
+            return Verdict(self.info.name, "unknown", "Drains must be expanded into dequeues first.", reason=reason)
         keys = by_key(history, frozenset({"enqueue", "dequeue"}))
         anomalies: list[Anomaly] = []
         undecided = "" if keys else "no operation is an enqueue or a dequeue."
@@ -73,12 +78,12 @@ class TotalQueue:
                 "invented": f"{totals['invented']:,} were never put in",
             }
             summary = f"{'; '.join(text for kind, text in damage.items() if totals[kind])}."
-            return Verdict(self.name, "invalid", summary, first_anomalies(anomalies), counts)
+            return Verdict(self.info.name, "invalid", summary, first_anomalies(anomalies), counts)
         if undecided:
             summary = "Not every queue was seen empty at the end."
-            return Verdict(self.name, "unknown", summary, counts=counts, reason=undecided)
+            return Verdict(self.info.name, "unknown", summary, counts=counts, reason=undecided)
         summary = f"All of {acknowledged:,} acknowledged elements came out, or may have, and none twice."
-        return Verdict(self.name, "valid", summary, counts=counts, certificate={"keys": certificate})
+        return Verdict(self.info.name, "valid", summary, counts=counts, certificate={"keys": certificate})
 
 
 def found_empty(call: Call) -> bool:
@@ -201,10 +206,12 @@ class _Queue:
         who = " and ".join(str(call.process) for call in shown[-2:])
         sentence = (
             f"Processes {who} both got {format_value(shown[-1].result)} out of queue{format_name(self.key)}, "
-            f"into which it was put {format_times(len(enqueues))} at most.{APPLIED_TWICE}"
+            f"into which it was put {format_times(len(enqueues))} at most."
         )
         indices = [call.invoke for call in shown]
-        return self._anomaly("duplicate-element", "queue-twice", (*enqueues, *shown), sentence, dequeues=indices)
+        return maybe_retried(
+            self._anomaly("duplicate-element", "queue-twice", (*enqueues, *shown), sentence, dequeues=indices)
+        )
 
     def _describe_loss(self, items: Sequence[_Missing], takers: int) -> Anomaly:
         last = items[-1]

@@ -9,16 +9,29 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 from dataclasses import dataclass
+from typing import Final
 
 from splitbrain.checkers.certificates.invariants import verify_unique_ids
 from splitbrain.checkers.datatypes.calls import Call, calls_of
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import token_of
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_times, format_value
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.history.verdict import AnomalyKind, Verdict
+
+KINDS: Final = (
+    AnomalyKind(
+        name="duplicate-id",
+        headline="Ids were given out twice",
+        single="An id was given out twice",
+        one="id was given out twice",
+        many="ids were given out twice",
+        severity=91,
+        counted="duplicated_ids",
+    ),
+)
 
 
 @dataclass(frozen=True)
@@ -29,7 +42,14 @@ class UniqueIds:
         f: the function that gives out ids.
     """
 
-    name: str = "unique-ids"
+    info = CheckerInfo(
+        name="unique-ids",
+        kinds=KINDS,
+        needs_real_time=False,
+        polls_budget=True,
+        cost="O(n)",
+        source="the unique ids test of Jepsen",
+    )
     verify = staticmethod(verify_unique_ids)
     f: str = "generate"
 
@@ -58,4 +78,6 @@ class UniqueIds:
             anomalies.append(finding("duplicate-id", "unique-ids", ops, others[0], sentence, f=self.f))
         counts = {"asked": requests, "acknowledged": issued, "duplicated_ids": len(repeats)}
         undecided = "" if issued else f"no operation {self.f} was acknowledged"
-        return verdict_of(self.name, anomalies, counts, f"All of {issued:,} IDs are different.", undecided, f=self.f)
+        return verdict_of(
+            self.info.name, anomalies, counts, f"All of {issued:,} IDs are different.", undecided, f=self.f
+        )

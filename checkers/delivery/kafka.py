@@ -25,26 +25,103 @@ from splitbrain.checkers.certificates.delivery import verify_log
 from splitbrain.checkers.datatypes.calls import Call, calls_of
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import Token, token_of
-from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.wording import APPLIED_TWICE, format_count, format_plain, format_value
+from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.wording import format_count, format_plain, format_value, maybe_retried
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History, shapes
 from splitbrain.harness.history.op import process_name
 from splitbrain.harness.history.operations import FAIL, NEVER, OK
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.history.verdict import USUAL_SEVERITY, Anomaly, AnomalyKind, Verdict
 
 _WITH_STEPS: Final = frozenset({"send", "poll", "txn"})
 _offset, _committed = itemgetter(0), attrgetter("committed")
 Positions = dict[str, tuple[int, Call | None]]
 """For each key, a reader's last offset, and the call that moved the reader there."""
 
+KINDS: Final = (
+    AnomalyKind(
+        name="torn-transaction",
+        headline="A part of a transaction was lost",
+        one="message of a committed transaction is gone",
+        many="messages of committed transactions are gone",
+        severity=78,
+    ),
+    AnomalyKind(
+        name="inconsistent-offsets",
+        headline="Two messages had one offset",
+        one="message shares its offset",
+        many="messages share their offset",
+        severity=77,
+    ),
+    AnomalyKind(
+        name="duplicate",
+        headline="A message was stored twice",
+        one="extra copy of a message",
+        many="extra copies of messages",
+        severity=76,
+    ),
+    AnomalyKind(
+        name="invented-message",
+        headline="A message appeared that was not sent",
+        one="read shows a message that was not sent",
+        many="reads show a message that was not sent",
+        severity=75,
+    ),
+    AnomalyKind(
+        name="precommitted-read",
+        headline="A transaction read its own uncommitted message",
+        one="read came before the commit",
+        many="reads came before the commit",
+        severity=74,
+    ),
+    AnomalyKind(
+        name="circular-read",
+        headline="A transaction was read before its commit",
+        one="cycle of reads",
+        many="cycles of reads",
+        severity=73,
+    ),
+    AnomalyKind(
+        name="poll-skip",
+        headline="A consumer skipped messages",
+        one="poll skipped messages",
+        many="polls skipped messages",
+        severity=72,
+    ),
+    AnomalyKind(
+        name="nonmonotonic-poll",
+        headline="A consumer went back in its log",
+        one="poll went back",
+        many="polls went back",
+        severity=71,
+    ),
+    AnomalyKind(
+        name="nonmonotonic-send",
+        headline="A producer's messages were reordered",
+        one="message overtook an earlier one",
+        many="messages overtook earlier ones",
+        severity=70,
+    ),
+)
+_WITHIN_ONE_OPERATION: Final = tuple(
+    msgspec.structs.replace(kind, name=f"int-{kind.name}", severity=USUAL_SEVERITY)
+    for kind in KINDS
+    if kind.name in ("poll-skip", "nonmonotonic-poll", "nonmonotonic-send")
+)
+
 
 @dataclass(frozen=True)
 class LogConsistency:
     """No message of a log is lost, repeated, skipped, reordered or read before its commit."""
 
-    name: str = "log-consistency"
+    info = CheckerInfo(
+        name="log-consistency",
+        kinds=(*KINDS, *_WITHIN_ONE_OPERATION),
+        polls_budget=True,
+        cost="O(n log n)",
+        source="the analyses of Redpanda and Bufstream by Jepsen",
+    )
     verify = staticmethod(verify_log)
 
     @gc_paused()
@@ -62,7 +139,7 @@ class LogConsistency:
             )
         counts = {"messages": len(messages), "read": read, "unseen": len(unseen)}
         summary = f"Clients read {format_count(read, 'message')}; none was lost, repeated or out of order."
-        return verdict_of(self.name, analysis.anomalies, counts, summary, undecided)
+        return verdict_of(self.info.name, analysis.anomalies, counts, summary, undecided)
 
 
 class _Message(msgspec.Struct, gc=False, eq=False):
@@ -160,7 +237,7 @@ class _Analysis:
         assert culprit is not None
         sentence = f"{process_name(culprit.process)} {sentence}"
         values = [message.value for message in messages]
-        anomaly = finding(name, LogConsistency.name, ops, culprit, sentence, values=values, **more)
+        anomaly = finding(name, "log-consistency", ops, culprit, sentence, values=values, **more)
         self.anomalies.append(msgspec.structs.replace(anomaly, key=messages[0].key if messages else None))
 
     # ── who sent and read what, and at which offset ──────────────────────────────────────────────────────────────────
@@ -229,8 +306,9 @@ class _Analysis:
             self._report("inconsistent-offsets", ops, sentence, message, other)
         if offset != message.offset:
             message.is_duplicate = True
-            sentence = f"{saw}, but it is also at offset {message.offset}.{APPLIED_TWICE}"
+            sentence = f"{saw}, but it is also at offset {message.offset}."
             self._report("duplicate", [message.writer, message.witness, call], sentence, message)
+            self.anomalies[-1] = maybe_retried(self.anomalies[-1])
 
     def _check_sends(self) -> None:
         """Place the committed messages, and check that the offsets of each producer grow."""

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.certificates.delivery import verify_offsets
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_plain
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
@@ -28,7 +28,12 @@ _TRANSLATED: Final = ("name", "guarantee", "ops", "culprit")
 class OffsetConsistency:
     """A consumer group gets the offset that it committed last."""
 
-    name: str = "offset-consistency"
+    info = CheckerInfo(
+        name="offset-consistency",
+        polls_budget=True,
+        cost="as linearizability",
+        source="a register for each consumer group and log",
+    )
     verify = staticmethod(verify_offsets)
 
     def check(self, history: History, budget: Budget) -> Verdict:
@@ -39,14 +44,14 @@ class OffsetConsistency:
             return replace(
                 anomaly,
                 name="wrong-committed-offset",
-                guarantee=self.name,
+                guarantee="offset-consistency",
                 sentence=f"No order of the commits explains the committed offsets of {format_plain(anomaly.key)}.",
                 ops=tuple(sorted({origins[index] for index in anomaly.ops})),
                 culprit=None if anomaly.culprit is None else origins[anomaly.culprit],
                 certificate={name: getattr(anomaly, name) for name in (*_TRANSLATED, "certificate")},
             )
 
-        return replace(verdict, checker=self.name, anomalies=tuple(map(translate, verdict.anomalies)))
+        return replace(verdict, checker=self.info.name, anomalies=tuple(map(translate, verdict.anomalies)))
 
 
 def _as_registers(history: History) -> tuple[History, list[int]]:

@@ -25,23 +25,102 @@ from splitbrain.checkers.certificates.delivery import verify_watch
 from splitbrain.checkers.datatypes.calls import Call, calls_of
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import Token, token_of
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_count, format_plain, format_value
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import FINAL_READS, process_name
 from splitbrain.harness.history.operations import FAIL, NEVER
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
 
 _revision: Final = attrgetter("revision")
+
+KINDS: Final = (
+    AnomalyKind(
+        name="divergent-event",
+        headline="Clients disagree about a revision",
+        one="conflict about a revision",
+        many="conflicts about revisions",
+        severity=69,
+    ),
+    AnomalyKind(
+        name="lost-event",
+        headline="A watch stream lost events",
+        one="stream lost events",
+        many="streams lost events",
+        severity=68,
+    ),
+    AnomalyKind(
+        name="resume-gap",
+        headline="A watch stream lost its first events",
+        one="stream lost its first events",
+        many="streams lost their first events",
+        severity=67,
+    ),
+    AnomalyKind(
+        name="invented-event",
+        headline="A watch stream delivered a change that never happened",
+        one="stream delivered a change that never happened",
+        many="streams delivered a change that never happened",
+        severity=66,
+    ),
+    AnomalyKind(
+        name="repeated-event",
+        headline="A watch stream repeated events",
+        one="stream repeated events",
+        many="streams repeated events",
+        severity=65,
+    ),
+    AnomalyKind(
+        name="unordered-event",
+        headline="A watch stream reordered events",
+        one="stream reordered events",
+        many="streams reordered events",
+        severity=64,
+    ),
+    AnomalyKind(
+        name="split-revision",
+        headline="A watch stream split a revision",
+        one="stream split a revision",
+        many="streams split a revision",
+        severity=63,
+    ),
+    AnomalyKind(
+        name="wrong-filter",
+        headline="A watch stream delivered events that were not asked for",
+        one="stream delivered events that were not asked for",
+        many="streams delivered events that were not asked for",
+        severity=62,
+    ),
+    AnomalyKind(
+        name="bad-bookmark",
+        headline="A watch stream delivered a wrong bookmark",
+        one="stream delivered a wrong bookmark",
+        many="streams delivered a wrong bookmark",
+        severity=61,
+    ),
+    AnomalyKind(
+        name="wrong-previous",
+        headline="A watch stream delivered a wrong previous value",
+        one="stream delivered a wrong previous value",
+        many="streams delivered a wrong previous value",
+        severity=60,
+    ),
+)
 
 
 @dataclass(frozen=True)
 class WatchConsistency:
     """Watch streams deliver every change once, in order, and nothing else."""
 
-    name: str = "watch-consistency"
+    info = CheckerInfo(
+        name="watch-consistency",
+        kinds=KINDS,
+        polls_budget=True,
+        cost="O(n log n) per stream",
+        source="the watch guarantees of etcd",
+    )
     verify = staticmethod(verify_watch)
 
     @gc_paused()
@@ -55,7 +134,7 @@ class WatchConsistency:
             " out of order."
         )
         undecided = analysis.describe_lag() or ("" if events else "no stream delivered an event.")
-        return verdict_of(self.name, [*analysis.anomalies.values()], counts, summary, undecided)
+        return verdict_of(self.info.name, [*analysis.anomalies.values()], counts, summary, undecided)
 
 
 class _Change(msgspec.Struct, gc=False, eq=False):
@@ -149,7 +228,7 @@ class _Analysis:
         call, first = change.call, stream.watch if stream else change.call
         if (name, first.invoke) not in self.anomalies:
             sentence = f"{process_name(call.process)} {sentence}."
-            anomaly = finding(name, WatchConsistency.name, [first, other], call, sentence, revision=change.revision)
+            anomaly = finding(name, "watch-consistency", [first, other], call, sentence, revision=change.revision)
             key = None if change.kind == "bookmark" else change.key
             self.anomalies[name, first.invoke] = msgspec.structs.replace(anomaly, key=key)
 

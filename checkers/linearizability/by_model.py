@@ -63,7 +63,8 @@ def _anomaly(target: ModelObject, proof: Proof, states: str) -> Anomaly:
     culprit = _describe_step(target, proof.culprit)
     others = [step for step in shown_steps if step != proof.culprit]
     brief = 0 < len(states) <= STATE_LENGTH  # reports show a longer text separately
-    start = f" The state could only be {states} when the first of them began." if brief else ""
+    first = "the first of them" if proof.shown or others else "it"
+    start = f" The state could only be {states} when {first} began." if brief else ""
     if proof.shown:
         beside = ", or beside it," if others else ""
         sentence = f"{culprit}, and no order of what happened before it{beside} allows that.{start}"
@@ -72,7 +73,7 @@ def _anomaly(target: ModelObject, proof: Proof, states: str) -> Anomaly:
         more = " and more" if len(others) > OTHERS_NAMED else ""
         sentence = f"{culprit}, which no order of this and the following explains: {named}{more}.{start}"
     else:
-        sentence = f"{culprit}, which nothing explains." + start.replace("the first of them", "it")
+        sentence = f"{culprit}, which nothing explains.{start}"
     calls = target.calls
     return Anomaly(
         name="non-linearizable",

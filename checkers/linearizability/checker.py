@@ -14,10 +14,11 @@ decided by then stay decided.
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 import numpy as np
@@ -29,12 +30,12 @@ from splitbrain.checkers.linearizability.stale import possible_in_columns
 from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.wording import describe_anomaly, describe_key
 from splitbrain.checkers.linearizability.zones import decide
-from splitbrain.checkers.protocol import SEARCH_ENDS, Budget, left_over
-from splitbrain.harness.base.deadline import TimeIsUp, call_within
+from splitbrain.checkers.protocol import SEARCH_ENDS, Budget, CheckerInfo
+from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, time_limit
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.operations import OK
-from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict
+from splitbrain.harness.history.verdict import UNDECIDED_KEYS_MAX, Anomaly, Answer, Verdict
 
 if TYPE_CHECKING:
     from splitbrain.checkers.certificates import Checks
@@ -56,7 +57,7 @@ ObjectResult = list[int] | Anomaly | Undecided
 
 @dataclass
 class _Tally:
-    """The results so far, by object number. The deadline may interrupt the checker at any moment.
+    """The results so far, by object number. The checker may end at any checkpoint.
 
     Attributes:
         total: The number of objects, or -1 until it is known.
@@ -98,6 +99,17 @@ class _Tally:
         return spent
 
 
+_INFO: Final = CheckerInfo(
+    name="linearizability",
+    per_key=True,
+    polls_budget=True,
+    cost="O(n log n) for unambiguous values; else search",
+    source=(
+        "Gibbons, Korach, SIAM J. Comput. 1997; Lowe, CCPE 2017; Lee, Mathur, OOPSLA 2025; Abdulla et al., PLDI 2025"
+    ),
+)
+
+
 @dataclass(frozen=True)
 class Linearizability:
     """Checks that every object behaves as if operations took effect one at a time, between call and answer.
@@ -107,7 +119,15 @@ class Linearizability:
     """
 
     model: Model | str | None = None
-    name: str = "linearizability"
+
+    @property
+    def info(self) -> CheckerInfo:
+        """The code of a plug-in's model cannot poll the budget."""
+        if self.model is None or (isinstance(self.model, str) and self.model in MODELS):
+            return _INFO
+        from splitbrain.checkers.datatypes.models import is_built_in
+
+        return dataclasses.replace(_INFO, polls_budget=is_built_in(self.model))
 
     @gc_paused()  # searches allocate millions of small objects, and no cycles
     def check(self, history: History, budget: Budget) -> Verdict:
@@ -119,16 +139,16 @@ class Linearizability:
         wanted = self.model or history.header.model or "cas-register"
         if isinstance(wanted, str) and wanted in MODELS:
             tally = _run_until_deadline(_judge_registers, history, wanted, budget)
-            return _verdict(self.name, {}, history, tally, budget)
+            return _verdict(self.info.name, {}, history, tally, budget)
         from splitbrain.checkers.datatypes.models import is_model, model, model_names
 
         if isinstance(wanted, str) and not is_model(wanted):
             known = ", ".join(sorted({*MODELS, *model_names()}))
             reason = f"This checker knows the models {known}; the history is of a {wanted}."
-            return Verdict(self.name, "unknown", reason, reason=reason)
+            return Verdict(self.info.name, "unknown", reason, reason=reason)
         declared = model(wanted) if isinstance(wanted, str) else wanted
         tally = _run_until_deadline(_judge_objects, history, declared, budget)
-        return _verdict(self.name, {"model": declared.name}, history, tally, budget)
+        return _verdict(self.info.name, {"model": declared.name}, history, tally, budget)
 
     def verify(self, history: History, verdict: Verdict) -> Checks:
         """See `checkers.certificates`."""
@@ -166,7 +186,8 @@ def _run_until_deadline(
     """
     tally = _Tally()
     try:
-        call_within(budget.limit_s(SEARCH_ENDS), judge, history, model, budget, tally)
+        with time_limit(budget.limit_s(SEARCH_ENDS)):
+            judge(history, model, budget, tally)
     except TimeIsUp:
         if tally.total < 0:
             raise
@@ -181,6 +202,7 @@ def _judge_registers(history: History, name: str, budget: Budget, tally: _Tally)
     tally.total = columns.places
     quick = ZoneAnalysis() if budget.spent() else ZoneAnalysis.of(columns)
     for number in range(columns.places):
+        checkpoint()
         order, suspects = quick.orders.get(number), quick.suspects.get(number, ())
         anomaly = _explain_conflict(history, columns, number, suspects) if len(suspects) else None
         if order is not None:
@@ -233,6 +255,7 @@ def _judge_objects(history: History, declared: Model, budget: Budget, tally: _Ta
     pending: list[tuple[int, ModelObject]] = []
     tally.total = len(parts)
     for number, target in enumerate(parts):
+        checkpoint()
         result = quick(target.calls, target.initial) if quick is not None and not budget.spent() else None
         if result is None:
             if unknowable := declared.explain_undecidable(target.initial, target.calls):
@@ -277,7 +300,10 @@ def _verdict(name: str, certificate: dict[str, Any], history: History, tally: _T
     orders = [tally.orders[number] for number in sorted(tally.orders)]
     certificate = {**certificate, "keys": orders} if answer == "valid" else {}
     summary, shown = _summary(keys, len(anomalies), keys - decided), tuple(anomalies[:ANOMALIES_SHOWN])
-    return Verdict(name, answer, summary, shown, counts, reason=reason, certificate=certificate)
+    keys_left = tuple(part.key for part, _ in tally.undecided.values())[:UNDECIDED_KEYS_MAX]
+    return Verdict(
+        name, answer, summary, shown, counts, reason=reason, certificate=certificate, undecided_keys=keys_left
+    )
 
 
 def _summary(keys: int, broken: int, undecided: int) -> str:
@@ -298,7 +324,9 @@ def _reason(tally: _Tally, budget: Budget) -> str:
     spent = tally.unknowable or spent
     names = [_describe_undecided(part, until) for part, until in sorted(pending, key=lambda item: len(item[0]))]
     unseen = tally.total - decided - len(pending)
-    return left_over(spent, decided, names + ["the next key"] * unseen, UNDECIDED_SHOWN)
+    names += ["the next key"] * unseen
+    more = f" and {len(names) - UNDECIDED_SHOWN} more" if len(names) > UNDECIDED_SHOWN else ""
+    return f"{spent}: {decided} of {tally.total} keys were decided; not {', '.join(names[:UNDECIDED_SHOWN])}{more}."
 
 
 def _describe_undecided(part: _Part, until: int) -> str:

@@ -27,6 +27,7 @@ from typing import Final
 
 from splitbrain.checkers.linearizability.depth_first import Dead
 from splitbrain.checkers.linearizability.steps import NOWHERE, Path, Steps, order_of
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.operations import NEVER
 
 PAUSE: Final = 2_000
@@ -250,6 +251,7 @@ class _Frontier:
                     self._insert(kept.setdefault((state, mask & ~bit), []), (used, path))
                 size += self._add(seen, todo, (state, mask | satisfied[state], used, path), bit)
         while todo:
+            checkpoint()
             state, mask, used, path = todo.pop()
             if all(other != used for other, _ in seen[state, mask]):  # dominated since it was queued
                 continue
@@ -295,6 +297,7 @@ class _Frontier:
         todo = [(state, mask, used) for (state, mask), entries in self.configurations.items() for used, _ in entries]
         seen = set(todo)
         while todo and len(seen) <= effort:
+            checkpoint()
             self.work_done += 1
             for _, state, mask, used in self._successors(*todo.pop()):
                 if (state, mask, used) not in seen:

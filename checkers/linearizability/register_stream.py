@@ -24,6 +24,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.protocol import CheckerInfo
 from splitbrain.checkers.wording import format_key, format_plain
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -82,7 +83,7 @@ class _BrokenError(Exception):
 class StreamingRegister:
     """Judges all registers of a history, event by event."""
 
-    name: str = "linearizability"
+    info = CheckerInfo("linearizability", per_key=True)
 
     def __init__(self, header: Header) -> None:
         self.header = header
@@ -119,12 +120,14 @@ class StreamingRegister:
         counts = {"anomalies": broken, "keys": len(self._keys), "keys_decided": len(self._keys) - len(undecided)}
         if broken:
             summary = f"{broken} of {len(self._keys)} keys are not linearizable."
-            return (Verdict(self.name, "invalid", summary, tuple(self.anomalies), counts),)
+            return (Verdict(self.info.name, "invalid", summary, tuple(self.anomalies), counts),)
         if undecided:
             examples = "; ".join(f"{format_key(key.key)}: {key.undecided}" for key in undecided[:3])
             reason = f"{examples}; keys decided: {counts['keys_decided']} of {len(self._keys)}."
-            return (Verdict(self.name, "unknown", "Not every key could be decided.", counts=counts, reason=reason),)
-        return (Verdict(self.name, "valid", f"All {len(self._keys)} keys are linearizable.", counts=counts),)
+            return (
+                Verdict(self.info.name, "unknown", "Not every key could be decided.", counts=counts, reason=reason),
+            )
+        return (Verdict(self.info.name, "valid", f"All {len(self._keys)} keys are linearizable.", counts=counts),)
 
     def held(self) -> int:
         """Count blocks, and open or indeterminate operations."""

@@ -18,6 +18,7 @@ which is broken if it is in one of the sets.
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain, combinations
@@ -26,7 +27,7 @@ from typing import Any, Final
 import numpy as np
 
 from splitbrain.checkers.certificates.sessions import verify_sessions
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, Checker, CheckerInfo
 from splitbrain.checkers.sessions import exact, quick
 from splitbrain.checkers.sessions.definition import (
     CONVERGENT,
@@ -39,17 +40,31 @@ from splitbrain.checkers.sessions.definition import (
     WFR,
     Definition,
     Rules,
+    part_verdict,
 )
 from splitbrain.checkers.sessions.exact import Findings
 from splitbrain.checkers.sessions.explain import INTEGRITY, WRITE_ORDER, Explainer
+from splitbrain.checkers.sessions.kinds import KINDS
 from splitbrain.checkers.sessions.trace import NOTHING, Trace, trace_of
 from splitbrain.checkers.wording import format_count, format_key, format_plain
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict
+from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict, answers_by_guarantee
 
 ANOMALIES_MAX: Final = 100
 KEYS_NAMED_MAX: Final = 3
 Spent = Callable[[], bool]
+
+
+_INFO: Final = CheckerInfo(
+    name="sessions",
+    guarantees=GUARANTEES,
+    kinds=KINDS,
+    needs_real_time=False,
+    polls_budget=True,
+    models=REGISTER_MODELS,
+    cost="O(n log n) for most histories; else O(n s)",
+    source="Terry et al., PDIS 1994; AWDIT, PLDI 2025",
+)
 
 
 @dataclass(frozen=True)
@@ -63,13 +78,16 @@ class Sessions:
 
     guarantees: tuple[str, ...] = GUARANTEES
     definition: Definition = REAL_TIME
-    name: str = "sessions"
     verify = staticmethod(verify_sessions)
+
+    @property
+    def info(self) -> CheckerInfo:
+        return dataclasses.replace(_INFO, guarantees=self.guarantees)
 
     def check(self, history: History, budget: Budget) -> Verdict:
         trace = trace_of(history)
         rules = Rules.of(self.guarantees, self.definition.known_by(history.header))
-        return _Judge(self.name, trace, rules, budget.spent).verdict()
+        return _Judge(self.info, trace, rules, budget.spent).verdict()
 
 
 @dataclass(frozen=True)
@@ -77,7 +95,15 @@ class ReadYourWrites(Sessions):
     """A session sees what it wrote."""
 
     guarantees: tuple[str, ...] = (RYW,)
-    name: str = RYW
+    info = CheckerInfo(
+        name=RYW,
+        kinds=KINDS,
+        needs_real_time=False,
+        polls_budget=True,
+        models=REGISTER_MODELS,
+        cost="O(n); by values O(n s)",
+        source="Terry et al., PDIS 1994",
+    )
 
 
 @dataclass(frozen=True)
@@ -85,7 +111,15 @@ class MonotonicReads(Sessions):
     """A session never goes back in time."""
 
     guarantees: tuple[str, ...] = (MR,)
-    name: str = MR
+    info = CheckerInfo(
+        name=MR,
+        kinds=KINDS,
+        needs_real_time=False,
+        polls_budget=True,
+        models=REGISTER_MODELS,
+        cost="O(n); by values O(n s)",
+        source="Terry et al., PDIS 1994; Viotti, Vukolić, CSUR 2016",
+    )
 
 
 @dataclass(frozen=True)
@@ -93,7 +127,15 @@ class MonotonicWrites(Sessions):
     """A session's writes take effect in its order."""
 
     guarantees: tuple[str, ...] = (MW,)
-    name: str = MW
+    info = CheckerInfo(
+        name=MW,
+        kinds=KINDS,
+        needs_real_time=False,
+        polls_budget=True,
+        models=REGISTER_MODELS,
+        cost="O(n); by values O(n s)",
+        source="Terry et al., PDIS 1994",
+    )
 
 
 @dataclass(frozen=True)
@@ -101,7 +143,15 @@ class WritesFollowReads(Sessions):
     """A write takes effect after what its session had read."""
 
     guarantees: tuple[str, ...] = (WFR,)
-    name: str = WFR
+    info = CheckerInfo(
+        name=WFR,
+        kinds=KINDS,
+        needs_real_time=False,
+        polls_budget=True,
+        models=REGISTER_MODELS,
+        cost="O(n); by values O(n s)",
+        source="Terry et al., PDIS 1994",
+    )
 
 
 @dataclass(frozen=True)
@@ -110,7 +160,17 @@ class Pram(Sessions):
 
     guarantees: tuple[str, ...] = (RYW, MR, MW)
     definition: Definition = WEAK
-    name: str = "pram"
+    info = CheckerInfo(
+        name="pram",
+        guarantees=("pram", RYW, MR, MW),
+        title="PRAM",
+        kinds=KINDS,
+        needs_real_time=False,
+        polls_budget=True,
+        models=REGISTER_MODELS,
+        cost="O(n s)",
+        source="read-your-writes, monotonic reads and monotonic writes; Brzeziński et al., PDP 2004",
+    )
 
 
 @dataclass(frozen=True)
@@ -118,27 +178,56 @@ class CausalConvergent(Sessions):
     """Causal consistency with one order of writes for all sessions (CCv): all four session guarantees."""
 
     definition: Definition = CONVERGENT
-    name: str = "causal-convergent"
+    info = CheckerInfo(
+        name="causal-convergent",
+        guarantees=("causal-convergent", *GUARANTEES),
+        title="causal convergence",
+        kinds=KINDS,
+        needs_real_time=False,
+        polls_budget=True,
+        models=REGISTER_MODELS,
+        cost="O(n s)",
+        source="Bouajjani, Enea, Guerraoui, Hamza, POPL 2017; AWDIT, PLDI 2025",
+    )
 
 
 @dataclass(frozen=True)
 class Causal:
     """Causal consistency (CC): no session reads a value that it knows to be overwritten."""
 
-    name: str = "causal"
+    info = CheckerInfo(
+        name="causal",
+        needs_real_time=False,
+        polls_budget=True,
+        models=REGISTER_MODELS,
+        cost="O(n s)",
+        source="Bouajjani, Enea, Guerraoui, Hamza, POPL 2017; AWDIT, PLDI 2025",
+    )
     verify = staticmethod(verify_sessions)
 
     def check(self, history: History, budget: Budget) -> Verdict:
         # Versions show which write a read returned, but promise no order.
         trace = trace_of(history).without_versions()
-        return _Causal(self.name, trace, Rules.of(GUARANTEES, CONVERGENT), budget.spent).verdict()
+        return _Causal(self.info, trace, Rules.of(GUARANTEES, CONVERGENT), budget.spent).verdict()
+
+
+def merge_session_checkers(checkers: Sequence[Checker]) -> list[Checker]:
+    """Replace the checkers of single session guarantees, if there are several, by one for all of them."""
+    singles = [checker for checker in checkers if isinstance(checker, Sessions) and len(checker.guarantees) == 1]
+    asked = {checker.guarantees[0] for checker in singles}
+    if len(asked) < 2:
+        return list(checkers)
+    together = Sessions(tuple(guarantee for guarantee in GUARANTEES if guarantee in asked))
+    return [together, *(checker for checker in checkers if checker not in singles)]
 
 
 class _Judge:
     """Judges one history under one set of rules."""
 
-    def __init__(self, name: str, trace: Trace, rules: Rules, spent: Spent) -> None:
-        self.name, self.rules, self.spent = name, rules, spent
+    def __init__(self, info: CheckerInfo, trace: Trace, rules: Rules, spent: Spent) -> None:
+        self.info = info
+        self.rules = rules
+        self.spent = spent
         self.trace = trace.each_key_apart() if rules.definition.per_key else trace
         self.counts = {"reads": int(trace.reads.sum()), "writes": len(trace.writes), "keys": len(trace.keys)}
         self.part_names = [guarantee for guarantee in GUARANTEES if guarantee in rules and len(rules.guarantees) > 1]
@@ -166,8 +255,21 @@ class _Judge:
         return f"{order[0].upper()}{order[1:]} explains all {obliged:,} reads that had to see an earlier write."
 
     def _verdict(self, answer: Answer, summary: str, reason: str = "", **more: Any) -> Verdict:
-        parts = tuple(Verdict(guarantee, answer, summary, reason=reason) for guarantee in self.part_names)
-        return Verdict(self.name, answer, summary, counts=self.counts, reason=reason, **({"parts": parts} | more))
+        parts = more.pop("parts", None)
+        if parts is None:
+            parts = tuple(part_verdict(name, answer, summary=summary, reason=reason) for name in self.part_names)
+        of_parts = answers_by_guarantee(parts)
+        guarantees = {name: of_parts.get(name, answer) for name in self.info.judged}
+        return Verdict(
+            self.info.name,
+            answer,
+            summary,
+            counts=self.counts,
+            reason=reason,
+            parts=parts,
+            guarantees=guarantees,
+            **more,
+        )
 
     def _invalid_verdict(self, findings: Findings) -> Verdict:
         """Report the smallest violated sets of guarantees, and for each guarantee whether it is in one."""
@@ -191,8 +293,10 @@ class _Judge:
         summary = f"Judged by {self.rules.definition}: {', '.join(violations)} in {reads}."
         if not self.part_names:
             anomalies = sorted(chain(*by_guarantee.values()), key=lambda anomaly: anomaly.culprit or 0)
-            return self._verdict("invalid", summary, anomalies=tuple(anomalies[:ANOMALIES_MAX]))
-        return self._verdict("invalid", summary, parts=tuple(self._parts(by_guarantee, counts)))
+            verdict = self._verdict("invalid", summary, anomalies=tuple(anomalies[:ANOMALIES_MAX]))
+        else:
+            verdict = self._verdict("invalid", summary, parts=tuple(self._parts(by_guarantee, counts)))
+        return self.rules.definition.named_in(verdict)
 
     def _parts(self, by_guarantee: Mapping[str, Sequence[Anomaly]], counts: Mapping[str, int]) -> Iterator[Verdict]:
         """One verdict for each guarantee, and one for whatever else is broken."""
@@ -202,10 +306,15 @@ class _Judge:
                     other for other in by_guarantee if other in (INTEGRITY, WRITE_ORDER) or name in other.split("+")
                 ]
                 held = f"It held; judged by {self.rules.definition}."
-                yield Verdict(name, "invalid" if others else "valid", f"See {', '.join(others)}." if others else held)
+                if others:
+                    yield part_verdict(name, "invalid", summary=f"See {', '.join(others)}.")
+                else:
+                    yield part_verdict(name, "valid", summary=held)
         for name, anomalies in by_guarantee.items():
             summary = f"{format_count(counts[name], 'violation')}."
-            yield Verdict(name, "invalid", summary, tuple(anomalies), {"anomalies": counts[name]})
+            yield part_verdict(
+                name, "invalid", summary=summary, anomalies=tuple(anomalies), counts={"anomalies": counts[name]}
+            )
 
     def _find_minimal_violations(self, findings: Findings) -> dict[Rules, Findings]:
         """The findings for each of the smallest violated sets of guarantees."""
@@ -227,8 +336,8 @@ class _Judge:
 class _Causal(_Judge):
     """Judges one history for causal consistency alone."""
 
-    def __init__(self, name: str, trace: Trace, rules: Rules, spent: Spent) -> None:
-        super().__init__(name, trace, rules, spent)
+    def __init__(self, info: CheckerInfo, trace: Trace, rules: Rules, spent: Spent) -> None:
+        super().__init__(info, trace, rules, spent)
         self.part_names = []
 
     def _decide(self) -> tuple[Findings, dict[str, Any]]:
@@ -242,7 +351,7 @@ class _Causal(_Judge):
         return f"None of {self.counts['reads']:,} reads returned a value that its session knew to be overwritten."
 
     def _invalid_verdict(self, findings: Findings) -> Verdict:
-        trace, explain = self.trace, Explainer(self.trace, self.rules, self.name)
+        trace, explain = self.trace, Explainer(self.trace, self.rules, "causal")
         anomalies = [explain.impossible(read) for read in trace.impossible[:ANOMALIES_MAX]]
         anomalies += [explain.stale(read, findings.newer[read]) for read in findings.stale[:ANOMALIES_MAX]]
         self.counts["anomalies"] = len(trace.impossible) + len(findings.stale)

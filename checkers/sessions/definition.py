@@ -18,7 +18,10 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal
 
+import msgspec
+
 from splitbrain.harness.history import Header
+from splitbrain.harness.history.verdict import Answer, Verdict
 
 RYW, MR, MW, WFR = "read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads"
 GUARANTEES: Final = (RYW, MR, MW, WFR)
@@ -47,6 +50,10 @@ class Definition:
         """Drop the real-time requirement if the header says that only sessions are ordered."""
         return replace(self, order="convergent") if header.order == "session" and self.order == "real-time" else self
 
+    def named_in(self, verdict: Verdict) -> Verdict:
+        """Return a verdict that says that it was reached by this definition."""
+        return msgspec.structs.replace(verdict, definition=str(self), shared_order=self.order != "weak")
+
     def __str__(self) -> str:
         return ORDERS[self.order] + (", each key by itself" if self.per_key else "")
 
@@ -54,6 +61,11 @@ class Definition:
 REAL_TIME: Final = Definition()
 CONVERGENT: Final = Definition("convergent")
 WEAK: Final = Definition("weak")
+
+
+def part_verdict(guarantee: str, answer: Answer, **fields: Any) -> Verdict:
+    """Build the part of a verdict that is about one guarantee."""
+    return Verdict(guarantee, answer, guarantees={guarantee: answer}, **fields)
 
 
 @dataclass(frozen=True)

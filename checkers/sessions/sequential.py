@@ -29,7 +29,7 @@ from typing import Any, Final
 
 from splitbrain.checkers.certificates.sequential import verify_sequential
 from splitbrain.checkers.json_values import Token
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.sessions.canonical import by_what_follows, guess_order
 from splitbrain.checkers.sessions.saturation import Edge, Saturation
 from splitbrain.checkers.sessions.steps import NOTHING, Moves
@@ -49,7 +49,15 @@ OPS_SHOWN_MAX: Final = 40
 class Sequential:
     """One order of all operations, in which each session keeps its own: sequential consistency."""
 
-    name: str = "sequential"
+    info = CheckerInfo(
+        name="sequential",
+        title="sequential consistency",
+        needs_real_time=False,
+        polls_budget=True,
+        models=REGISTER_MODELS,
+        cost="saturation O(n³); then search",
+        source="Zennou et al., CAV 2019",
+    )
     verify = staticmethod(verify_sequential)
 
     def check(self, history: History, budget: Budget) -> Verdict:
@@ -57,12 +65,12 @@ class Sequential:
         unsupported = {operations.fs[code] for code in set(operations.f.tolist())} - {"read", "write", "cas"}
         if unsupported:
             reason = f"it judges reads, writes and cas, and the history also has {', '.join(map(str, unsupported))}."
-            return Verdict(self.name, "unknown", "Nothing could be decided.", reason=reason)
+            return Verdict(self.info.name, "unknown", "Nothing could be decided.", reason=reason)
         moves = Moves(history)
         counts = {"operations": len(moves.moves), "sessions": len(moves.timelines_of)}
         if not moves.informative:
             reason = "no operation is a read, a write or a cas."
-            return Verdict(self.name, "unknown", "Nothing could be decided.", counts=counts, reason=reason)
+            return Verdict(self.info.name, "unknown", "Nothing could be decided.", counts=counts, reason=reason)
         if (unwritten := _find_unwritten_value(moves)) is not None:
             return self._invalid(moves, unwritten, counts)
         saturation = Saturation(moves)
@@ -90,16 +98,16 @@ class Sequential:
             return self._inconclusive(reason, counts)
         summary = f"All {len(moves.moves):,} operations have an order that each of the sessions agrees with."
         certificate = {"order": [moves.moves[number].invoke for number in order]}
-        return Verdict(self.name, "valid", summary, counts=counts, certificate=certificate)
+        return Verdict(self.info.name, "valid", summary, counts=counts, certificate=certificate)
 
     def _inconclusive(self, reason: str, counts: dict[str, int]) -> Verdict:
         return Verdict(
-            self.name, "unknown", "Sequential consistency could not be decided.", counts=counts, reason=reason
+            self.info.name, "unknown", "Sequential consistency could not be decided.", counts=counts, reason=reason
         )
 
     def _invalid(self, moves: Moves, anomaly: Anomaly, counts: dict[str, int]) -> Verdict:
         summary = f"{len(moves.moves):,} operations of {len(moves.timelines_of):,} sessions have no order."
-        return Verdict(self.name, "invalid", summary, (anomaly,), counts | {"anomalies": 1})
+        return Verdict(self.info.name, "invalid", summary, (anomaly,), counts | {"anomalies": 1})
 
 
 class Search:

@@ -24,12 +24,14 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from splitbrain.checkers.json_values import Token, token_of
-from splitbrain.checkers.sessions.definition import GUARANTEES, MR, MW, RYW, WFR, Definition
+from splitbrain.checkers.protocol import CheckerInfo
+from splitbrain.checkers.sessions.definition import GUARANTEES, MR, MW, RYW, WFR, Definition, part_verdict
 from splitbrain.checkers.sessions.explain import IMPOSSIBLE, INTEGRITY, WRITE_ORDER
+from splitbrain.checkers.sessions.kinds import KINDS
 from splitbrain.checkers.wording import format_key, format_plain, format_version
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op, Version, process_name
-from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict
+from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict, answers_by_guarantee
 
 ANOMALIES_MAX: Final = 100
 VERSIONS_MAX: Final = 64
@@ -96,10 +98,9 @@ class _Begun(NamedTuple):
 class StreamingSessions:
     """Judges several session guarantees together, event by event."""
 
-    name: str = "sessions"
-
     def __init__(self, header: Header, guarantees: Sequence[str] = GUARANTEES) -> None:
         self.guarantees = tuple(guarantees)
+        self.info = CheckerInfo("sessions", guarantees=self.guarantees, kinds=KINDS)
         self.anomalies_of: dict[str, list[Anomaly]] = {}
         self.counts: dict[str, int] = {}
         self.reads = self.writes = self.forgotten_pairs = self.undecided_reads = 0
@@ -322,18 +323,25 @@ class StreamingSessions:
         if counts["anomalies"]:
             violations = ", ".join(f"{number:,} violations of {name}" for name, number in self.counts.items())
             summary = f"Judged by {definition}, while streaming: {violations} in {self.reads:,} reads."
-            parts = [Verdict(name, "invalid", anomalies=tuple(listed)) for name, listed in self.anomalies_of.items()]
+            parts = [
+                part_verdict(name, "invalid", anomalies=tuple(listed)) for name, listed in self.anomalies_of.items()
+            ]
             others = [name for name in self.guarantees if name not in self.anomalies_of]
             if {INTEGRITY, WRITE_ORDER} & {*self.anomalies_of}:
-                parts += [Verdict(name, "invalid", "See the others.") for name in others]
+                parts += [part_verdict(name, "invalid", summary="See the others.") for name in others]
             else:
-                parts += [Verdict(name, answer, reason=reason) for name in others]
-            return Verdict(self.name, "invalid", summary, counts=counts, parts=tuple(parts))
+                parts += [part_verdict(name, answer, reason=reason) for name in others]
+            answers = answers_by_guarantee(parts)
+            guarantees = {name: answers[name] for name in self.guarantees}
+            verdict = Verdict(
+                self.info.name, "invalid", summary, counts=counts, parts=tuple(parts), guarantees=guarantees
+            )
+            return Definition().named_in(verdict)
         summary = "Not everything could be decided."
         if not reason:
             summary = f"{definition.capitalize()} explains all {self.reads:,} reads and {self.writes:,} writes."
-        parts = [Verdict(name, answer, summary, reason=reason) for name in self.guarantees]
-        return Verdict(self.name, answer, summary, counts=counts, reason=reason, parts=tuple(parts))
+        parts = [part_verdict(name, answer, summary=summary, reason=reason) for name in self.guarantees]
+        return Verdict(self.info.name, answer, summary, counts=counts, reason=reason, parts=tuple(parts))
 
     def _open_questions(self) -> list[str]:
         """List the reasons why the verdict is inconclusive."""

@@ -21,25 +21,48 @@ from typing import Any, Final
 
 from splitbrain.checkers.certificates.token import verify_token
 from splitbrain.checkers.json_values import token_of
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_key, format_plain, format_version
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import Op, Version
 from splitbrain.harness.history.operations import OK
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
 
 ANOMALIES_MAX: Final = 100
+
+KINDS: Final = (
+    AnomalyKind(
+        name="token-dishonest",
+        headline="A node claimed to be more up to date than it was",
+        one="answer of a node that claimed to be up to date was old",
+        many="answers of nodes that claimed to be up to date were old",
+        severity=84,
+    ),
+    AnomalyKind(
+        name="token-ignored",
+        headline="A node answered before it had caught up",
+        one="answer came from a node that had not caught up with its client",
+        many="answers came from nodes that had not caught up with their client",
+        severity=83,
+    ),
+)
 
 
 @dataclass(frozen=True)
 class Token:
     """A node catches up with a read's session token, and holds the data that it claims to hold."""
 
-    name: str = "token"
+    info = CheckerInfo(
+        name="token",
+        kinds=KINDS,
+        polls_budget=True,
+        cost="O(n log n)",
+        source="what the node had against what the session had seen",
+    )
     verify = staticmethod(verify_token)
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        return _Judge(history).verdict(self.name)
+        return _Judge(history).verdict(self.info.name)
 
 
 @dataclass

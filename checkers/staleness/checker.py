@@ -20,6 +20,7 @@ Limits: without versions, k and delta of a read are lower bounds. Then "valid" f
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final
@@ -28,7 +29,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.certificates.staleness import verify_staleness
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.staleness.samples import Samples, samples_of
 from splitbrain.checkers.staleness.zones import FOREVER, Zones
 from splitbrain.checkers.wording import format_key, format_plain, format_version
@@ -43,18 +44,33 @@ Column = NDArray[np.int64]
 Mask = NDArray[np.bool_]
 
 
+_INFO: Final = CheckerInfo(
+    name="staleness",
+    polls_budget=True,
+    models=REGISTER_MODELS,
+    cost="O(n log n)",
+    source="Golab, Li, Shah, PODC 2011; Golab et al., ICDCS 2014",
+)
+
+
 @dataclass(frozen=True)
 class Staleness:
     """How far behind reads were, in writes (k) and in time (delta), by node and by fault."""
 
     k_max: int | None = None
     delta_ms_max: float | None = None
-    name: str = "staleness"
     verify = staticmethod(verify_staleness)
+
+    @property
+    def info(self) -> CheckerInfo:
+        """Without a bound, it only measures."""
+        if self.k_max is None and self.delta_ms_max is None:
+            return dataclasses.replace(_INFO, role="measure", guarantees=())
+        return _INFO
 
     def check(self, history: History, budget: Budget) -> Verdict:
         samples = samples_of(history)
-        return _Measurement(history, samples, self.k_max, self.delta_ms_max, self.name, budget).verdict()
+        return _Measurement(history, samples, self.k_max, self.delta_ms_max, self.info.name, budget).verdict()
 
 
 @dataclass
@@ -180,7 +196,7 @@ class _Measurement:
         for name, chosen in groups[:PARTS_MAX]:
             counts, measures = self._summarize(chosen)
             text = _format_summary(counts, measures, self.timed, True) if counts["reads"] else "No read."
-            yield Verdict(f"{self.name}: {name}", "valid", text, counts=counts, measures=measures)
+            yield Verdict(f"{self.name}: {name}", "valid", text, counts=counts, measures=measures, title=name)
 
     # ── bounds ───────────────────────────────────────────────────────────────────────────────────────────────────────
 

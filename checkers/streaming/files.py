@@ -16,6 +16,7 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.checkers.datatypes.counter_stream import StreamingCounter
+from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.judge import stream_result
 from splitbrain.checkers.linearizability.register_stream import StreamingRegister
 from splitbrain.checkers.protocol import Budget
@@ -26,7 +27,7 @@ from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.result import Counts, Result
 from splitbrain.harness.history.streaming import EventStream, StreamError
-from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.history.verdict import Answer, Verdict, as_unknown
 
 MODELS: Final[dict[str, Callable[[Header], StreamingChecker]]] = {
     "session": StreamingSessions,
@@ -62,12 +63,14 @@ def check_stream(path: Path, changes: Mapping[str, Any] | None = None, budget: B
         for op in events:
             checker.event(op)
             tally.take(op)
-    verdicts = checker.verdicts()
-    if stream.header.order == "session":  # what is linearizable in the order of the file is sequentially consistent
-        verdicts = [
-            msgspec.structs.replace(without_time(each), checker=each.checker.replace("linearizability", "sequential"))
-            for each in verdicts
-        ]
+    info, verdicts = checker.info, checker.verdicts()
+    if stream.header.order == "session":
+        verdicts = [without_time(verdict) for verdict in verdicts]
+        if isinstance(checker, StreamingRegister):
+            from splitbrain.checkers.sessions import Sequential
+
+            info = Sequential.info  # what is linearizable in the order of the file is sequentially consistent
+    verdicts = [with_facts(verdict, info) for verdict in verdicts]
     return stream_result(
         [_mark_incomplete(verdict, unread) if unread else verdict for verdict in verdicts],
         path.name,
@@ -80,10 +83,14 @@ def check_stream(path: Path, changes: Mapping[str, Any] | None = None, budget: B
 
 def _mark_incomplete(verdict: Verdict, why: str) -> Verdict:
     """Adapt a verdict on a prefix of the file: a violation remains, but "valid" becomes "unknown"."""
-    verdict = msgspec.structs.replace(verdict, parts=tuple(_mark_incomplete(part, why) for part in verdict.parts))
+    parts = tuple(_mark_incomplete(part, why) for part in verdict.parts)
+    guarantees: dict[str, Answer] = {
+        name: "unknown" if answer == "valid" else answer for name, answer in verdict.guarantees.items()
+    }
+    verdict = msgspec.structs.replace(verdict, parts=parts, guarantees=guarantees)
     if verdict.answer != "valid":
         return verdict
-    return msgspec.structs.replace(verdict, answer="unknown", reason=f"{why}; nothing was wrong so far.")
+    return as_unknown(verdict, f"{why}; nothing was wrong so far.")
 
 
 class _Tally:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
+from splitbrain.checkers.protocol import CheckerInfo
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
@@ -17,8 +18,8 @@ class StreamingChecker(Protocol):
     """Judges a history while it is being recorded."""
 
     @property
-    def name(self) -> str:
-        """The name under which the offline checker is registered."""
+    def info(self) -> CheckerInfo:
+        """Its name, role and guarantees: those of the offline checker."""
 
     def event(self, op: Op) -> Sequence[Anomaly]:
         """Process the next event, which may be a fault event. Returns the anomalies that it completes."""

@@ -17,15 +17,25 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 from splitbrain.checkers.certificates.invariants import verify_bank
 from splitbrain.checkers.datatypes.calls import Call, calls_of
 from splitbrain.checkers.finding import finding, verdict_of
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
+
+KINDS: Final = (
+    AnomalyKind(
+        name="wrong-total",
+        headline="Money appeared or disappeared",
+        one="read shows a wrong total",
+        many="reads show a wrong total",
+        severity=59,
+    ),
+)
 
 
 @dataclass(frozen=True)
@@ -37,7 +47,14 @@ class Bank:
         overdraft: whether a balance may be negative.
     """
 
-    name: str = "bank"
+    info = CheckerInfo(
+        name="bank",
+        kinds=KINDS,
+        polls_budget=True,
+        models=("bank",),
+        cost="O(n)",
+        source="the bank test of Jepsen",
+    )
     verify = staticmethod(verify_bank)
     total: int | None = None
     overdraft: bool = False
@@ -55,7 +72,7 @@ class Bank:
         undecided = "" if total is not None else "no read shows balances"
         counts = {"reads": len(reads)}
         summary = f"All of {len(reads):,} reads show a total of {total:,}." if total is not None else ""
-        return verdict_of(self.name, anomalies, counts, summary, undecided, total=total, overdraft=self.overdraft)
+        return verdict_of(self.info.name, anomalies, counts, summary, undecided, total=total, overdraft=self.overdraft)
 
     def _check_read(self, call: Call, total: int | None, first: Call | None, any_read: Call) -> Iterator[Anomaly]:
         balances: dict[str, Any] = call.result

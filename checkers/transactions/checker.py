@@ -27,8 +27,9 @@ from typing import Any, Final
 import numpy as np
 
 from splitbrain.checkers.certificates.transactions import verify_transactions
-from splitbrain.checkers.protocol import SEARCH_ENDS, Budget
+from splitbrain.checkers.protocol import SEARCH_ENDS, Budget, CheckerInfo
 from splitbrain.checkers.transactions.facts import Facts
+from splitbrain.checkers.transactions.kinds import KINDS
 from splitbrain.checkers.transactions.phantoms import allow_phantoms
 from splitbrain.checkers.transactions.reading import LongHistory
 from splitbrain.checkers.transactions.registers import Registers
@@ -38,7 +39,7 @@ from splitbrain.checkers.transactions.weak import Weak
 from splitbrain.checkers.transactions.witness import Shrinking
 from splitbrain.checkers.transactions.witness_wording import WitnessWords
 from splitbrain.checkers.transactions.wording import PHANTOM, Words
-from splitbrain.harness.base.deadline import TimeIsUp, call_within
+from splitbrain.harness.base.deadline import TimeIsUp, time_limit
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
@@ -57,8 +58,10 @@ from splitbrain.harness.history.levels import (
     weakest,
 )
 from splitbrain.harness.history.operations import OK
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict
 
+TRANSACTIONS: Final = "transactions"
+"""The guarantee that transactions keep the level that was asked for."""
 ANOMALIES_MAX: Final = 100
 TIME_IS_UP: Final = "the time ran out before an order was found or ruled out"
 UNCONDITIONAL_RULES: Final = frozenset({"lost-start", "internal", "garbage-read", "G1a", "incompatible-order"})
@@ -83,14 +86,34 @@ class Transactions:
     """
 
     level: str = ""
-    name: str = "transactions"
+    info = CheckerInfo(
+        name="transactions",
+        kinds=KINDS,
+        needs_real_time=False,
+        polls_budget=True,
+        models=(
+            "list-append",
+            "rw-register",
+            "transactions",
+            "cas-register",
+            "register",
+            "session",
+            "list",
+            "log",
+            "long-fork",
+            "multi-register",
+        ),
+        unsupported=("cas",),
+        cost="O(n) for lists; registers without reads before writes: search",
+        source="Adya 1999; Elle, VLDB 2020; Biswas, Enea, OOPSLA 2019; AWDIT, PLDI 2025",
+    )
     verify = staticmethod(verify_transactions)
 
     def check(self, history: History, budget: Budget) -> Verdict:
         level = self.choose_level(history.header)
         with gc_paused():
             table = history.table if isinstance(history, LongHistory) else table_of(history)
-            return _Judge(self.name, history.header, table, level, budget).verdict()
+            return _Judge(self.info.name, history.header, table, level, budget).verdict()
 
     def choose_level(self, header: Header) -> Level:
         """Return the level of the option, else that of the header, else the strongest that can be checked."""
@@ -146,8 +169,9 @@ class _Judge:
         )
         if not why_not:
             result.why_not = TIME_IS_UP
-            with suppress(TimeIsUp):  # anomalies that were found by then still count
-                call_within(self.budget.limit_s(SEARCH_ENDS), self._check_order, result)
+            # Anomalies that were found when the time is up still count.
+            with suppress(TimeIsUp), time_limit(self.budget.limit_s(SEARCH_ENDS)):
+                self._check_order(result)
             if result.why_not == TIME_IS_UP and facts.repeats:
                 result.why_not = self.registers.advise(TIME_IS_UP)
         anomalies, why_not = _merge_phantoms(_sort_worst_first(result.anomalies)), result.why_not
@@ -155,13 +179,41 @@ class _Judge:
         if anomalies:
             # The level tells the verifier that no anomaly may rely on a phantom.
             certificate = self._make_certificate() if self.asked.allows_phantoms else {}
-            summary, shown = self._summarize_broken(result.broken), tuple(anomalies[:ANOMALIES_MAX])
-            return Verdict(self.name, "invalid", summary, shown, counts, certificate=certificate)
+            broken = [level for level in LEVELS if level in result.broken]
+            if self.asked.allows_phantoms:
+                broken.append(self.asked)
+            return Verdict(
+                checker=self.name,
+                answer="invalid",
+                summary=_summarize_broken(broken),
+                anomalies=tuple(anomalies[:ANOMALIES_MAX]),
+                counts=counts,
+                certificate=certificate,
+                guarantees=self._answer_each_level(broken),
+            )
         if why_not:
             reason = f"{why_not[0].lower() + why_not[1:]}."
             return Verdict(self.name, "unknown", f"{self.level.name} could not be decided.", (), counts, reason=reason)
         summary = f"All of {counts['acknowledged']:,} acknowledged transactions agree with the level {self.level.name}."
-        return Verdict(self.name, "valid", summary, (), counts, certificate=result.certificate)
+        return Verdict(
+            checker=self.name,
+            answer="valid",
+            summary=summary,
+            counts=counts,
+            certificate=result.certificate,
+            guarantees={TRANSACTIONS: "valid", self.level.name: "valid"},
+            title=f"{self.level.name} transactions",
+        )
+
+    def _answer_each_level(self, broken: Sequence[Level]) -> dict[str, Answer]:
+        """The guarantees after a violation. A weaker level without an anomaly has no certificate, and is unknown."""
+        answers: dict[str, Answer] = {TRANSACTIONS: "invalid", self.level.name: "invalid"}
+        for level in LEVELS:
+            if level in broken:
+                answers[level.name] = "invalid"
+            elif self.level.implies(level):
+                answers.setdefault(level.name, "unknown")
+        return answers
 
     def _check_order(self, result: _Answer) -> None:
         """Search for an order, and update `result` in place, so that it survives a timeout."""
@@ -285,14 +337,12 @@ class _Judge:
                 return level.name
         return self.level.name
 
-    def _summarize_broken(self, broken: list[Level]) -> str:
-        levels = [level for level in LEVELS if level in broken]
-        if self.asked.allows_phantoms:
-            levels.append(self.asked)
-        lowest = [level.name for level in weakest(levels)]
-        others = [level.name for level in levels if level.name not in lowest]
-        more = f" Also broken: {', '.join(others)}." if others else ""
-        return f"Weakest level broken: {', '.join(lowest)}.{more}"
+
+def _summarize_broken(levels: list[Level]) -> str:
+    lowest = [level.name for level in weakest(levels)]
+    others = [level.name for level in levels if level.name not in lowest]
+    more = f" Also broken: {', '.join(others)}." if others else ""
+    return f"Weakest level broken: {', '.join(lowest)}.{more}"
 
 
 def _merge_phantoms(anomalies: Sequence[Anomaly]) -> list[Anomaly]:

@@ -18,7 +18,7 @@ from splitbrain.checkers.certificates.invariants import verify_comments
 from splitbrain.checkers.datatypes.calls import Call, calls_of
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import token_of
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
@@ -28,7 +28,13 @@ from splitbrain.harness.history.verdict import Anomaly, Verdict
 class Comments:
     """No read sees a later write without an earlier one."""
 
-    name: str = "comments"
+    info = CheckerInfo(
+        name="comments",
+        polls_budget=True,
+        models=("comments",),
+        cost="O(n log n)",
+        source="the comments test of Jepsen",
+    )
     verify = staticmethod(verify_comments)
 
     def check(self, history: History, budget: Budget) -> Verdict:
@@ -66,4 +72,6 @@ class Comments:
                 anomalies.append(finding("missing-predecessor", "comments", [missing, last], read, sentence))
         counts = {"reads": len(reads), "writes": len(writes), "unknown_elements": unknown}
         undecided = twice or ("" if reads else "there are no reads")
-        return verdict_of(self.name, anomalies, counts, f"All of {len(reads):,} reads see what came before.", undecided)
+        return verdict_of(
+            self.info.name, anomalies, counts, f"All of {len(reads):,} reads see what came before.", undecided
+        )

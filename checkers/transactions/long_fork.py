@@ -16,25 +16,41 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 from splitbrain.checkers.certificates.invariants import verify_long_fork
 from splitbrain.checkers.datatypes.calls import Call, calls_of
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import token_of
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.history import History
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
 
 Step = Sequence[Any]
+
+KINDS: Final = (
+    AnomalyKind(
+        name="long-fork",
+        headline="Two writes were seen in opposite orders",
+        one="pair of reads saw two writes in opposite orders",
+        many="pairs of reads saw two writes in opposite orders",
+        severity=42,
+    ),
+)
 
 
 @dataclass(frozen=True)
 class LongFork:
     """All reads see the writes in one order."""
 
-    name: str = "long-fork"
+    info = CheckerInfo(
+        name="long-fork",
+        kinds=KINDS,
+        polls_budget=True,
+        cost="O(reads²) per group of keys",
+        source="the long fork test of Jepsen",
+    )
     verify = staticmethod(verify_long_fork)
 
     def check(self, history: History, budget: Budget) -> Verdict:
@@ -56,10 +72,12 @@ class LongFork:
             reason = (
                 f"key {format_value(several[0])} has more than one value, so its order doesn't follow from null alone"
             )
-            return verdict_of(self.name, [], {"reads": len(reads)}, "", reason)
+            return verdict_of(self.info.name, [], {"reads": len(reads)}, "", reason)
         anomalies = list(_find_forks(reads))
         summary = f"All of {len(reads):,} reads see the writes in one order."
-        return verdict_of(self.name, anomalies, {"reads": len(reads)}, summary, "" if reads else "there are no reads")
+        return verdict_of(
+            self.info.name, anomalies, {"reads": len(reads)}, summary, "" if reads else "there are no reads"
+        )
 
 
 def _list_steps(call: Call) -> list[Step]:

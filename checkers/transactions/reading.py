@@ -36,6 +36,7 @@ from splitbrain.checkers.transactions.table import (
     Table,
     build_table,
 )
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.memory import gc_paused, keep_pages
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.columnar import completions
@@ -211,6 +212,7 @@ class _Reader:
         self.starts, self.line = [offset], 2 if offset else 1
         self.file.seek(offset)
         while block := self.file.read(BLOCK_BYTES):
+            checkpoint()
             block += self.file.readline()
             if not block.endswith(b"\n"):
                 block, self.cut = without_cut_line(block)

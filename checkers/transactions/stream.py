@@ -16,7 +16,6 @@ explain a read.
 from __future__ import annotations
 
 import math
-import re
 import zlib
 from collections import deque
 from collections.abc import Iterator, Sequence
@@ -25,6 +24,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from splitbrain.checkers.by_key import Part
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions.checker import Transactions
@@ -48,7 +48,7 @@ class StreamingTransactions:
 
     def __init__(self, header: Header) -> None:
         self._header, self._checker = header, Transactions()
-        self.name = self._checker.name
+        self.info = self._checker.info
         self._running: dict[Any, Op] = {}
         self._window: deque[tuple[Op, Op]] = deque()
         self._indeterminate: list[tuple[Op, Op]] = []
@@ -57,7 +57,7 @@ class StreamingTransactions:
         # Every forgotten write took effect before the event with this index.
         self._horizon: float = 0
         self._unjudged = self._total = 0
-        self._verdict = Verdict(self.name, "unknown", reason="no transaction was judged yet.")
+        self._verdict = Verdict(self.info.name, "unknown", reason="no transaction was judged yet.")
 
     def event(self, op: Op) -> Sequence[Anomaly]:
         """Record an event. Every EVERY transactions, return the anomalies in the window."""
@@ -89,14 +89,17 @@ class StreamingTransactions:
 
     def _judge(self) -> Sequence[Anomaly]:
         self._unjudged = 0
-        events = sorted(self._list_events(), key=lambda op: op.index)
-        numbered = [replace(op, index=number) for number, op in enumerate(events)]
-        verdict = self._checker.check(History(self._header, numbered), Budget(CHECK_S))
-        anomalies = tuple(_restore_indices(anomaly, events) for anomaly in verdict.anomalies)
+        events = {op.index: op for op in self._list_events()}
+        window = History(self._header, Part(events, max(events) + 1))
+        verdict = self._checker.check(window, Budget(CHECK_S))
+        # A certificate fits only the window.
+        anomalies = tuple(replace(anomaly, rule="", certificate={}) for anomaly in verdict.anomalies)
         if anomalies or self._total <= WINDOW:
             self._verdict = replace(verdict, anomalies=anomalies)
         else:
-            self._verdict = Verdict(self.name, "unknown", reason=f"only the last {WINDOW:,} transactions were judged.")
+            self._verdict = Verdict(
+                self.info.name, "unknown", reason=f"only the last {WINDOW:,} transactions were judged."
+            )
         return anomalies
 
     def _forget(self, invocation: Op, completion: Op) -> None:
@@ -137,12 +140,3 @@ def _list_keys(op: Op) -> Iterator[Any]:
 
 def _hash(token: object) -> int:
     return zlib.crc32(repr(token).encode()) % SLOTS  # unlike `hash`, the same in every process
-
-
-def _restore_indices(anomaly: Anomaly, events: Sequence[Op]) -> Anomaly:
-    """Translate indices in the window to indices in the run. Drop the certificate, which fits only the window."""
-    culprit = None if anomaly.culprit is None else events[anomaly.culprit].index
-    ops = tuple(events[index].index for index in anomaly.ops)
-    names = {str(index): str(events[index].index) for index in range(len(events))}
-    sentence = re.sub(r"(?<=\bevent )\d+", lambda match: names.get(match[0], match[0]), anomaly.sentence)
-    return replace(anomaly, sentence=sentence, ops=ops, culprit=culprit, rule="", certificate={})

@@ -21,7 +21,7 @@ from splitbrain.checkers.transactions.scans import get_initial
 from splitbrain.checkers.transactions.solver import Proof
 from splitbrain.checkers.transactions.table import APPEND, READ
 from splitbrain.checkers.transactions.weak import CM
-from splitbrain.checkers.wording import APPLIED_TWICE
+from splitbrain.checkers.wording import maybe_retried
 from splitbrain.harness.history.levels import ATOMIC, CAUSAL, COMMITTED, Level
 from splitbrain.harness.history.verdict import Anomaly
 
@@ -107,7 +107,7 @@ class Words:
             certificate["element"] = self._get_value(finding.steps[0])
         indices = tuple(sorted(set(certificate["ops"])))
         is_phantom = finding.rule == "non-repeatable-read" and any(map(self.table.is_absence, finding.steps))
-        return Anomaly(
+        anomaly = Anomaly(
             PHANTOM if is_phantom else finding.rule,
             guarantee,
             f"{opening}{self._explain_finding(finding, rows)}",
@@ -118,6 +118,7 @@ class Words:
             "txn-read",
             certificate,
         )
+        return maybe_retried(anomaly) if finding.rule == "duplicate-elements" else anomaly
 
     def _explain_finding(self, finding: Finding, rows: list[int]) -> str:
         first = finding.steps[0]
@@ -135,7 +136,7 @@ class Words:
         if rule == "lost-start":
             return f", but the list began as {text(get_initial(self.facts.initial, self._key(first)))}."
         if rule == "duplicate-elements":
-            return f", where {text(finding.value)} appears twice.{APPLIED_TWICE}"
+            return f", where {text(finding.value)} appears twice."
         if rule == "internal":
             return ", which is not what it had left there itself."
         if rule == "future-read":

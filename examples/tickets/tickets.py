@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from splitbrain.checkers.protocol import Budget, Checker
+from splitbrain.checkers.protocol import Budget, Checker, CheckerInfo
 from splitbrain.harness.generator import Context, Generator, each_thread
 from splitbrain.harness.generator.protocol import PENDING, Pending
 from splitbrain.harness.history import Header, History
@@ -57,7 +57,7 @@ class Draws:
 class NoTicketTwice:
     """Checker: every number is acknowledged at most once."""
 
-    name: str = "no-ticket-twice"
+    info = CheckerInfo("no-ticket-twice")
 
     def check(self, history: History, budget: Budget) -> Verdict:
         """One pass over the history; every further draw of a number is an anomaly."""
@@ -73,7 +73,7 @@ class NoTicketTwice:
                 if owner != draw:
                     anomalies.append(given_twice(op.value[1], owner, draw))
         return Verdict(
-            self.name,
+            self.info.name,
             "invalid" if anomalies else "valid",
             f"{len(owners)} tickets were drawn, {len(anomalies)} of them again.",
             tuple(anomalies[:100]),

@@ -1,128 +1,71 @@
-"""Interrupts a computation at a deadline, without its cooperation.
+"""Ends a long computation at a deadline, at places that the computation chooses.
 
     try:
-        problems = call_within(3.0, verify, history, verdict)
+        with time_limit(3.0):
+            problems = verify(history, verdict)      # its long loops call checkpoint()
     except TimeIsUp:
         ...
 
-A second thread waits for the deadline and raises `TimeIsUp` in the caller's thread, between two bytecode instructions.
-So loops need not poll the clock. Unlike signals, this works on any thread.
+The limit belongs to the current thread or task, so it need not be passed down. Nothing is interrupted: code between two
+checkpoints, such as an import, always finishes. Code that has none runs in a process that can be killed; see
+`checkers.separate_process`.
 
-Limits: a call into C, such as sorting a large array or waiting for a lock, finishes first. `TimeIsUp` can be raised
-anywhere, so use this only for functions that compute a value and keep no state.
+Source: the cancel scopes and checkpoints of Trio.
 """
 
 from __future__ import annotations
 
-import ctypes
-import sys
-import threading
-from collections.abc import Callable
-from types import FrameType
-from typing import Any, Final, ParamSpec, TypeVar
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from itertools import chain, islice
+from typing import Final, TypeVar
 
 from splitbrain.harness.base import clock
 
 now_ns: Callable[[], int] = clock.monotonic_ns
 """The clock of deadlines and of the checkers' budgets. Tests replace it with processor time."""
-AGAIN_S: Final = 0.25
-"""Pause before `TimeIsUp` is raised again; something may have swallowed the first one, as `__del__` does."""
+ITEMS_PER_CHECKPOINT: Final = 1024
 
-P = ParamSpec("P")
 T = TypeVar("T")
+_deadline_ns: ContextVar[float | None] = ContextVar("deadline_ns", default=None)
 
 
 class TimeIsUp(BaseException):
-    """The deadline passed. It is a BaseException, so that `except Exception` does not swallow it."""
+    """The deadline passed. It is a BaseException, so that `except Exception` does not take it for a failure."""
 
 
-def call_within(seconds: float, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Call a function with a time limit, and return its result.
+@contextmanager
+def time_limit(seconds: float | None) -> Iterator[None]:
+    """Make the checkpoints in the block raise `TimeIsUp` after so many seconds. An earlier deadline around it stays.
 
     Args:
-        seconds: Wall time from now. If it is not positive, the function is not called.
-
-    Raises:
-        TimeIsUp: it took longer.
+        seconds: None adds no limit.
     """
-    if seconds <= 0:
-        raise TimeIsUp
-    _UnraisableFilter.install()
-    alarm = _Alarm(seconds, sys._getframe())
-    alarm.start()
+    deadlines = [_deadline_ns.get(), None if seconds is None else now_ns() + seconds * 1e9]
+    token = _deadline_ns.set(min((each for each in deadlines if each is not None), default=None))
     try:
-        return function(*args, **kwargs)
+        yield
     finally:
-        alarm.stop()
+        _deadline_ns.reset(token)
 
 
-class _UnraisableFilter:
-    """Wraps `sys.unraisablehook` to ignore `TimeIsUp`.
+def checkpoint() -> None:
+    """Raise `TimeIsUp` if the deadline has passed."""
+    deadline_ns = _deadline_ns.get()
+    if deadline_ns is not None and now_ns() >= deadline_ns:
+        raise TimeIsUp
 
-    A `__del__` that is interrupted swallows it. It is raised again soon, so there is nothing to report.
+
+def with_checkpoints(items: Iterable[T]) -> Iterator[T]:
+    """Iterate with a checkpoint now and then: for loops whose body is too short for one of its own.
+
+    It reads ahead, so the loop must not change `items`.
     """
-
-    def __init__(self, hook: Callable[[Any], object]) -> None:
-        self.hook = hook
-
-    def __call__(self, unraisable: Any) -> None:
-        if unraisable.exc_type is not TimeIsUp:
-            self.hook(unraisable)
-
-    @classmethod
-    def install(cls) -> None:
-        if not isinstance(sys.unraisablehook, cls):
-            sys.unraisablehook = cls(sys.unraisablehook)
+    return chain.from_iterable(_read_batches(iter(items)))
 
 
-class _Alarm(threading.Thread):
-    """Raises `TimeIsUp` repeatedly in the thread that created it, until it is stopped or the frame returns."""
-
-    def __init__(self, seconds: float, frame: FrameType) -> None:
-        super().__init__(name="deadline", daemon=True)
-        self.seconds, self.frame, self.began_ns = seconds, frame, now_ns()
-        self.caller = threading.get_ident()
-        # Not an Event: `TimeIsUp` could interrupt its `set` while that holds a lock, and block this thread forever.
-        self.over, self.rang = threading.Lock(), False
-        self.over.acquire()
-
-    def run(self) -> None:
-        wait = self.seconds
-        while not self.over.acquire(timeout=wait) and self._is_running():
-            wait = self.seconds - (now_ns() - self.began_ns) / 1e9
-            if wait <= 0:
-                self.rang = True
-                _raise_in(self.caller)
-                wait = AGAIN_S
-
-    def stop(self) -> None:
-        """Return only when nothing will be raised any more."""
-        self.over.release()
-        self.join()
-        if self.rang:
-            self._catch_last()
-        del self.frame  # which refers to this thread
-
-    def _catch_last(self) -> None:
-        """Consume a `TimeIsUp` that may still be pending.
-
-        We cannot ask whether one is pending, so we raise another: a thread has only one slot for it. Cancelling it with
-        NULL instead leaves CPython 3.11 looking for it forever, which hangs under a profiler.
-        """
-        try:
-            _raise_in(self.caller)
-            while True:
-                pass
-        except TimeIsUp:
-            return
-
-    def _is_running(self) -> bool:
-        """Whether the call is still on the caller's stack. `TimeIsUp` may have interrupted `stop` itself."""
-        frame: Any = sys._current_frames().get(self.caller)
-        while frame is not None and frame is not self.frame:
-            frame = frame.f_back
-        return frame is not None
-
-
-def _raise_in(thread: int) -> None:
-    ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), ctypes.py_object(TimeIsUp))
+def _read_batches(items: Iterator[T]) -> Iterator[list[T]]:
+    while batch := list(islice(items, ITEMS_PER_CHECKPOINT)):
+        checkpoint()
+        yield batch

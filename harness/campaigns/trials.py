@@ -21,7 +21,7 @@ from splitbrain.harness.base.workers import workers
 from splitbrain.harness.environments.ledger import temporary_folder
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import flat
+from splitbrain.harness.history.verdict import answers_by_guarantee, flat
 from splitbrain.harness.interfaces.matrix.figures import measure
 from splitbrain.harness.interfaces.matrix.table import RunReport
 from splitbrain.harness.plan import Plan
@@ -69,7 +69,7 @@ def _report(trial: Trial, run: Run, result: Result) -> RunReport:
 
     history = read_history(run.history_path) if run.history_path.exists() else None
     coverage = Coverage(faults=trial.plan.nemesis, nodes=trial.plan.nodes)
-    answers = {verdict.checker: verdict.answer for verdict in flat(result.verdicts)}
+    answers = answers_by_guarantee(result.verdicts)
     broken = [verdict for verdict in flat(result.verdicts) if verdict.answer == "invalid"]
     failed = result.outcome in ("infrastructure", "harness")
     keep = failed or any(answers.get(guarantee) == "invalid" for guarantee in trial.promised)
@@ -80,8 +80,9 @@ def _report(trial: Trial, run: Run, result: Result) -> RunReport:
         reason=result.reason,
         answers=answers,
         sentences={
-            verdict.checker: verdict.anomalies[0].sentence if verdict.anomalies else verdict.summary
+            guarantee: verdict.anomalies[0].sentence if verdict.anomalies else verdict.summary
             for verdict in broken
+            for guarantee in verdict.guarantees
         },
         repeat=result.repeat,
         figures=measure(history, result) if history is not None else None,

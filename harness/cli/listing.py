@@ -31,9 +31,18 @@ def main(argv: Sequence[str]) -> int:
     width = max(map(len, names), default=0)
     for name in names:
         sys.stdout.write(one_line(f"{name:<{width}}  {_summary(group, name)}".rstrip()) + "\n")
+        if group == "checkers":
+            sys.stdout.write(one_line(f"{'':<{width}}  {_describe_role_and_cost(name)}".rstrip()) + "\n")
     if given.what is None:
         sys.stdout.write(f"\nAlso: splitbrain list {'|'.join(THINGS[1:])}\n")
     return 0
+
+
+def _describe_role_and_cost(checker: str) -> str:
+    from splitbrain.harness.runs.suites import describe_checker
+
+    row = describe_checker(checker)
+    return "; ".join(f"{fact}: {row[fact]}" for fact in ("role", "cost", "source") if row[fact])
 
 
 def _summary(group: str, name: str) -> str:

@@ -32,6 +32,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.memory import gc_paused, keep_pages
 from splitbrain.harness.history.events import Events
 from splitbrain.harness.history.files import open_for_jumps
@@ -440,6 +441,7 @@ def _read(path: Path, start: int, header: Header) -> History | None:
         file = opened.enter_context(open_for_jumps(path))
         file.seek(start)
         while text := file.read(BLOCK):
+            checkpoint()
             if not text.endswith(b"\n"):
                 text += file.readline()
                 if not text.endswith(b"\n"):

@@ -11,6 +11,7 @@ from weakref import finalize
 
 import msgspec
 
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history.op import Op
@@ -72,6 +73,7 @@ class Events(Sequence[Op]):
 
     @gc_paused()
     def _decode(self, block: int) -> list[Op]:
+        checkpoint()
         if self._read_stamp() != self._stamp:
             raise HistoryError(f"{self._path}: the file was changed while it was judged.")
         # Threads and forked processes share the file's position, so each read says where it begins.

@@ -83,6 +83,17 @@ class FaultWindow:
         """Whether it had an effect and was lifted."""
         return self.had_effect and self.lifted_proven
 
+    @property
+    def sides(self) -> tuple[tuple[str, ...], ...]:
+        """The groups of nodes that a complete partition separates; () for any other fault or shape.
+
+        A history writes them as "n2 | n1 n3 n4 n5", with the fault's own nodes first.
+        """
+        sides = tuple(tuple(side.split()) for side in self.detail.split("|"))
+        if len(sides) < 2 or not all(sides) or sides[0] != tuple(self.nodes):
+            return ()
+        return sides
+
     def overlaps(self, first_index: int, last_index: int) -> bool:
         """Whether the fault may have been in force at some event index of [first_index, last_index]."""
         return self.start_index <= last_index and (self.stop_index is None or first_index <= self.stop_index)

@@ -13,6 +13,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.history.op import NEMESIS, Op, canonical
 
 NEVER: Final = np.iinfo(np.int64).max
@@ -101,6 +102,7 @@ def pair(events: Sequence[Op]) -> Operations:
     kinds = {"ok": OK, "fail": FAIL, "info": INFO, "invoke": INFO}
 
     def column(numbers: Iterable[int], dtype: Any) -> Any:
+        checkpoint()
         return np.fromiter(numbers, dtype=dtype, count=len(rows))
 
     def session(op: Op) -> Any:
@@ -136,7 +138,7 @@ def _pair_events(events: Sequence[Op]) -> list[tuple[Op, Op]]:
     """(invocation, completion) in order of invocation; an operation without completion is paired with itself."""
     rows: list[tuple[Op, Op]] = []
     open_rows: dict[int | str, int] = {}
-    for op in events:
+    for op in with_checkpoints(events):
         if op.process == NEMESIS:
             continue
         if op.type == "invoke":

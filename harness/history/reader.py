@@ -27,6 +27,7 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import normalize
 from splitbrain.harness.history.files import NAMES, open_history, read_content, size_of
@@ -229,7 +230,7 @@ def _read_array(raw: bytes) -> _File:
         raise _LineError(line, f"this is not a whole JSON array: {json_problem(error)}") from error
     elements: list[tuple[int, bytes]] = []
     end, line = 0, 1
-    for item in items:
+    for item in with_checkpoints(items):
         text = bytes(item)
         start = raw.index(text, end)
         line, end = line + raw.count(b"\n", end, start), start + len(text)
@@ -304,7 +305,7 @@ def _read_edn(path: Path, raw: bytes) -> _File:
         operations = operations[1:]
     events: list[Event] = []
     file = _File(events, lambda position: line(edn.start(operations[position])), header or Header())
-    for fields in operations:
+    for fields in with_checkpoints(operations):
         try:
             events.append(event_of(fields))
         except MalformedError as error:
@@ -359,7 +360,7 @@ def _validate(file: _File, events: list[Event], header: Header) -> tuple[list[Op
     ops: list[Op] = []
     valueless: dict[int | str, int] = {}
     unknown: list[int] = []
-    for position, event in enumerate(events):
+    for position, event in enumerate(with_checkpoints(events)):
         try:
             valid = check.take(event)
         except MalformedError as error:

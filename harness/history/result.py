@@ -31,6 +31,7 @@ class FaultProof(msgspec.Struct, frozen=True, omit_defaults=True):
         recovery_s: The same from its lifting; null if it was not lifted or no operation succeeded afterwards.
         unavailable_s: The longest time without a success that overlaps it.
         dip: The share by which successes per second dropped during the fault, compared with before.
+        sides: The groups of nodes that a complete partition separates; empty for any other fault or shape.
     """
 
     fault: str
@@ -47,6 +48,7 @@ class FaultProof(msgspec.Struct, frozen=True, omit_defaults=True):
     recovery_s: float | None = None
     unavailable_s: float | None = None
     dip: float | None = None
+    sides: tuple[tuple[str, ...], ...] = ()
 
 
 class FaultHits(msgspec.Struct, frozen=True):

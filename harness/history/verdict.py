@@ -2,6 +2,9 @@
 
 `valid < unknown < invalid`; merging takes the worst. Every definite verdict carries a certificate, and every invalid
 one names the fewest operations that show it, in a sentence that a newcomer understands.
+
+Sentences and the checker's name are for people. Code reads the other fields, which hold all that the judge and the
+reports need. So a stored run can be shown where its checker is not installed.
 """
 
 from __future__ import annotations
@@ -13,6 +16,44 @@ import msgspec
 
 Answer = Literal["valid", "unknown", "invalid"]
 _ORDER: Final[dict[Answer, int]] = {"valid": 0, "unknown": 1, "invalid": 2}
+
+Role = Literal["guarantee", "advisory", "measure", "coverage"]
+"""What a checker's answer means for the outcome. "invalid" is a violation in every role.
+
+    role        valid                        unknown
+    guarantee   its guarantees held          the run is inconclusive
+    advisory    its guarantees held          nothing
+    measure     nothing: it gives figures    the run is inconclusive
+    coverage    the run tested something     the run is untested
+"""
+UNDECIDED_KEYS_MAX: Final = 100
+USUAL_SEVERITY: Final = 48
+"""Less severe than lost or invented data, and more than a contradiction that has no name of its own."""
+
+
+class AnomalyKind(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+    """How reports speak of all anomalies of one name.
+
+    Attributes:
+        name: as in `Anomaly.name`.
+        headline: of a run whose worst anomaly is of this kind: "Acknowledged writes were lost".
+        one, many: the phrase after a count, in singular and plural: "acknowledged writes are gone".
+        single: the headline if there is exactly one such anomaly; "" for the same.
+        severity: from 0 to 100. The most severe kind gives a run its headline.
+        counted: the name in `Verdict.counts` of the number of these anomalies; "" if there is none.
+        out_of: the name in `Verdict.counts` of the total, as in "3 of 100".
+        breaks: the guarantee that every such anomaly breaks, whichever checker found it; "" if that varies.
+    """
+
+    name: str
+    headline: str
+    one: str
+    many: str
+    single: str = ""
+    severity: int = USUAL_SEVERITY
+    counted: str = ""
+    out_of: str = ""
+    breaks: str = ""
 
 
 class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -28,6 +69,7 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
         before: the only states possible when the window opens, in words ("3", "1 or 2"); "" where that means nothing.
         rule: the rule of the certificate, for the checker's verifier, see `checkers.certificates`.
         certificate: JSON data from which that verifier re-derives the violation on raw events.
+        other_cause: a sentence that names a second possible cause, such as a client that retries; "" for none.
     """
 
     name: str
@@ -39,10 +81,13 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
     before: str = ""
     rule: str = ""
     certificate: dict[str, Any] = msgspec.field(default_factory=dict)
+    other_cause: str = ""
 
 
 class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
     """The verdict of one checker.
+
+    A checker may leave out `role`, `guarantees`, `title`, `per_key` and `kinds`: they are filled in from its info.
 
     Attributes:
         checker: its registered name.
@@ -56,6 +101,14 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
         not_rechecked: how much of the certificate was re-checked ("re-checked 12 of 40 keys"), or why nothing was; ""
             if all of it was, or if there is nothing to re-check.
         parts: verdicts of the parts of a composed checker.
+        role: what the answer means for the outcome: "guarantee", "advisory", "measure" or "coverage".
+        guarantees: the answer for each guarantee that was judged, the most general one first.
+        title: what was judged, in words; "" if the names of the guarantees say it.
+        definition: by which definition it was judged, in words, where there are several.
+        shared_order: whether that definition asks for one order of writes for all sessions.
+        per_key: whether each key was judged by itself, with at most one anomaly.
+        undecided_keys: the keys that could not be decided, at most 100.
+        kinds: how reports speak of its anomalies and of those of its parts.
     """
 
     checker: str
@@ -68,6 +121,14 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
     certificate: dict[str, Any] = msgspec.field(default_factory=dict)
     not_rechecked: str = ""
     parts: tuple[Verdict, ...] = ()
+    role: Role = "guarantee"
+    guarantees: dict[str, Answer] = msgspec.field(default_factory=dict)
+    title: str = ""
+    definition: str = ""
+    shared_order: bool = False
+    per_key: bool = False
+    undecided_keys: tuple[Any, ...] = ()
+    kinds: tuple[AnomalyKind, ...] = ()
 
 
 def worst(answers: Iterable[Answer]) -> Answer:
@@ -80,6 +141,21 @@ def flat(verdicts: Iterable[Verdict]) -> Iterator[Verdict]:
     for verdict in verdicts:
         yield verdict
         yield from flat(verdict.parts)
+
+
+def answers_by_guarantee(verdicts: Iterable[Verdict]) -> dict[str, Answer]:
+    """The answer for each guarantee that was judged; the worst, where several checkers judged it."""
+    answers: dict[str, Answer] = {}
+    for verdict in flat(verdicts):
+        for guarantee, answer in verdict.guarantees.items():
+            answers[guarantee] = worst([answer, answers.get(guarantee, "valid")])
+    return answers
+
+
+def as_unknown(verdict: Verdict, reason: str) -> Verdict:
+    """Withdraw the answer of a verdict, for all of its guarantees."""
+    guarantees: dict[str, Answer] = dict.fromkeys(verdict.guarantees, "unknown")
+    return msgspec.structs.replace(verdict, answer="unknown", reason=reason, guarantees=guarantees)
 
 
 Outcome = Literal["valid", "violation", "inconclusive", "untested", "infrastructure", "harness"]

@@ -9,7 +9,6 @@ import argparse
 import dataclasses
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -260,20 +259,32 @@ def load(path: Path, options: CheckOptions) -> History:
 
     history = _load_long_transactions(path, options) or read_history(path, options.header_fields())
     history = history.with_relative_times()
-    total_queue = suites.TOTAL_QUEUE in (history.header.model, *(options.checkers or ()))
-    if total_queue and DRAIN in history.operations.fs:  # the checker wants dequeues instead
+    if DRAIN in history.operations.fs and _wants_dequeues(history.header, options):
         from splitbrain.harness.history.drains import drained
 
         return History(history.header, drained(history.events), history.truncated)
     return history
 
 
+def _wants_dequeues(header: Header, options: CheckOptions) -> bool:
+    """Whether a checker needs each drain of a queue as a series of dequeues."""
+    from splitbrain.checkers.datatypes import TotalQueue
+
+    chosen = suites.named(options.checkers or ())
+    return header.model == suites.TOTAL_QUEUE or any(isinstance(checker, TotalQueue) for checker in chosen)
+
+
 def _load_long_transactions(path: Path, options: CheckOptions) -> History | None:
     """A long file of transactions, read into columns; None for any other file, or if other checkers are to judge it."""
     from splitbrain.harness.history.reader import LONG
 
-    if {*(options.checkers or ())} - {"transactions"} or not path.is_file() or size_of(path) < LONG:
+    if not path.is_file() or size_of(path) < LONG:
         return None
+    if options.checkers:
+        from splitbrain.checkers.transactions import Transactions
+
+        if not all(isinstance(checker, Transactions) for checker in suites.named(options.checkers)):
+            return None
     from splitbrain.checkers.transactions.reading import begins_with_transactions, read_transactions
 
     return read_transactions(path, options.header_fields()) if begins_with_transactions(path) else None
@@ -306,7 +317,7 @@ def _choose_checkers(history: History, options: CheckOptions) -> list[Any]:
     functions = {rows.fs[code] for code in set(rows.f.tolist())}
     if options.checkers:
         chosen = suites.named(options.checkers)
-        suites.require_fit(options.checkers, model, functions)
+        suites.require_fit(chosen, model, functions)
     elif suites.is_model(model):
         chosen = suites.suite_of(history.header, options.level, functions)
     else:
@@ -320,16 +331,18 @@ def _choose_checkers(history: History, options: CheckOptions) -> list[Any]:
 
 def _configure_checker(checker: Any, options: CheckOptions, header: Header) -> Any:
     """Apply --sessions, --jobs and --memory to a checker."""
+    from splitbrain.checkers.compose import ends_by_itself
+
     if options.sessions and hasattr(checker, "definition"):
         checker = dataclasses.replace(checker, definition=_parse_session_definition(options.sessions))
-    if options.jobs > 1 and checker.name in suites.BY_KEY and checker.divides(header):
+    if options.jobs > 1 and ends_by_itself(checker, header) and hasattr(checker, "divides") and checker.divides(header):
         from splitbrain.checkers.by_key import Divided
 
         return Divided(checker, options.jobs)
     if options.memory:
         from splitbrain.checkers.separate_process import Isolated
 
-        return Isolated(checker, partial(load, options.path, options))
+        return Isolated(checker)
     return checker
 
 

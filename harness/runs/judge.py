@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, ParamSpec, TypeVar
 import msgspec
 
 from splitbrain.harness.archive.store import MISSING_LOG, Run
-from splitbrain.harness.base.deadline import TimeIsUp, call_within
+from splitbrain.harness.base.deadline import TimeIsUp, time_limit
 from splitbrain.harness.base.errors import BudgetError, PlanError, UsageError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import Outcome, flat
+from splitbrain.harness.history.verdict import Outcome, as_unknown
 from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
 from splitbrain.harness.interfaces.options import own_options
@@ -107,7 +107,7 @@ def with_failure(result: Result, failure: Failure | None) -> Result:
         return result
     outcome, reason = failure
     if outcome == "infrastructure" and result.outcome == "violation":
-        headline = f"{result.headline.removesuffix('.')}, before the run failed."
+        headline = f"{result.headline} Then the run failed."
         return msgspec.structs.replace(result, headline=headline, reason=reason)
     return msgspec.structs.replace(result, outcome=outcome, headline="The run failed.", reason=reason)
 
@@ -139,10 +139,10 @@ def verified(
         extent: How many certificates: "quick" takes no longer than everything before it plus QUICK_S, "all" as long as
             the budget allows, "none" no time.
     """
-    from splitbrain.checkers.certificates.recheck import recheck, skip_recheck
     from splitbrain.checkers.protocol import RECHECK_ENDS
+    from splitbrain.checkers.recheck import recheck, skip_recheck
 
-    by_name = {checker.name: checker for checker in checkers}
+    by_name = {checker.info.name: checker for checker in checkers}
     left_s = budget.limit_s(RECHECK_ENDS)
     began_ns = budget.now_ns()
     if extent == "quick":
@@ -157,8 +157,7 @@ def verified(
             problem, missing = recheck(history, verdict, checker, left_s - spent_s)
         if problem:
             refuted = True
-            reason = f"its certificate was refuted: {problem}"
-            verdict = msgspec.structs.replace(verdict, answer="unknown", reason=reason)
+            verdict = as_unknown(verdict, f"its certificate was refuted: {problem}")
         verdicts.append(msgspec.structs.replace(verdict, not_rechecked=missing))
     result = msgspec.structs.replace(result, verdicts=tuple(verdicts))
     if refuted and all(verdict.answer != "invalid" for verdict in verdicts):
@@ -173,7 +172,8 @@ def read_within(budget: Budget, path: Path, read: Callable[P, T], *args: P.args,
         BudgetError: It takes longer than the budget allows.
     """
     try:
-        return call_within(budget.left_s(), read, *args, **kwargs)
+        with time_limit(budget.left_s()):
+            return read(*args, **kwargs)
     except TimeIsUp:
         raise BudgetError(
             f"{path}: reading it takes longer than the budget of {budget.seconds:g} s allows. Give it a larger one."
@@ -200,30 +200,26 @@ def with_promises(result: Result, test: Test) -> Result:
     system = test.system
     if result.outcome != "violation" or system.promises is None:
         return result
+    from splitbrain.reports.levels import broken_promises
+
     name = system.name
     promises = promises_of(system.promises, plan.workload)
     chosen = {option.name: option.default for option in system.options} | own_options(plan.options, name)
     faults = frozenset(fault.kind for fault in result.faults)
-    broken = dict.fromkeys(verdict.checker for verdict in flat(result.verdicts) if verdict.answer == "invalid")
+    broken = broken_promises(result.verdicts)
     sentences = [describe_unpromised(name, promises, chosen, faults, guarantee) for guarantee in broken]
     return msgspec.structs.replace(result, headline=" ".join([result.headline, *filter(None, sentences)]))
 
 
 def find_unchecked(test: Test) -> list[str]:
     """The guarantees of the workload that the plan's own list of checkers leaves out."""
-    from splitbrain.checkers.advisory import Extra
-
-    def guarantees(checker: Any) -> tuple[str, ...]:  # one checker may judge several session guarantees
-        names: tuple[str, ...] = getattr(checker, "guarantees", (checker.name,))
-        return names
-
     if not test.plan.checkers:
         return []
-    judged = {name for checker in test.checkers for name in guarantees(checker)}
+    judged = {name for checker in test.checkers for name in checker.info.judged}
     unchecked = []
     for checker in test.workload.checkers(test.plan):
-        if not isinstance(checker, Extra):
-            unchecked += [name for name in guarantees(checker) if name not in judged]
+        if checker.info.role == "guarantee":
+            unchecked += [name for name in checker.info.judged if name not in judged]
     return unchecked
 
 

@@ -10,15 +10,14 @@ from __future__ import annotations
 
 import shutil
 import sys
-from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, ParamSpec, TypeVar
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from splitbrain.harness.archive.store import Run, create_run
-from splitbrain.harness.base.deadline import TimeIsUp, call_within
+from splitbrain.harness.base.deadline import TimeIsUp, time_limit
 from splitbrain.harness.base.errors import StoreError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
@@ -34,9 +33,6 @@ if TYPE_CHECKING:
     from splitbrain.harness.runs.resolve import Test
     from splitbrain.reports.story import Story
     from splitbrain.reports.story.stored import Stored
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -152,17 +148,15 @@ def write_result(run: Run, result: Result, limit_s: float | None = None) -> tupl
                 if verdict.certificate:
                     run.write(f"certificates/{verdict.checker}.json", msgspec.json.encode(verdict.certificate))
             run.write("verdict.json", slim.to_json())
-            return slim, _call_with_limit(limit_s, write_reports, run, slim)
+            with time_limit(limit_s):
+                return slim, write_reports(run, slim)
         except StoreError as error:
             sys.stderr.write(f"The result was not stored. {error}\n")
-            return slim, _call_with_limit(limit_s, story_of, run, slim)
+            with time_limit(limit_s):
+                return slim, story_of(run, slim)
     except TimeIsUp:
         sys.stderr.write(f"No time was left to write the reports; splitbrain show {run.path} --format files does it.\n")
         return slim, story_within(None, slim, None)
-
-
-def _call_with_limit(limit_s: float | None, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    return function(*args, **kwargs) if limit_s is None else call_within(limit_s, function, *args, **kwargs)
 
 
 def write_reports(run: Run, result: Result) -> Story:
@@ -228,7 +222,8 @@ def story_within(limit_s: float | None, result: Result, history: History | None)
     from splitbrain.reports.story import Known, tell
 
     try:
-        return _call_with_limit(limit_s, tell, result, Known(history))
+        with time_limit(limit_s):
+            return tell(result, Known(history))
     except TimeIsUp:
         return tell(result, Known())
 

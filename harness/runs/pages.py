@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import commands, registry
-from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError, StoreError
+from splitbrain.harness.base import commands
+from splitbrain.harness.base.errors import InfrastructureError, StoreError
 from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.history import History
 from splitbrain.harness.history.files import digest_of
@@ -24,6 +24,7 @@ from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.runs import suites
 
 if TYPE_CHECKING:
+    from splitbrain.checkers.protocol import Checker
     from splitbrain.reports.html.messages import Message
     from splitbrain.reports.story import Story
     from splitbrain.reports.story.stored import Stored
@@ -120,22 +121,38 @@ def judge_levels(result: Result, history: History | None) -> list[Verdict]:
 
     These verdicts do not count for the outcome. Histories of more than LEVELS_ROWS_MAX operations are not judged.
     """
+    from splitbrain.checkers.compose import check_here
     from splitbrain.checkers.protocol import Budget
     from splitbrain.reports.levels import states_of, undecided
 
     budget, verdicts = Budget(LEVELS_BUDGET_S), list[Verdict]()
     if history is None or result.outcome != "violation" or len(history.operations) > LEVELS_ROWS_MAX:
         return verdicts
-    while name := next(undecided(states_of([*result.verdicts, *verdicts])), ""):
-        if not suites.can_judge(name, history.header.model) or any(name == one.checker for one in verdicts):
+    checkers = _list_checkers_of_levels()
+    while level := next(undecided(states_of([*result.verdicts, *verdicts])), ""):
+        checker = checkers.pop(level, None)
+        if checker is None or not suites.can_judge(checker, history.header.model):
             break
-        try:
-            verdicts.append(registry.load("checkers", name)().check(history, budget))
-        except SplitbrainError:  # the history is not about registers
-            break
+        verdicts.append(check_here(history, checker, budget))
         if verdicts[-1].answer == "unknown":
             break
     return verdicts
+
+
+def _list_checkers_of_levels() -> dict[str, Checker]:
+    """The checkers of the levels below linearizability, by the guarantee that each is about."""
+    from splitbrain.checkers import sessions
+
+    checkers: list[Checker] = [
+        sessions.Sequential(),
+        sessions.CausalConvergent(),
+        sessions.Pram(),
+        sessions.ReadYourWrites(),
+        sessions.MonotonicReads(),
+        sessions.MonotonicWrites(),
+        sessions.WritesFollowReads(),
+    ]
+    return {checker.info.judged[0]: checker for checker in checkers}
 
 
 def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[tuple[str, str]]:

@@ -134,20 +134,13 @@ def _default_options(plan: Plan) -> dict[str, Setting]:
 
 def _findings(plan: Plan, result: Result, story: Story) -> list[Found]:
     """One for each kind of anomaly, with what the system promises about it."""
-    from splitbrain.reports.story.kinds import headline_of
-
     faults = {fault.kind for fault in result.faults if fault.proven}
     return [
         Found(
             group.name,
-            headline_of(group.name, group.guarantee, group.count),
+            group.headline,
             group.text,
-            is_promised(
-                plan,
-                faults,
-                ("durability" if group.name == "lost-write" else group.guarantee, group.checker),
-                lost_from_set=group.is_lost_from_set,
-            ),
+            is_promised(plan, faults, group.promises, lost_from_set=group.is_lost_from_set),
         )
         for group in story.groups
     ]

@@ -310,13 +310,13 @@ def _apply_commands(system: System, plan: Plan, workload: Workload) -> System:
 
 def _choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
     """The checkers that the plan names, else the workload's. A checker of both keeps the workload's settings."""
-    own = {checker.name: checker for checker in workload.checkers(plan)}
+    own = {checker.info.name: checker for checker in workload.checkers(plan)}
     if not plan.checkers:
         return tuple(own.values())
     chosen = []
     for checker in suites.named(plan.checkers):
         # The checker of several session guarantees judges those that the plan names, not the workload's.
-        chosen.append(checker if hasattr(checker, "guarantees") else own.get(checker.name, checker))
+        chosen.append(checker if len(checker.info.judged) > 1 else own.get(checker.info.name, checker))
     return tuple(chosen)
 
 
@@ -376,7 +376,7 @@ def _check_fit(test: Test) -> None:
     if plan.stop_on_violation and plan.checkers:
         raise PlanError("--stop-on-violation watches the workload's own guarantees: leave out --checkers.")
     if plan.checkers:
-        suites.require_fit(plan.checkers, workload.header(plan).model, workload.operations)
+        suites.require_fit(suites.named(plan.checkers), workload.header(plan).model, workload.operations)
     test.system.check_plan(plan)
     validate_names(plan)
     check_targets(plan, workload.operations)

@@ -1,20 +1,16 @@
-"""Which checkers judge a history of which model, what each costs, and where it comes from.
+"""Which checkers judge a history of which model.
 
     suite_of(Header(model="queue"))    the checkers of a queue
-    BOUNDS["linearizability"]          Bound("O(n log n) for unambiguous values; else search", "Gibbons, ...")
 
 A model can have several checkers, each with its own verdict: a queue is checked for order and for lost elements.
 `--checkers` selects any registered checkers instead.
-
-In the costs, n is the number of operations, s the number of sessions, and k the largest number of concurrent
-operations. "search" is exponential in k at worst, and is limited by the budget.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError
@@ -23,83 +19,12 @@ from splitbrain.harness.history.validate import MODELS
 from splitbrain.harness.plan import Plan
 
 if TYPE_CHECKING:
+    from splitbrain.checkers.protocol import Checker
     from splitbrain.harness.interfaces.matrix import Promises
 
 SESSION: Final = "session"
 TOTAL_QUEUE: Final = "total-queue"
 TRANSACTIONS: Final = ("list-append", "rw-register", "transactions")
-
-
-class Bound(NamedTuple):
-    """What a checker costs, and its source."""
-
-    cost: str
-    source: str
-
-
-BOUNDS: Final[Mapping[str, Bound]] = {
-    "append-only": Bound("O(size of reads + n log n)", "nested reads and a sweep by rank"),
-    "availability": Bound("O(n log n)", "outages and time to recover, per fault"),
-    "bank": Bound("O(n)", "the bank test of Jepsen"),
-    "causal": Bound("O(n s)", "Bouajjani, Enea, Guerraoui, Hamza, POPL 2017; AWDIT, PLDI 2025"),
-    "causal-convergent": Bound("O(n s)", "Bouajjani, Enea, Guerraoui, Hamza, POPL 2017; AWDIT, PLDI 2025"),
-    "comments": Bound("O(n log n)", "the comments test of Jepsen"),
-    "counter": Bound("O(n log k)", "credits: increments are counted as late as they can be"),
-    "counter-bounds": Bound("O(n)", "the counter test of Jepsen: necessary, not sufficient"),
-    "coverage": Bound("O(n)", "whether a run tested anything; judges no guarantee"),
-    "durability": Bound("O(n log n)", "acknowledged writes against final reads"),
-    "fenced-lock": Bound("O(n log n)", "tokens that grow, sections that do not overlap"),
-    "linearizability": Bound(
-        "O(n log n) for unambiguous values; else search",
-        "Gibbons, Korach, SIAM J. Comput. 1997; Lowe, CCPE 2017; Lee, Mathur, OOPSLA 2025; Abdulla et al., PLDI 2025",
-    ),
-    "linearizable-mutex": Bound("O(n log n)", "sections as zones"),
-    "linearizable-queue": Bound("O(n log n)", "Lee, Mathur, OOPSLA 2025; Abdulla et al., PLDI 2025"),
-    "linearizable-set": Bound("O(n)", "Abdulla et al., PLDI 2025"),
-    "linearizable-stack": Bound("O(n log n) typical, O(n²) at worst", "Lee, Mathur, OOPSLA 2025"),
-    "log-consistency": Bound("O(n log n)", "the analyses of Redpanda and Bufstream by Jepsen"),
-    "log-pattern": Bound("O(bytes)", "a regular expression over node logs"),
-    "long-fork": Bound("O(reads²) per group of keys", "the long fork test of Jepsen"),
-    "monotonic-reads": Bound("O(n); by values O(n s)", "Terry et al., PDIS 1994; Viotti, Vukolić, CSUR 2016"),
-    "monotonic-writes": Bound("O(n); by values O(n s)", "Terry et al., PDIS 1994"),
-    "offset-consistency": Bound("as linearizability", "a register for each consumer group and log"),
-    "pram": Bound("O(n s)", "read-your-writes, monotonic reads and monotonic writes; Brzeziński et al., PDP 2004"),
-    "read-your-writes": Bound("O(n); by values O(n s)", "Terry et al., PDIS 1994"),
-    "sequential": Bound("saturation O(n³); then search", "Zennou et al., CAV 2019"),
-    "sessions": Bound("O(n log n) for most histories; else O(n s)", "Terry et al., PDIS 1994; AWDIT, PLDI 2025"),
-    "set-final": Bound("O(n)", "the set test of Jepsen"),
-    "set-full": Bound("O(size of reads)", "the set-full test of Jepsen, duplicates counted as they are"),
-    "staleness": Bound("O(n log n)", "Golab, Li, Shah, PODC 2011; Golab et al., ICDCS 2014"),
-    "statistics": Bound("O(n log n)", "counts, latencies, outages; judges nothing"),
-    "token": Bound("O(n log n)", "what the node had against what the session had seen"),
-    "total-queue": Bound("O(n)", "the total-queue test of Jepsen"),
-    "transactions": Bound(
-        "O(n) for lists; registers without reads before writes: search",
-        "Adya 1999; Elle, VLDB 2020; Biswas, Enea, OOPSLA 2019; AWDIT, PLDI 2025",
-    ),
-    "unique-ids": Bound("O(n)", "the unique ids test of Jepsen"),
-    "watch-consistency": Bound("O(n log n) per stream", "the watch guarantees of etcd"),
-    "writes-follow-reads": Bound("O(n); by values O(n s)", "Terry et al., PDIS 1994"),
-}
-
-
-MODEL_BOUNDS: Final[Mapping[str, Bound]] = {
-    "cas-register": Bound("O(n log n) for unambiguous values; else search", "Gibbons, Korach 1997; Lowe, CCPE 2017"),
-    "counter": Bound("O(n log k) for adds of one amount; else search", "credits; Lee, Mathur 2025"),
-    "fenced-lock": Bound("search; O(n log n) with the checker fenced-lock", "Lowe, CCPE 2017"),
-    "grow-set": Bound("O(size of reads + n log n)", "nested reads and a sweep by rank"),
-    "kv": Bound("key by key; search", "Horn, Kroening, FORTE 2015; Lowe, CCPE 2017"),
-    "log": Bound("O(size of reads + n log n)", "nested reads and a sweep by rank"),
-    "multi-register": Bound("search", "Lowe, CCPE 2017"),
-    "mutex": Bound("O(n log n)", "sections as zones: Gibbons, Korach 1997"),
-    "queue": Bound(
-        "O(n log n) for unambiguous elements; else search", "Lee, Mathur, OOPSLA 2025; Abdulla et al., PLDI 2025"
-    ),
-    "register": Bound("O(n log n) for unambiguous values; else search", "Gibbons, Korach, SIAM J. Comput. 1997"),
-    "set": Bound("O(n) for elements added and removed once; else search", "Abdulla et al., PLDI 2025"),
-    "stack": Bound("O(n log n) typical, O(n²) at worst; else search", "Lee, Mathur, OOPSLA 2025"),
-}
-"""What linearizability of a model costs; "search" is exponential in k at worst, and ends with the budget."""
 
 
 _MODEL_SUMMARIES: Final[Mapping[str, str]] = {
@@ -122,44 +47,65 @@ _MODEL_SUMMARIES: Final[Mapping[str, str]] = {
 """Summaries of the models that have their own checkers instead of linearizability."""
 
 
-def named(names: Sequence[str]) -> list[Any]:
-    """Create checkers by name. Several session guarantees become one checker, so they share one order of writes.
+def named(names: Sequence[str]) -> list[Checker]:
+    """Create the checkers that a user named, as in ["durability", "read-your-writes+monotonic-reads"].
+
+    Several session guarantees become one checker, so that they share one order of writes.
 
     Raises:
         PlanError: there is no such checker.
     """
-    from splitbrain.checkers.sessions import Sessions
-    from splitbrain.checkers.sessions.definition import GUARANTEES
+    checkers = [_create(part) for name in names for part in name.split("+")]
+    if len(checkers) < 2:
+        return checkers
+    from splitbrain.checkers.sessions.checker import merge_session_checkers
 
-    parts = [part for name in names for part in name.split("+")]
-    together = tuple(name for name in GUARANTEES if name in parts)
-    if len(together) < 2:
-        return [registry.load("checkers", name)() for name in names]
-    others = [name for name in names if not {*name.split("+")} <= {*GUARANTEES}]
-    return [Sessions(together), *(registry.load("checkers", name)() for name in others)]
+    return merge_session_checkers(checkers)
 
 
-BY_KEY: Final = frozenset({"linearizability"})
-"""Checkers that judge each key independently, so that their work can be divided."""
+def _create(name: str) -> Checker:
+    from splitbrain.checkers.protocol import CheckerInfo
+
+    checker: Checker = registry.load("checkers", name)()
+    if not isinstance(getattr(checker, "info", None), CheckerInfo):
+        raise PlanError(f"The checker {name!r} does not describe itself: give it `info = CheckerInfo({name!r})`.")
+    return checker
+
+
+def describe_checker(name: str) -> dict[str, str]:
+    """Return the name, summary, role, cost and source of a checker. A broken plug-in has its error as its summary."""
+    try:
+        info = _create(name).info
+    except (PlanError, TypeError) as error:  # a TypeError if it needs arguments
+        return {"name": name, "summary": str(error), "role": "", "cost": "", "source": ""}
+    summary = registry.summary(registry.load("checkers", name))
+    return {"name": name, "summary": summary, "role": info.role, "cost": info.cost, "source": info.source}
+
+
+def _describe_model(name: str) -> dict[str, str]:
+    """Return the name, summary, checkers, cost and source of a model."""
+    infos = [checker.info for checker in suite_of(Header(model=name))]
+    cost = infos[0].cost
+    source = infos[0].source
+    if name in registry.names("models"):
+        model = registry.load("models", name)
+        summary = model.summary
+        cost = model.cost or cost
+        source = model.source or source
+    else:
+        summary = _MODEL_SUMMARIES[name]
+    checkers = ", ".join(info.name for info in infos)
+    return {"name": name, "summary": summary, "checkers": checkers, "cost": cost, "source": source}
 
 
 def described() -> dict[str, list[dict[str, str]]]:
-    """Return the rows of `--list`: name, summary, cost and source of every checker and model."""
-    checkers = []
-    for name in registry.names("checkers"):
-        bound = BOUNDS.get(name, Bound("", ""))
-        summary = registry.summary(registry.load("checkers", name))
-        checkers.append({"name": name, "summary": summary, "cost": bound.cost, "source": bound.source})
+    """Return the rows of `check --list`, for every checker and model."""
     declared = registry.names("models")
-    described_models = []
-    for name in [*declared, *(name for name in models() if name not in declared)]:
-        judges = [checker.name for checker in suite_of(Header(model=name))]
-        known = name in declared
-        bound = MODEL_BOUNDS.get(name, BOUNDS["linearizability"]) if known else BOUNDS[judges[0]]
-        summary = registry.load("models", name).summary if known else _MODEL_SUMMARIES[name]
-        row = {"name": name, "summary": summary, "checkers": ", ".join(judges), "cost": bound.cost}
-        described_models.append({**row, "source": bound.source})
-    return {"checkers": checkers, "models": described_models}
+    others = [name for name in models() if name not in declared]
+    return {
+        "checkers": [describe_checker(name) for name in registry.names("checkers")],
+        "models": [_describe_model(name) for name in [*declared, *others]],
+    }
 
 
 def _built_in(package: str, *names: str) -> Callable[[Header], list[Any]]:
@@ -202,46 +148,27 @@ _REGISTERS: Final = ("cas-register", "register")
 """The most common models. Without real-time order, they are checked for sequential consistency."""
 
 
-_MODELS_OF: Final[Mapping[str, tuple[str, ...]]] = {
-    **dict.fromkeys(
-        (
-            *("sessions", "read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads", "pram"),
-            *("causal", "causal-convergent", "sequential", "durability", "staleness"),
-        ),
-        (*_REGISTERS, SESSION),
-    ),
-    **dict.fromkeys(("counter", "counter-bounds"), ("counter",)),
-    **dict.fromkeys(("set-final", "set-full"), ("grow-set", "set", "set-final", "set-full")),
-    "append-only": ("list", "log"),
-    "bank": ("bank",),
-    "comments": ("comments",),
-    "transactions": (*TRANSACTIONS, *_REGISTERS, SESSION, "list", "log", "long-fork", "multi-register"),
-}
-"""The models that each checker of reads supports. With any other, it would ignore the writes and blame the reads."""
-_SKIPPED: Final = {"set-final": "remove", "set-full": "remove", "transactions": "cas"}
-"""The change that a checker would skip, although one of its models has it."""
+def can_judge(checker: Checker, model: str) -> bool:
+    """Whether a checker understands a model. A plug-in's model is trusted to fit."""
+    return model not in MODELS or not checker.info.models or model in checker.info.models
 
 
-def can_judge(checker: str, model: str) -> bool:
-    """Whether a checker understands a model. A plug-in's checker or model is trusted to fit."""
-    return model not in MODELS or model in _MODELS_OF.get(checker, (model,))
-
-
-def require_fit(checkers: Sequence[str], model: str, functions: Collection[str]) -> None:
-    """Refuse checkers that are made for another kind of history.
+def require_fit(checkers: Sequence[Checker], model: str, functions: Collection[str]) -> None:
+    """Refuse checkers that are made for another kind of history. They would ignore its writes and blame its reads.
 
     Args:
-        checkers: Their names, as in `--checkers`.
         model, functions: The model of the history, and the functions that occur in it.
 
     Raises:
         PlanError: A checker does not support the model or one of the functions.
     """
-    for name in (part for checker in checkers for part in checker.split("+")):
-        if not can_judge(name, model):
-            raise PlanError(f"The checker {name} cannot judge the model {model}, only {', '.join(_MODELS_OF[name])}.")
-        if name in _SKIPPED and _SKIPPED[name] in functions:
-            raise PlanError(f"The checker {name} cannot judge the operation {_SKIPPED[name]}; linearizability can.")
+    for checker in checkers:
+        info = checker.info
+        if not can_judge(checker, model):
+            raise PlanError(f"The checker {info.name} cannot judge the model {model}, only {', '.join(info.models)}.")
+        for function in info.unsupported:
+            if function in functions:
+                raise PlanError(f"The checker {info.name} cannot judge the operation {function}; linearizability can.")
 
 
 def models() -> list[str]:
@@ -290,5 +217,5 @@ def judged_guarantees(workload: str, promises: Promises) -> tuple[str, ...]:
     loaded = registry.load("workloads", workload)
     options = {option.name: option.default for option in loaded.options}
     checkers = loaded.checkers(Plan(workload=workload, options=options))
-    judged = {name for checker in checkers for name in (checker.name, *getattr(checker, "guarantees", ()))}
+    judged = {name for checker in checkers for name in checker.info.judged}
     return tuple(guarantee for guarantee in promises.guarantees if guarantee in judged)

@@ -35,7 +35,7 @@ def render_junit(result: Result, story: Story | None = None) -> bytes:
     suite = ElementTree.Element("testsuite", name=inert(result.title, 200))
     _add_properties(suite, result)
     verdicts = _flatten(result.verdicts)
-    undecided = any(verdict.answer == "unknown" and not verdict.counts.get("extra") for verdict in verdicts)
+    undecided = any(verdict.answer == "unknown" and verdict.role != "advisory" for verdict in verdicts)
     _add_run_case(suite, result, undecided)
     for verdict in verdicts:
         _add_checker_case(suite, result, verdict, story)
@@ -103,7 +103,7 @@ def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdi
         lines += [_describe_finding(finding) for finding in own_findings[:_ANOMALIES_MAX]]
         rest = anomaly_count(verdict) - min(len(own_findings), _ANOMALIES_MAX)
         failure.text = "\n".join([*lines, *([f"and {count_text(rest)} more"] if rest > 0 else [])]) or summary
-    elif verdict.answer == "unknown" and verdict.counts.get("extra"):
+    elif verdict.answer == "unknown" and verdict.role == "advisory":
         ElementTree.SubElement(case, "skipped", message=inert(summary or "undecided", 300))
     elif verdict.answer == "unknown":
         error = ElementTree.SubElement(case, "error", type="undecided", message=inert(summary or "undecided", 300))

@@ -25,7 +25,7 @@ from dataclasses import dataclass, field
 from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
-from splitbrain.checkers.datatypes.models import is_model, model
+from splitbrain.checkers.datatypes.models import is_built_in, is_model, model
 from splitbrain.checkers.linearizability.objects import ModelObject, objects
 from splitbrain.checkers.linearizability.steps import NOWHERE, TooManyStatesError
 from splitbrain.harness.base.errors import SplitbrainError
@@ -88,10 +88,17 @@ class Order(NamedTuple):
     partials: list[Partial]
 
 
-def orders_of(history: History, broken: Collection[Any]) -> list[Order]:
-    """Order as many objects as the limits allow. `broken` holds the keys that the checkers found invalid."""
+def orders_of(history: History, broken: Collection[Any], *, undecided: bool = False) -> list[Order]:
+    """Order as many objects as the limits allow.
+
+    Args:
+        broken: The keys that the checkers found invalid.
+        undecided: Whether a checker gave no answer. A plug-in's model is then not called, since it may never return.
+    """
     name = _MODELS.get(history.header.model, history.header.model)
     if not is_model(name) or history.header.order == "session" or len(history.operations) > ROWS_MAX:
+        return []
+    if undecided and not is_built_in(name):
         return []
     try:
         targets = objects(history, model(name))

@@ -18,7 +18,6 @@ from markupsafe import Markup, escape
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.levels import level_of
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.result import FaultProof, Result
 from splitbrain.harness.history.verdict import Outcome, Verdict
@@ -133,7 +132,7 @@ def render_html(content: Content) -> str:
         examples=len(data.get("anomalies", ())),
         anomalies_total=sum(group.count for group in story.groups),
         groups=[_describe_group(group, all_findings, content) for group in story.groups],
-        tested=[(_format_title(name), summary) for name, _, summary in (line.partition(": ") for line in story.tested)],
+        tested=[(_format_title(passed.checker), passed.summary) for passed in story.tested],
         undecided=[
             (_format_title(inert(verdict.checker, 60)), summary_of(verdict))
             for verdict in result.verdicts
@@ -266,8 +265,6 @@ def _describe_group(group: Group, all_findings: Sequence[Finding], content: Cont
     names = [name_text(key, 24) for key in group.keys[:4]]
     keys = counted(len(group.keys), "key") if len(group.keys) > 4 else ", ".join(names)
     operations = content.history.operations if content.history else None
-    # The template prints the count before the sentence.
-    text = group.text.removeprefix("at least ").removeprefix(f"{count_text(group.count)} ")
     examples = [
         {
             "sentence": inert(item.anomaly.sentence, 2000),
@@ -279,7 +276,7 @@ def _describe_group(group: Group, all_findings: Sequence[Finding], content: Cont
     return {
         "count": group.count,
         "at_least": group.at_least,
-        "text": f"{text}{', ' if group.cause else ''}{group.cause}",
+        "text": f"{group.phrase}{', ' if group.cause else ''}{group.cause}",
         "note": " · ".join(filter(None, (inert(group.guarantee, 60).replace("-", " "), keys, group.more))),
         "density": draw_density(group.density, content.result.faults, content.result.duration_ns),
         "parts": [
@@ -300,10 +297,7 @@ def _format_interval(start_ns: int | None, stop_ns: int | None) -> str:
 def _describe_levels(content: Content) -> dict[str, Any] | None:
     """The levels of consistency as a picture, and as rows for a small screen."""
     verdicts = [*content.result.verdicts, *content.levels]
-    header = content.history.header if content.history else None
-    asked = level_of(header.level) if header else None
-    isolation = asked.name if asked else "strong-session-serializable" if header and header.order == "session" else ""
-    levels, states = levels_for(verdicts), states_of(verdicts, isolation)
+    levels, states = levels_for(verdicts), states_of(verdicts)
     if not levels:
         return None
     rows = [
@@ -374,7 +368,8 @@ def _build_script_data(content: Content, all_findings: Sequence[Finding]) -> tup
     marked = [index for anomaly in anomalies for index in anomaly["ops"]]
     facts = pack_operations(blobs, history, marked)
     broken = [finding.anomaly.key for finding in all_findings if finding.verdict.answer == "invalid"]
-    pack_orders(blobs, orders_of(history, broken))
+    undecided = any(verdict.answer == "unknown" for verdict in result.verdicts)
+    pack_orders(blobs, orders_of(history, broken, undecided=undecided))
     events = _fault_events(history, result) if has_times(history.operations) else {}
     lines = [line for pair in events.values() for line in pair]
     _pack_logs(blobs, sorted([*content.logs, *lines], key=lambda line: line.time_ns))

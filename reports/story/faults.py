@@ -90,12 +90,10 @@ def _name_targets(fault: FaultProof) -> str:
 
 
 def sides_of(fault: FaultProof) -> list[list[str]]:
-    """Return the two sides of a complete partition; [] for any other shape.
-
-    Its detail looks like "n2 | n1 n3 n4 n5". Bridges and one-way cuts are described in words instead.
-    """
-    sides = [inert(side, 80).split() for side in fault.detail.split("|")]
-    return sides if len(sides) == 2 and all(sides) and sides[0] == list(fault.nodes) and "," not in fault.detail else []
+    """Return the two sides of a complete partition; [] for any other shape."""
+    if len(fault.sides) != 2:
+        return []
+    return [[inert(node, 80) for node in side] for side in fault.sides]
 
 
 def _describe_partition(fault: FaultProof) -> str:

@@ -21,7 +21,7 @@ from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 from splitbrain.reports.rows import rows_of
 from splitbrain.reports.story.calls import Call, call_of
-from splitbrain.reports.story.kinds import counted_text, kind_of, seriousness
+from splitbrain.reports.story.kinds import kind_of, with_count
 from splitbrain.reports.story.nodes import role_at, trouble_at
 from splitbrain.reports.story.structure import Group, NodeRow, Part
 from splitbrain.reports.summary import anomaly_count, findings
@@ -63,34 +63,36 @@ def group_anomalies(
             kinds.setdefault(finding.anomaly.name, {}).setdefault(finding.verdict.checker, []).append(finding.anomaly)
     groups = []
     for name, checkers in kinds.items():
-        candidates = [_make_group(name, verdicts[checker], anomalies) for checker, anomalies in checkers.items()]
+        candidates = [_make_group(result, verdicts[checker], anomalies) for checker, anomalies in checkers.items()]
         group = max(candidates, key=lambda group: (group.count, not group.at_least))  # two checkers found the same
         if operations is not None:
             decisive = lost_writes if name == "lost-write" and lost_writes else group.ops
             group = with_parts(group, operations, decisive, nodes, result.duration_ns)
         groups.append(group)
-    return sorted(groups, key=lambda group: seriousness(group.name))
+    return sorted(groups, key=lambda group: -kind_of(group.name, verdicts=result.verdicts).severity)
 
 
-def _make_group(name: str, verdict: Verdict, anomalies: Sequence[Anomaly]) -> Group:
-    kind = kind_of(name, anomalies[0].guarantee)
+def _make_group(result: Result, verdict: Verdict, anomalies: Sequence[Anomaly]) -> Group:
+    """Group the anomalies of one kind that one verdict of the result holds."""
+    name, guarantee = anomalies[0].name, anomalies[0].guarantee
+    kind = kind_of(name, guarantee, [verdict, *result.verdicts])
     total = anomaly_count(verdict)
     everything_stored = total == len(verdict.anomalies)
     alone = len(anomalies) == len(verdict.anomalies)
     counted = kind.counted in verdict.counts and (alone or kind.counted != "anomalies")
     count = verdict.counts[kind.counted] if counted else len(anomalies)
-    first_of_each_key = verdict.checker == "linearizability" and name in (*CHANGES_LOST, "stale-read")
+    first_of_each_key = verdict.per_key and name in (*CHANGES_LOST, "stale-read")
     at_least = not counted and (first_of_each_key or not everything_stored)
-    return Group(
+    most_general = list(verdict.guarantees)[:1]
+    group = Group(
         name=name,
-        guarantee=anomalies[0].guarantee,
+        guarantee=guarantee,
         checker=verdict.checker,
-        count=max(count, len(anomalies)),
-        text=counted_text(kind, max(count, len(anomalies)), verdict.counts.get(kind.of, 0), at_least=at_least),
-        at_least=at_least,
+        promises=tuple(dict.fromkeys([kind.breaks or guarantee, *most_general])),
         keys=tuple(_distinct(anomaly.key for anomaly in anomalies if anomaly.key is not None)),
         ops=tuple(_decisive_index(anomaly) for anomaly in anomalies[:OPS_MAX] if anomaly.ops),
     )
+    return with_count(group, kind, max(count, len(anomalies)), verdict.counts.get(kind.out_of, 0), at_least=at_least)
 
 
 def _decisive_index(anomaly: Anomaly) -> int:
@@ -142,19 +144,19 @@ def with_parts(
 
 
 def with_counterexample(
-    group: Group, call: Call, operations: Operations, nodes: Mapping[str, NodeRow], end_ns: int
+    group: Group, call: Call, operations: Operations, nodes: Mapping[str, NodeRow], result: Result
 ) -> Group:
     """Add the story's decisive `call` to the `group` if it does not share the group's cause.
 
-    A checker may name only one anomaly per key, and the story may tell another. `operations`, `nodes` and `end_ns` are
+    A checker may name only one anomaly per key, and the story may tell another. `operations` and `nodes` are
     as for `with_parts`.
     """
     if not group.cause or _find_circumstance(call, nodes.get(call.node)).condition in CAUSES:
         return group
-    count, ops = group.count + 1, (*group.ops, call.index)
-    text = counted_text(kind_of(group.name, group.guarantee), count, at_least=True)
-    larger = msgspec.structs.replace(group, count=count, text=text, at_least=True, ops=ops)
-    return with_parts(larger, operations, ops, nodes, end_ns)
+    kind = kind_of(group.name, group.guarantee, result.verdicts)
+    larger = with_count(group, kind, group.count + 1, at_least=True)
+    larger = msgspec.structs.replace(larger, ops=(*group.ops, call.index))
+    return with_parts(larger, operations, larger.ops, nodes, result.duration_ns)
 
 
 def _find_circumstance(call: Call, row: NodeRow | None) -> _Circumstance:

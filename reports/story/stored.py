@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
@@ -81,7 +82,7 @@ def read_stored(
     origin = None if environment.is_remote else read_origin(run.path / "log.jsonl")
     events = read_events(nodes, patterns, origin, errors, wrong)
     history, trouble = _try_read_history(run.history_path)
-    known = Known(history, events, promises, options, _read_lost_writes(run), fault_summaries)
+    known = Known(history, events, promises, options, _read_lost_writes(run, result), fault_summaries)
     return Stored(known, trouble, nodes, origin, wrong)
 
 
@@ -99,9 +100,11 @@ class _Certificate(msgspec.Struct):
     lost: list[int] = []
 
 
-def _read_lost_writes(run: Run) -> list[int]:
+def _read_lost_writes(run: Run, result: Result) -> list[int]:
     """Return the invocation indices of all lost writes. The verdict lists only a hundred."""
-    try:
-        return msgspec.json.decode(run.read_optional("certificates/durability.json"), type=_Certificate).lost
-    except msgspec.MsgspecError:
-        return []
+    for verdict in result.verdicts:
+        if verdict.guarantees.get("durability") == "invalid":
+            with suppress(msgspec.MsgspecError, SplitbrainError):
+                content = run.read_optional(f"certificates/{verdict.checker}.json")
+                return msgspec.json.decode(content, type=_Certificate).lost
+    return []

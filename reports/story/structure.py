@@ -205,7 +205,9 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         guarantee: the promise that they break.
         checker: the checker that found them.
         count: how many there are; at_least: there may be more, since verdicts keep a hundred anomalies each.
-        text: a summary: "856 of 2,923 acknowledged writes are gone".
+        headline: of a run whose worst finding this is: "Acknowledged writes were lost".
+        text: a summary: "856 of 2,923 acknowledged writes are gone"; phrase: its words after the count.
+        promises: the names under which a system may promise that this does not happen, the most exact first.
         cause: what all of them have in common: "all acknowledged by a leader that was cut off"; "" for nothing.
         more: what else is known: "another 825 were deleted, but later writes cover them".
         keys: the objects concerned, as far as they are known.
@@ -217,8 +219,11 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     name: str
     guarantee: str
     checker: str
-    count: int
-    text: str
+    count: int = 0
+    headline: str = ""
+    text: str = ""
+    phrase: str = ""
+    promises: tuple[str, ...] = ()
     at_least: bool = False
     cause: str = ""
     more: str = ""
@@ -230,7 +235,18 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     @property
     def is_lost_from_set(self) -> bool:
         """Whether these are elements that the last read of a set lacks."""
-        return (self.checker, self.name) == ("set-full", "lost-element")
+        return self.name == "lost-element" and "set-full" in self.promises
+
+
+class Passed(msgspec.Struct, frozen=True):
+    """Something that was looked for and not found.
+
+    Attributes:
+        checker: the checker, or its part, that looked; summary: what it says.
+    """
+
+    checker: str
+    summary: str
 
 
 class Story(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
@@ -247,7 +263,7 @@ class Story(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         nodes: a row for each node of the cluster.
         why: what the configuration does not promise, or that this is a bug; None when the system does not say.
         groups: all anomalies by kind, the most serious first.
-        tested: what was looked for and not found: one line for each checker that promises something.
+        tested: what was looked for and not found: one for each checker that promises something.
         untested: circumstances in which no fault struck, by kind of fault.
     """
 
@@ -261,7 +277,7 @@ class Story(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     nodes: tuple[NodeRow, ...] = ()
     why: Why | None = None
     groups: tuple[Group, ...] = ()
-    tested: tuple[str, ...] = ()
+    tested: tuple[Passed, ...] = ()
     untested: tuple[str, ...] = ()
 
     def to_json(self) -> bytes:

@@ -11,28 +11,27 @@ import msgspec
 
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.history.verdict import AnomalyKind, Verdict
 from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.plan import Setting
+from splitbrain.reports.levels import TRANSACTIONS
 from splitbrain.reports.story.calls import Call, label
 from splitbrain.reports.story.examples import Example, choose, missed_writes
 from splitbrain.reports.story.faults import lifted_when_asked
 from splitbrain.reports.story.groups import CHANGES_LOST, group_anomalies, with_counterexample, with_parts
-from splitbrain.reports.story.kinds import counted_text, headline_of, kind_of
+from splitbrain.reports.story.kinds import LOCK_ORDER, LOST_APPEND, MISSED_APPEND, kind_of, with_count
 from splitbrain.reports.story.links import links_of, transaction_names
 from splitbrain.reports.story.lists import missing_appends
 from splitbrain.reports.story.locks import double_holders
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.moments import Narrator, deleted_changes, deletion_of
 from splitbrain.reports.story.nodes import node_rows
-from splitbrain.reports.story.structure import Group, Link, Moment, NodeRow, Shown, Story, Why
+from splitbrain.reports.story.structure import Group, Link, Moment, NodeRow, Passed, Shown, Story, Why
 from splitbrain.reports.story.why import why, why_lost
 from splitbrain.reports.summary import findings, summary_of
 from splitbrain.reports.terminal.coverage import coverage_lines
 from splitbrain.reports.text import count_text, inert
 
-ASIDE: Final = frozenset({"statistics", "coverage", "availability", "staleness"})
-"""Checkers that only measure, so the story does not list them as kept promises."""
 _WITHOUT_FINDING: Final = {
     "valid": "Nothing found",
     "inconclusive": "The checkers could not decide",
@@ -88,14 +87,14 @@ def tell(result: Result, known: Known) -> Story:
             groups[0] = msgspec.structs.replace(groups[0], more=more)
     example = _choose_example(result, known, groups, searched)
     if example is not None and operations is not None and groups[0].name == "stale-read":
-        groups[0] = with_counterexample(groups[0], example.decisive, operations, nodes, result.duration_ns)
+        groups[0] = with_counterexample(groups[0], example.decisive, operations, nodes, result)
     parts = _Parts.of(example, result, known, nodes) if example is not None and operations is not None else _Parts()
     conclusion = "" if example is None else _conclusion(example, parts.links)
     summary = conclusion or (_first_sentence(result) if example is None else example.summary)
     if example is not None and not conclusion:
         conclusion = _second_explanation(result, example)
     return Story(
-        headline=headline_of(groups[0].name, groups[0].guarantee, groups[0].count),
+        headline=groups[0].headline,
         summary=summary,
         moments=parts.moments,
         conclusion=conclusion,
@@ -123,9 +122,8 @@ def _build_node_rows(result: Result, known: Known) -> tuple[NodeRow, ...]:
 def _second_explanation(result: Result, example: Example) -> str:
     """What else may have caused the anomaly, if its checker says so: a client that retries by itself."""
     for finding in findings(result):
-        sentence = finding.anomaly.sentence
-        if finding.anomaly.culprit == example.decisive.index and " Either " in sentence:
-            return inert(sentence[sentence.index("Either ") :], 300)
+        if finding.anomaly.culprit == example.decisive.index and finding.anomaly.other_cause:
+            return inert(finding.anomaly.other_cause, 300)
     return ""
 
 
@@ -166,31 +164,37 @@ def _search_examples(
     result: Result, history: History, groups: list[Group], nodes: Mapping[str, NodeRow]
 ) -> dict[str, Sequence[Example]]:
     """Search the history for clearer examples than the checkers', by kind. Updates `groups` in place."""
-    broken = any(verdict.checker == "transactions" and verdict.answer == "invalid" for verdict in result.verdicts)
+    broken = [verdict for verdict in result.verdicts if verdict.guarantees.get(TRANSACTIONS) == "invalid"]
     searched: dict[str, Sequence[Example]] = {}
     if history.header.order == "session":
         return searched
     if broken and history.header.level in ("", "strict-serializable"):
         appends = missing_appends(history)
-        for name, examples in (("missed-append", appends.missed), ("lost-append", appends.gone)) if appends else ():
+        for kind, examples in ((MISSED_APPEND, appends.missed), (LOST_APPEND, appends.gone)) if appends else ():
             if appends is not None and examples:
-                searched[name] = examples
-                group = Group(name=name, guarantee="strict-serializable", checker="transactions", count=0, text="")
-                groups.insert(0, _recount(group, examples, history, nodes, result.duration_ns, appends.total))
+                searched[kind.name] = examples
+                group = Group(
+                    name=kind.name,
+                    guarantee="strict-serializable",
+                    checker=broken[0].checker,
+                    promises=("strict-serializable", TRANSACTIONS),
+                )
+                groups.insert(0, _recount(group, kind, examples, history, nodes, result.duration_ns, appends.total))
     for index, group in enumerate(groups):
         if group.name == "two-holders":
             holders = double_holders(history.operations, group.keys or (None,))
             searched["two-holders"] = holders
             if holders:
-                groups[index] = _recount(group, holders, history, nodes, result.duration_ns)
+                kind = kind_of(group.name, group.guarantee, result.verdicts)
+                groups[index] = _recount(group, kind, holders, history, nodes, result.duration_ns)
             else:
-                text = counted_text(kind_of("lock-order"), group.count, at_least=group.at_least)
-                groups[index] = msgspec.structs.replace(group, name="lock-order", text=text)
+                groups[index] = with_count(group, LOCK_ORDER, group.count, at_least=group.at_least)
     return searched
 
 
 def _recount(
     group: Group,
+    kind: AnomalyKind,
     examples: Sequence[Example],
     history: History,
     nodes: Mapping[str, NodeRow],
@@ -200,10 +204,7 @@ def _recount(
     """The group with these examples as its anomalies."""
     decisive = [(example.missed or example.decisive).index for example in examples]
     counted = msgspec.structs.replace(
-        group,
-        count=len(examples),
-        text=counted_text(kind_of(group.name), len(examples), total),
-        at_least=False,
+        with_count(group, kind, len(examples), total),
         keys=tuple(dict.fromkeys(key for example in examples for key in example.keys)) or group.keys,
         ops=tuple(decisive[:100]),
     )
@@ -281,11 +282,10 @@ def _explain(result: Result, known: Known, group: Group, moments: Sequence[Momen
     kinds = {fault.kind for fault in result.faults if fault.proven}
     if group.is_lost_from_set:
         return why_lost(known.promises, known.options, kinds)
-    names = ("durability" if group.name == "lost-write" else group.guarantee, group.checker)
-    guarantee = next((name for name in names if name in known.promises.guarantees), None)
+    guarantee = next((name for name in group.promises if name in known.promises.guarantees), None)
     if guarantee:
         return why(known.promises, known.options, kinds, guarantee)
-    if group.checker == "fenced-lock" and "linearizability" in known.promises.guarantees:
+    if "fenced-lock" in group.promises and "linearizability" in known.promises.guarantees:
         reason = why(known.promises, known.options, kinds, "linearizability")  # which a lock needs, at least
         return reason if reason and not reason.promised else None
     if "durability" not in known.promises.guarantees:
@@ -297,13 +297,19 @@ def _explain(result: Result, known: Known, group: Group, moments: Sequence[Momen
     return reason if reason and (all(signs) if reason.promised else any(signs)) else None
 
 
-def _list_passed_checks(result: Result) -> Iterator[str]:
-    """Yield the summary of each checker whose promise held."""
-    for verdict in _leaf_verdicts([verdict for verdict in result.verdicts if verdict.checker not in ASIDE]):
-        if verdict.answer == "valid":
-            yield f"{inert(verdict.checker, 40)}: {summary_of(verdict)}"
+def _list_passed_checks(result: Result) -> Iterator[Passed]:
+    """Yield the summary of each checker that looked for a violation, and found none."""
+    for verdict in result.verdicts:
+        if verdict.role == "guarantee" or (verdict.role == "advisory" and verdict.guarantees):
+            for leaf in _leaf_verdicts(verdict):
+                if leaf.answer == "valid":
+                    yield Passed(checker=inert(leaf.checker, 40), summary=summary_of(leaf))
 
 
-def _leaf_verdicts(verdicts: Sequence[Verdict]) -> Iterator[Verdict]:
-    for verdict in verdicts:
-        yield from _leaf_verdicts(verdict.parts) if verdict.parts else (verdict,)
+def _leaf_verdicts(verdict: Verdict) -> Iterator[Verdict]:
+    """Yield the innermost parts that are about a guarantee, or else the verdict itself."""
+    parts = [part for part in verdict.parts if part.guarantees]
+    if not parts:
+        yield verdict
+    for part in parts:
+        yield from _leaf_verdicts(part)

@@ -32,7 +32,6 @@ from splitbrain.reports.story.picture import ASCII, UNICODE, draw, draw_run
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
-    JUDGED_BY,
     facts,
     fault_summary,
     findings,
@@ -157,7 +156,10 @@ class _Block:
 
     def summary(self) -> list[Text]:
         """What one client experienced, or what held, unless another line says the same."""
-        text = self.story.summary.removeprefix(f"{self.story.headline}.").strip()
+        assert self.result is not None
+        if not self.story.groups and self.result.outcome in ("untested", "infrastructure", "harness"):
+            return []  # the headline and the reason say it all
+        text = self.story.summary
         is_said = self.story.moments and text == self.story.conclusion
         return self._wrap(text, "") if text and not is_said else []
 
@@ -225,7 +227,8 @@ class _Block:
             cause = f", {groups[0].cause}" if len(groups) == 1 and groups[0].cause else ""
             yield from self._wrap_labelled("found", ", ".join(group.text for group in groups) + cause, most=2)
             return
-        for index, text in enumerate(self.story.tested[:4]):
+        for index, passed in enumerate(self.story.tested[:4]):
+            text = f"{passed.checker}: {passed.summary}"
             yield from self._wrap_labelled("checked" if index == 0 else "", text, most=1)
         if self.result is not None and self.result.plan:
             yield from self._wrap_labelled("faults", fault_summary(self.result), most=1)
@@ -242,8 +245,8 @@ class _Block:
         """List the caveats of the verdict, and the definition that each violation was judged by."""
         assert self.result is not None
         for verdict in flat(self.result.verdicts):
-            if verdict.answer == "invalid" and verdict.summary.startswith(JUDGED_BY):
-                yield from self._wrap_labelled("judged", inert(verdict.summary.removeprefix("Judged "), 600), most=2)
+            if verdict.answer == "invalid" and verdict.definition:
+                yield from self._wrap_labelled("judged", f"by {inert(verdict.definition, 600)}", most=2)
             if verdict.not_rechecked:
                 yield from self._wrap_labelled(
                     "note", f"{inert(verdict.checker, 40)}: {missing_recheck(verdict)}", most=2
@@ -349,7 +352,8 @@ def print_checkers(rows: Mapping[str, Sequence[Mapping[str, str]]], console: Con
     width = min(console.width, WIDEST)
     for row in rows["checkers"]:
         console.print(Text(inert(row["name"], 40), style="bold"))
-        for text, style in ((row["summary"], ""), (f"{row['cost']} · {row['source']}", "dim")):
+        about = " · ".join(filter(None, (row["role"], row["cost"], row["source"])))
+        for text, style in ((row["summary"], ""), (about, "dim")):
             for line in textwrap.wrap(inert(text, 400), width - 4):
                 console.print(Text(f"    {line}", style=style), no_wrap=True, overflow="crop")
     console.print()

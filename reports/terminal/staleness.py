@@ -23,8 +23,8 @@ _HEAD: Final = ("stale reads", "", "of", "share", "versions", "ms p99", "ms max"
 
 def staleness_lines(verdict: Verdict) -> list[str]:
     """The table; [] for other verdicts, and where nothing was read anywhere."""
-    parts = [part for part in verdict.parts if part.counts.get("reads") and "k_max" in part.counts]
-    if verdict.checker != "staleness" or not parts:
+    parts = [part for part in verdict.parts if part.counts.get("reads") and {"k_max", "stale_reads"} <= {*part.counts}]
+    if not parts:
         return []
     worst = sorted(parts, key=lambda part: part.counts["stale_reads"] / part.counts["reads"], reverse=True)
     kept = [part for part in parts if part in worst[:LINES_MAX]][:LINES_MAX]
@@ -38,7 +38,7 @@ def _format_cells(part: Verdict) -> tuple[str, ...]:
     counts, measures = part.counts, part.measures
     times = [f"{measures[name]:.1f}" if name in measures else "" for name in ("delta_ms_p99", "delta_ms_max")]
     return (
-        inert(part.checker.partition(": ")[2], _NAME_MAX),
+        inert(part.title, _NAME_MAX),
         f"{counts['stale_reads']:,}",
         f"{counts['reads']:,}",
         f"{counts['stale_reads'] / counts['reads']:.1%}".replace("%", " %"),

@@ -160,7 +160,8 @@ def list_story(run: LoadedRun) -> Tab:
     notes = [("why", text) for text in (run.result.reason, run.result.truncated) if text]
     notes += [("found", group.text) for group in story.groups]
     if not story.moments:
-        notes += [*(("checked", text) for text in story.tested), *(("not hit", text) for text in story.untested)]
+        notes += [("checked", f"{passed.checker}: {passed.summary}") for passed in story.tested]
+        notes += [("not hit", text) for text in story.untested]
     items += [Item(f"{name:>9}  {text}", details=[text, *ending]) for name, text in notes]
     tab = _make_tab(items, empty=story.headline)
     tab.move(max((index for index, item in enumerate(items) if item.log), default=0))

@@ -1,7 +1,8 @@
 """A checker whose verifier does what a test wants."""
 
 from splitbrain.checkers.certificates import GaveUpError
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.result import Counts, Result
@@ -15,7 +16,8 @@ class FakeChecker:
     """A checker with a scripted verifier: each of `outcomes` re-checks one certificate."""
 
     def __init__(self, name, *outcomes):
-        self.name, self.outcomes = name, outcomes
+        self.info = CheckerInfo(name, polls_budget=True)
+        self.outcomes = outcomes
 
     def verify(self, history, verdict):
         return self.outcomes
@@ -38,7 +40,7 @@ def confirms():
 
 def endless(*_):
     while True:
-        pass
+        checkpoint()
 
 
 def gives_up():

@@ -10,18 +10,21 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.checkers.facts import with_facts
+from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.result import Counts, FaultProof, Result
-from splitbrain.harness.history.verdict import Anomaly, Outcome, Verdict
+from splitbrain.harness.history.verdict import Anomaly, Answer, Outcome, Verdict
 from splitbrain.harness.plan import Plan
 
 MS = 1_000_000
 SECOND = 1_000_000_000
 FAULTS = (
     FaultProof("partition-1", "partition", ("n1", "n2"), "n1 n2 | n3 n4 n5", 4 * SECOND, 9 * SECOND, True,
-               ("12 cut links probed, nothing passes (n1→n3, n3→n1…)", "12 links probed, all pass again")),
+               ("12 cut links probed, nothing passes (n1→n3, n3→n1…)", "12 links probed, all pass again"),
+               sides=(("n1", "n2"), ("n3", "n4", "n5"))),
     FaultProof("kill-1", "kill", ("n3",), "n3", 12 * SECOND, 14 * SECOND, True, ("n3 stopped", "n3 running")),
     FaultProof("pause-1", "pause", ("n2",), "n2", 18 * SECOND, None, False, ("n2 paused",)),
 )  # fmt: skip
@@ -139,10 +142,21 @@ def verdicts_of(anomalies: Sequence[Anomaly]) -> tuple[Verdict, ...]:
         {"anomalies": len(anomalies), "keys": 50},
     )
     return (
-        broken,
-        Verdict("read-your-writes", "valid", "Every session read what it had written.", counts={"sessions": 20}),
-        Verdict("statistics", "valid", "98.1 % of the operations succeeded.", measures={"latency_ms_p99": 21.5}),
+        with_facts(broken, Linearizability().info),
+        about("read-your-writes", "valid", summary="Every session read what it had written.", counts={"sessions": 20}),
+        Verdict(
+            "statistics",
+            "valid",
+            "98.1 % of the operations succeeded.",
+            measures={"latency_ms_p99": 21.5},
+            role="measure",
+        ),
     )
+
+
+def about(guarantee: str, answer: Answer, **fields: Any) -> Verdict:
+    """The verdict of a checker that judges one guarantee."""
+    return Verdict(guarantee, answer, guarantees={guarantee: answer}, **fields)
 
 
 def result_of(

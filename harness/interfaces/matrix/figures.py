@@ -19,7 +19,7 @@ import msgspec
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import flat
+from splitbrain.harness.history.verdict import answers_by_guarantee
 
 if TYPE_CHECKING:
     from splitbrain.harness.history import History
@@ -63,8 +63,8 @@ def measure(history: History, result: Result) -> Figures:
     measures: dict[str, float] = {}
     lost = 0
     for verdict in result.verdicts:
-        measures |= verdict.measures if verdict.checker == "statistics" else {}
-        lost += verdict.counts.get("anomalies", 0) if verdict.checker == "durability" else 0
+        measures |= verdict.measures if verdict.role == "measure" else {}
+        lost += verdict.counts.get("anomalies", 0) if "durability" in verdict.guarantees else 0
     starts = (op.time or 0 for op in history.events if op.type == "invoke" and op.is_client() and op.f in _WRITES)
     inside, outside = _rates(writes, windows, max(starts, default=0))
     return Figures(
@@ -77,7 +77,7 @@ def measure(history: History, result: Result) -> Figures:
         unavailable_s_max=measures.get("unavailable_s_max", 0.0),
         deposed_acks=len(stale),
         deposed_acks_clear=sum(_is_settled(start_ns, windows) for start_ns in stale),
-        broken={verdict.checker: 1 for verdict in flat(result.verdicts) if verdict.answer == "invalid"},
+        broken={name: 1 for name, answer in answers_by_guarantee(result.verdicts).items() if answer == "invalid"},
     )
 
 

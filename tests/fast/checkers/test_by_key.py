@@ -1,11 +1,12 @@
 """A checker's work divided by key: the same answer, counts and anomalies as on the whole."""
 
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from random import Random
 
 from splitbrain.checkers.by_key import check_by_key, divided, merged
+from splitbrain.checkers.compose import checked
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import Budget, left_over
+from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.verdict import Verdict
@@ -47,7 +48,7 @@ def test_the_summary_covers_all_parts_and_the_certificate_names_the_model():
     ])  # fmt: skip
     with ThreadPoolExecutor(2) as workers:
         verdict = check_by_key(queues, Linearizability(), Budget(60), workers)
-    assert verdict == Linearizability().check(queues, Budget(60))
+    assert verdict == checked(queues, Linearizability(), Budget(60))
     assert verdict.summary == "All 3 keys are linearizable."
 
 
@@ -83,14 +84,23 @@ def test_one_key_is_not_divided():
     assert verdict.answer == "invalid"
 
 
-def test_the_merged_reason_counts_the_decided_keys_of_all_parts():
-    def part(decided, left):
-        counts = {"keys": decided + left, "keys_decided": decided, "anomalies": 0}
-        reason = left_over("The budget of 4 s was spent", decided, [f"key {left}{n}" for n in range(left)], 5)
-        return Verdict(
-            "linearizability", "unknown" if left else "valid", "", counts=counts, reason=reason if left else ""
-        )
+def test_undecided_keys_of_all_parts_are_counted_together():
+    def part(decided, *left):
+        counts = {"keys": decided + len(left), "keys_decided": decided, "anomalies": 0}
+        answer, reason = ("unknown", "Time ran out.") if left else ("valid", "")
+        return Verdict("linearizability", answer, counts=counts, reason=reason, undecided_keys=left)
 
-    whole = merged(Linearizability(), [part(3, 0), part(2, 1), part(0, 2)])
-    assert whole.reason == "The budget of 4 s was spent: 5 of 8 keys were decided; not key 10, key 20, key 21."
-    assert merged(Linearizability(), [part(3, 0), part(2, 1)]).reason == part(2, 1).reason.replace("2 of 3", "5 of 6")
+    whole = merged(Linearizability(), [part(3), part(2, "a"), part(0, "b", "c", "d")])
+    assert whole.undecided_keys == ("a", "b", "c", "d")
+    assert whole.reason == "5 of 9 keys were decided; not a, b, c and 1 more. One of the processes says: Time ran out."
+
+
+def test_a_broken_executor_makes_a_checker_unknown():
+    class Gone(Executor):
+        def submit(self, *_):
+            future = Future()
+            future.set_exception(OSError("the cluster is gone"))
+            return future
+
+    verdict = check_by_key(history(4), Linearizability(), Budget(60), Gone())
+    assert (verdict.answer, verdict.reason) == ("unknown", "the checker failed with OSError: the cluster is gone.")

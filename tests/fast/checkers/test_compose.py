@@ -1,10 +1,9 @@
 """Several checkers over one history: in order, on one budget, and none can take the others down."""
 
-from concurrent.futures import Future
 from dataclasses import dataclass, field
 
-from splitbrain.checkers.compose import check_all, result_of
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.compose import check_all
+from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.verdict import Verdict
 
@@ -16,6 +15,10 @@ class Fake:
     name: str
     error: Exception | None = None
     seen: list = field(default_factory=list)
+
+    @property
+    def info(self):
+        return CheckerInfo(self.name, polls_budget=True)
 
     def check(self, history, budget):
         self.seen.append((history, budget))
@@ -44,10 +47,3 @@ def test_a_checker_that_raises_is_unknown_and_the_others_go_on():
 def test_a_recursion_error_gets_a_readable_reason():
     (verdict,) = check_all(HISTORY, [Fake("deep", RecursionError())], Budget(1))
     assert verdict.reason == "a value of the history is nested too deeply to be compared."
-
-
-def test_a_broken_executor_makes_a_checker_unknown():
-    future = Future()
-    future.set_exception(OSError("the cluster is gone"))
-    verdict = result_of(future, "a")
-    assert (verdict.answer, verdict.reason) == ("unknown", "the checker failed with OSError: the cluster is gone.")

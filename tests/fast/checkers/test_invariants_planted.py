@@ -118,7 +118,7 @@ def test_an_empty_history_is_unknown(checker):
 
 @pytest.mark.parametrize(("checker", "story", "name"), DAMAGE.values(), ids=DAMAGE)
 def test_the_verifier_refuses_verdicts_that_the_history_does_not_support(checker, story, name):
-    history, right = history_of(story), history_of(VALID_BY_CHECKER.get(checker.name, []))
+    history, right = history_of(story), history_of(VALID_BY_CHECKER.get(checker.info.name, []))
     verdict = judge(checker, history)
     forged = msgspec.structs.replace(
         verdict, answer="valid", anomalies=(), counts={**verdict.counts, "acknowledged": 2}
@@ -128,7 +128,7 @@ def test_the_verifier_refuses_verdicts_that_the_history_does_not_support(checker
     assert verify(right, verdict)
 
 
-VALID_BY_CHECKER = {checker.name: story for checker, story in reversed(list(VALID.values()))}
+VALID_BY_CHECKER = {checker.info.name: story for checker, story in reversed(list(VALID.values()))}
 
 
 @pytest.mark.parametrize("checker", [FinalSet(), SetFull()])

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from splitbrain.checkers.advisory import Extra
 from splitbrain.checkers.datatypes import SetFull
 from splitbrain.checkers.judge import count, failed_result, judge_history, judge_run
-from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.harness.history import Header, History
@@ -21,14 +21,17 @@ from splitbrain.harness.plan.script import PlannedFault, Trigger
 @dataclass
 class FixedChecker:
     verdict: Verdict
-    name: str = "says"
+
+    @property
+    def info(self):
+        return CheckerInfo(self.verdict.checker, polls_budget=True)
 
     def check(self, history, budget):
         return self.verdict
 
 
 class RaisingChecker:
-    name = "raises"
+    info = CheckerInfo("raises", polls_budget=True)
 
     def check(self, history, budget):
         raise ZeroDivisionError("oh")

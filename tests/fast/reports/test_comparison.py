@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from splitbrain.checkers.kinds import COMMON_KINDS
 from splitbrain.harness.history.result import Counts, FaultProof, Result
 from splitbrain.harness.history.verdict import Verdict
 from splitbrain.reports.comparison import Side, compare
@@ -17,12 +18,24 @@ from splitbrain.reports.terminal.comparison import print_comparison
 
 
 def side(*anomalies: str, latency_ms: float = 4.0, **plan: Any) -> Side:
+    headlines = {kind.name: kind.headline for kind in COMMON_KINDS}
     groups = tuple(
-        Group(name=name, guarantee="", checker="durability", count=2, text=f"2 of {name}") for name in anomalies
+        Group(
+            name=name,
+            guarantee="",
+            checker="durability",
+            count=2,
+            headline=headlines.get(name, name),
+            text=f"2 of {name}",
+        )
+        for name in anomalies
     )
     outcome = "violation" if anomalies else "valid"
     measures = {"latency_ms_p50": latency_ms, "ok_share": 0.9}
-    verdicts = (Verdict("statistics", "valid", measures=measures), Verdict("durability", "valid", "None is lost."))
+    verdicts = (
+        Verdict("statistics", "valid", measures=measures, role="measure"),
+        Verdict("durability", "valid", "None is lost."),
+    )
     result = Result(outcome, "", "store", Counts(9, 9, 0, 0), verdicts, plan=plan, duration_ns=20_000_000_000)  # type: ignore[arg-type]  # any string will do
     row = NodeRow("n1", roles=(Span("leader", 0, 9_000_000_000, 1), Span("replaced", 9_000_000_000, 12_000_000_000, 1)))
     return Side(result, Story(headline="Something", groups=groups, nodes=(row,)), {"splitbrain": "1"}, name="store/<a>")

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from splitbrain import Budget, Header, History, Op
+from splitbrain.checkers.compose import checked
+from splitbrain.checkers.transactions import Transactions
 from splitbrain.harness.history.levels import BY_NAME
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.history.verdict import Verdict
 from splitbrain.reports.html.drawings import draw_levels
 from splitbrain.reports.levels import ISOLATION, OBJECTS, Level, levels_for, states_of, undecided
+from tests.support.made_runs import about
 
 
 def test_isolation_levels_imply_each_other_as_the_checkers_have_it() -> None:
@@ -23,11 +27,11 @@ def test_isolation_levels_imply_each_other_as_the_checkers_have_it() -> None:
 
 def test_a_broken_level_breaks_stronger_ones_and_a_held_level_implies_weaker_ones() -> None:
     verdicts = [
-        Verdict("linearizability", "invalid", counts={"anomalies": 3, "keys": 17}),
+        about("linearizability", "invalid", per_key=True, counts={"anomalies": 3, "keys": 17}),
         Verdict(
-            "sessions", "invalid", parts=(Verdict("monotonic-reads", "invalid", counts={"reads": 9, "anomalies": 2}),)
+            "sessions", "invalid", parts=(about("monotonic-reads", "invalid", counts={"reads": 9, "anomalies": 2}),)
         ),
-        Verdict("writes-follow-reads", "valid"),
+        about("writes-follow-reads", "valid"),
     ]
     states = states_of(verdicts)
     assert {name: level.state for name, level in states.items()} == {
@@ -46,9 +50,14 @@ def test_a_broken_level_breaks_stronger_ones_and_a_held_level_implies_weaker_one
 
 
 def test_transactions_are_judged_by_the_level_that_was_asked_for() -> None:
-    broken = Anomaly("lost-update", "snapshot-isolation", "T1 and T2 overwrote each other.")
-    verdict = Verdict("transactions", "invalid", "snapshot-isolation is broken.", (broken,))
-    states = states_of([verdict], "serializable")
+    steps = [["r", "x", None], ["w", "x", 1]], [["r", "x", None], ["w", "x", 2]]  # a lost update
+    events = [
+        Op(index=2 * place + process, process=process, type=kind, f="txn", value=steps[process])
+        for place, kind in enumerate(("invoke", "ok"))
+        for process in (0, 1)
+    ]
+    verdict = checked(History(Header(model="rw-register"), events), Transactions("snapshot-isolation"), Budget(60))
+    states = states_of([verdict])
     assert states["strict-serializable"].state == states["snapshot-isolation"].state == "broken"
     assert states["read-uncommitted"].state == "held"
     assert states["causal"].state == "unknown"
@@ -57,10 +66,10 @@ def test_transactions_are_judged_by_the_level_that_was_asked_for() -> None:
 @pytest.mark.parametrize("levels", [OBJECTS, ISOLATION])
 def test_boxes_of_the_picture_do_not_overlap(levels: tuple[Level, ...]) -> None:
     assert len({(level.column, level.row) for level in levels}) == len(levels)
-    verdicts = [Verdict("transactions" if levels is ISOLATION else "linearizability", "valid")]
+    verdicts = [about("transactions" if levels is ISOLATION else "linearizability", "valid")]
     assert levels_for(verdicts) is levels
     assert draw_levels(levels, states_of(verdicts)).count("<rect") == len(levels)
 
 
 def test_a_queue_has_no_such_levels() -> None:
-    assert levels_for([Verdict("queue", "valid")]) == ()
+    assert levels_for([about("queue", "valid")]) == ()

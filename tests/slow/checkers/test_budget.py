@@ -9,12 +9,13 @@ import time
 import msgspec
 import pytest
 
-from splitbrain.checkers.certificates.recheck import TOO_LONG, recheck
 from splitbrain.checkers.compose import checked
 from splitbrain.checkers.datatypes import AppendOnly, Counter
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.protocol import RECHECK_ENDS, Budget
+from splitbrain.checkers.protocol import RECHECK_ENDS, Budget, CheckerInfo
+from splitbrain.checkers.recheck import TOO_LONG, recheck
 from splitbrain.checkers.transactions import Transactions
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import Verdict
@@ -151,7 +152,7 @@ def test_a_violation_is_reported_even_without_time_to_explain_it(checker, broken
     def endless(*_):
         calls.append(explain)
         while True:
-            pass
+            checkpoint()
 
     monkeypatch.setattr(explain, endless)
     verdict = checked(broken, checker, Budget(1.0))
@@ -180,7 +181,7 @@ def test_a_verifier_that_fails_refutes_nothing_either():
 class IgnoresBudget:
     """A checker that never looks at its budget."""
 
-    name = "deaf"
+    info = CheckerInfo("deaf")
 
     def check(self, history, budget):
         while True:

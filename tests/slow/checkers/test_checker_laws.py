@@ -171,13 +171,13 @@ SESSIONS = (
 )
 
 ALL = {
-    **{checker.name: Case(checker, sessions) for checker in SESSIONS},
+    **{checker.info.name: Case(checker, sessions) for checker in SESSIONS},
     **{
         CASES[name][0].name: Case(CASES[name][0], objects(CASES[name][1], CASES[name][3]), why_not)
         for name, why_not in OBJECTS.items()
     },
     **{
-        kind.checker.name: Case(kind.checker, lambda seed, kind=kind: made.made(seed, kind.fake()), why_not)
+        kind.checker.info.name: Case(kind.checker, lambda seed, kind=kind: made.made(seed, kind.fake()), why_not)
         for name, kind in KINDS.items()
         for why_not in [INVARIANTS.get(name, {})]
     },

@@ -1,12 +1,22 @@
 """A checker in a separate process returns its verdict, or is killed when it exceeds its budget."""
 
+import importlib.util
 import os
+import sys
+import threading
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
+import pytest
 
-from splitbrain.checkers.protocol import Budget
+from splitbrain import Model
+from splitbrain.checkers.compose import check_all, checked
+from splitbrain.checkers.datatypes.models import IMPOSSIBLE
+from splitbrain.checkers.facts import with_facts
+from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.recheck import TOO_LONG, recheck
 from splitbrain.checkers.separate_process import check_isolated
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
@@ -15,16 +25,12 @@ from splitbrain.harness.history.verdict import Anomaly, Verdict
 HISTORY = History(Header(model="register"), (Op(0, None, 0, "invoke", "read"),))
 
 
-def load():
-    return HISTORY
-
-
 @dataclass(frozen=True)
 class FakeChecker:
     """Answers, hangs, exits, raises or runs out of memory, depending on `how`."""
 
     how: str
-    name: str = "fake"
+    info = CheckerInfo("fake")
 
     def check(self, history, budget):
         budget.report("1 of 2 keys decided")
@@ -37,15 +43,15 @@ class FakeChecker:
         if self.how == "grow":
             np.ones(2_000_000_000, dtype=np.int8)
         anomaly = Anomaly("lost", "durability", "one was lost", ops=(0,), culprit=0)
-        return Verdict(self.name, "invalid", f"{len(history.events)} events", (anomaly,))
+        return Verdict(self.info.name, "invalid", f"{len(history.events)} events", (anomaly,))
 
 
 def isolated(how, seconds=300.0, mebibytes=0, listener=None):
-    return check_isolated(load, FakeChecker(how), Budget(seconds, mebibytes=mebibytes, listener=listener))
+    return check_isolated(HISTORY, FakeChecker(how), Budget(seconds, mebibytes=mebibytes, listener=listener))
 
 
 def test_the_verdict_comes_back_as_the_checker_gave_it():
-    assert isolated("answer") == FakeChecker("answer").check(HISTORY, Budget())
+    assert isolated("answer") == with_facts(FakeChecker("answer").check(HISTORY, Budget()), FakeChecker.info)
 
 
 def test_progress_is_passed_on():
@@ -54,11 +60,8 @@ def test_progress_is_passed_on():
     assert progress == ["1 of 2 keys decided"]
 
 
-def test_a_checker_that_hangs_is_killed_and_its_progress_is_reported(monkeypatch):
-    # The clock stands still until the process reports progress, however long it takes to start.
-    progress = []
-    monkeypatch.setattr("splitbrain.harness.base.deadline.now_ns", lambda: 5 * 10**9 if progress else 0)
-    verdict = isolated("sleep", seconds=4, listener=progress.append)
+def test_a_checker_that_hangs_is_killed_and_its_progress_is_reported():
+    verdict = isolated("sleep", seconds=4)
     assert verdict.answer == "unknown"
     assert verdict.reason == "it did not end within its budget of 4 s and was ended; 1 of 2 keys decided."
 
@@ -76,3 +79,86 @@ def test_a_checker_whose_process_dies_is_unknown():
 
 def test_a_checker_that_raises_is_unknown_with_its_error():
     assert isolated("raise").reason == "the checker failed with ValueError: a bug."
+
+
+# ── plug-ins ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+READ = Op(0, None, 0, "invoke", "read")
+READS_SEVEN = History(Header(model="register"), (READ, Op(1, None, 0, "ok", "read", value=7)))
+
+
+class Endless:
+    """Never returns, and stays in one call into C, where no exception could reach it."""
+
+    info = CheckerInfo("endless")
+
+    def check(self, history, budget):
+        return sum(range(10**18))
+
+    def verify(self, history, verdict):
+        return [lambda: sum(range(10**18))]
+
+
+class ProcessId:
+    info = CheckerInfo("process-id")
+
+    def check(self, history, budget):
+        return Verdict(self.info.name, "valid", counts={"process": os.getpid()})
+
+
+def test_a_checker_that_never_polls_costs_no_violation_that_others_find():
+    checkers = [Endless(), FakeChecker("answer"), Linearizability()]
+    verdicts = check_all(READS_SEVEN, checkers, Budget(1.0))
+    assert [verdict.answer for verdict in verdicts] == ["unknown", "invalid", "invalid"]
+
+
+def test_a_verifier_that_never_polls_is_ended():
+    assert recheck(HISTORY, Verdict("endless", "valid"), Endless(), 0.1) == ("", f"not re-checked: {TOO_LONG}")
+
+
+@pytest.mark.parametrize(
+    ("step", "seconds", "answer"),
+    [
+        (lambda state, call: state, 60, "valid"),
+        (lambda state, call: IMPOSSIBLE, 60, "invalid"),
+        (lambda state, call: sum(range(10**18)), 0.1, "unknown"),
+    ],
+)
+def test_a_model_is_judged_even_if_it_is_made_of_lambdas_and_is_ended_if_it_never_returns(step, seconds, answer):
+    checker = Linearizability(Model("mine", ("read",), step))
+    assert checked(READS_SEVEN, checker, Budget(seconds)).answer == answer
+
+
+def test_many_checks_share_one_process():
+    processes = {checked(HISTORY, ProcessId(), Budget(60)).counts["process"] for _ in range(20)}
+    assert len(processes) == 1
+    assert os.getpid() not in processes
+
+
+def test_a_checker_that_polls_stays_in_this_process():
+    checker = ProcessId()
+    checker.info = replace(checker.info, polls_budget=True)
+    assert checked(HISTORY, checker, Budget(60)).counts["process"] == os.getpid()
+
+
+def test_a_checker_from_a_file_outside_the_search_path_is_found(tmp_path, monkeypatch):
+    file = tmp_path / "anywhere.py"
+    file.write_text(
+        "from splitbrain import CheckerInfo, Verdict\n"
+        "class Mine:\n"
+        "    info = CheckerInfo('mine')\n"
+        "    def check(self, history, budget): return Verdict('mine', 'valid')\n"
+    )
+    spec = importlib.util.spec_from_file_location("loaded_by_path", file)
+    module = importlib.util.module_from_spec(spec)
+    monkeypatch.setitem(sys.modules, spec.name, module)
+    spec.loader.exec_module(module)
+    assert checked(HISTORY, module.Mine(), Budget(60)).answer == "valid"
+
+
+def test_a_checker_that_cannot_be_copied_is_told_what_to_do():
+    checker = ProcessId()
+    checker.lock = threading.Lock()
+    verdict = checked(HISTORY, checker, Budget(60))
+    assert verdict.answer == "unknown"
+    assert "let it poll its budget, and set polls_budget" in verdict.reason

@@ -19,7 +19,7 @@ def judge(checker, history):
 def compare_causal(checker, seeds):
     answers = Counter()
     for seed in seeds:
-        convergent = checker.name == "causal-convergent"
+        convergent = checker.info.name == "causal-convergent"
         events = Replicas(seed).history(11, 2, "none" if convergent or seed % 3 else "global")
         verdict = judge(checker, History(Header(1, "register"), events))
         holds = oracle.causal(events, convergent=convergent)
@@ -27,7 +27,7 @@ def compare_causal(checker, seeds):
         answers[holds, verdict.certificate.get("by")] += 1
     seeds.note(sum(count for (holds, _), count in answers.items() if not holds))
     assert answers[False, None] > len(seeds) // 20
-    assert answers[True, "closure"] or checker.name == "causal-convergent"
+    assert answers[True, "closure"] or checker.info.name == "causal-convergent"
 
 
 def compare_sequential(seeds):

@@ -377,7 +377,7 @@ def test_the_verifier_refuses_the_anomaly_on_the_twin(name):
     checker, history, twin, (anomaly_name, *_) = planted(name)
     anomalies = judge(checker, history).anomalies
     anomaly = next(anomaly for anomaly in anomalies if anomaly.name == anomaly_name)
-    assert verify(twin, Verdict(checker.name, "invalid", anomalies=(anomaly,))) != []
+    assert verify(twin, Verdict(checker.info.name, "invalid", anomalies=(anomaly,))) != []
 
 
 @pytest.mark.parametrize("name", PLANTED)
@@ -389,13 +389,13 @@ def test_the_verifier_refuses_to_call_a_planted_mistake_valid(name):
 @pytest.mark.parametrize("checker", [Counter(), TotalQueue(), FencedLock(), AppendOnly(), SetFull()])
 def test_the_verifier_refuses_empty_and_malformed_certificates(checker):
     history = history_of([inc(0, 1), enq(0, 1), acq(0, 1), app(0, 1), add(0, 1)])
-    assert verify(history, Verdict(checker.name, "invalid")) != []
+    assert verify(history, Verdict(checker.info.name, "invalid")) != []
     for rule in ("counter-order", "queue-lost", "lock-order", "grown-missing"):
         nothing = Anomaly("x", "y", "z", "k", (0,), 0, "", rule, {"ops": [77], "pairs": [[77, 78]], "edges": [[1]]})
-        assert verify(history, Verdict(checker.name, "invalid", anomalies=(nothing,))) != []
+        assert verify(history, Verdict(checker.info.name, "invalid", anomalies=(nothing,))) != []
     unreadable = {"keys": [{"key": "other"}], "order": [99]}
-    assert verify(history, Verdict(checker.name, "valid", certificate=unreadable)) != []
-    assert verify(history, Verdict(checker.name, "valid")) != []
+    assert verify(history, Verdict(checker.info.name, "valid", certificate=unreadable)) != []
+    assert verify(history, Verdict(checker.info.name, "valid")) != []
 
 
 @pytest.mark.parametrize("name", ["counted twice", "append lost", "free between two"])

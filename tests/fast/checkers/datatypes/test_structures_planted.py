@@ -120,7 +120,7 @@ VIOLATIONS = {
         [enq(0, 1), deq(1, 1), deq(2, 1)],
         "duplicate-element",
         3,
-        f"p1 and p2 both took 1 out of the queue, into which it was put once.{APPLIED_TWICE}",
+        f"p1 and p2 both took 1 out of the queue, into which it was put once. {APPLIED_TWICE}",
     ),
     "too early": (
         "queue",
@@ -199,7 +199,7 @@ VIOLATIONS = {
         [(0, "add", 2, 2), (1, "read", None, 4)],
         "counted-twice",
         2,
-        f"p1 read 4 from the counter, but since the start there can have been at most one add of 2.{APPLIED_TWICE}",
+        f"p1 read 4 from the counter, but since the start there can have been at most one add of 2. {APPLIED_TWICE}",
     ),
     "in between": (
         "counter",
@@ -213,7 +213,7 @@ VIOLATIONS = {
         [(0, "add", 2, 2), (1, "add", 3, "info"), (2, "read", None, 6)],
         "out-of-bounds",
         1,
-        f"p2 read 6 from counter k, which was at least 2 and at most 5 by then.{APPLIED_TWICE}",
+        f"p2 read 6 from counter k, which was at least 2 and at most 5 by then. {APPLIED_TWICE}",
     ),
 }
 
@@ -224,6 +224,7 @@ def test_a_violation_gets_a_small_witness_and_an_explanation(model, story, name,
     assert verdict.answer == "invalid"
     [anomaly] = verdict.anomalies
     assert (anomaly.name, anomaly.sentence, len(anomaly.ops)) == (name, sentence, ops)
+    assert anomaly.other_cause == (APPLIED_TWICE if sentence.endswith(APPLIED_TWICE) else "")
 
 
 VALID = {

@@ -8,7 +8,7 @@ from tests.support.torture import sample
 
 
 @sample(400)
-@pytest.mark.parametrize("checker", [Causal(), CausalConvergent()], ids=lambda checker: checker.name)
+@pytest.mark.parametrize("checker", [Causal(), CausalConvergent()], ids=lambda checker: checker.info.name)
 def test_causal_consistency_matches_the_bad_patterns(checker, seeds):
     compare_causal(checker, seeds)
 

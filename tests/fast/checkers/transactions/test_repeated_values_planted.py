@@ -7,6 +7,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
+from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions import Transactions, registers, stream
 from splitbrain.checkers.transactions.facts import Facts
@@ -254,13 +255,14 @@ def test_a_read_before_all_its_writers_says_so():
 
 
 def test_an_intermediate_read_is_not_called_a_cycle():
-    anomaly = judge(parse("0 ok wx1 wx2; 1 ok rx1")).anomalies[0]
-    assert "intermediate value" in repr(kind_of(anomaly.name))
+    verdict = with_facts(judge(parse("0 ok wx1 wx2; 1 ok rx1")), Transactions.info)
+    assert "intermediate value" in kind_of(verdict.anomalies[0].name, verdicts=[verdict]).one
 
 
 def test_the_headline_names_write_skew():
-    assert "write skew" in kind_of("G2-item-realtime").headline
-    assert "write skew" not in kind_of("G-single").headline
+    headlines = {kind.name: kind.headline for kind in Transactions.info.kinds}
+    assert "write skew" in headlines["G2-item-realtime"]
+    assert "write skew" not in headlines["G-single"]
 
 
 def test_an_inconclusive_verdict_has_figures_and_advice():

@@ -116,7 +116,11 @@ def test_a_dry_run_prints_the_plan_and_starts_nothing(tmp_path, capsys):
 @pytest.mark.parametrize("group", [thing for thing in THINGS if thing != "runs"])
 def test_list_describes_everything_registered_in_a_line_of_words(group, capsys):
     assert main(["list", group]) == 0
-    rows = [line.split(maxsplit=1) for line in capsys.readouterr().out.splitlines()]
+    lines = capsys.readouterr().out.splitlines()
+    if group == "checkers":  # each has a second line
+        assert all("role: " in line and "cost: " in line and "source: " in line for line in lines[1::2])
+        lines = lines[::2]
+    rows = [line.split(maxsplit=1) for line in lines]
     assert [name for name, _ in rows] == registry.names(group)
     for name, summary in rows:
         assert len(summary.split()) > 1 and "`" not in summary and "(" not in summary[:1], name

@@ -66,7 +66,7 @@ def test_the_checkers_of_a_workload_can_be_named(name):
     workload = registry.load("workloads", name)
     plan = Plan(workload=name, options={option.name: option.default for option in workload.options})
     model = workload.header(plan).model
-    assert [checker.name for checker in workload.checkers(plan) if not suites.can_judge(checker.name, model)] == []
+    assert [checker.info.name for checker in workload.checkers(plan) if not suites.can_judge(checker, model)] == []
 
 
 @pytest.mark.parametrize("model", ["register", "session"])

@@ -54,11 +54,11 @@ def test_the_system_of_a_run_says_which_log_lines_mean_a_crash(run, system, line
 def test_a_plan_chooses_other_checkers_than_its_workload():
     test = resolve(Plan(workload="session"))
     defaults, left_out = test.checkers, judge.find_unchecked(test)
-    assert ([checker.name for checker in defaults[:2]], left_out) == (["sessions", "durability"], [])
+    assert ([checker.info.name for checker in defaults[:2]], left_out) == (["sessions", "durability"], [])
     plan = Plan(workload="session", checkers=("durability", "writes-follow-reads"))
     test = resolve(plan)
     chosen, left_out = test.checkers, judge.find_unchecked(test)
-    assert [checker.name for checker in chosen] == ["durability", "writes-follow-reads"]
+    assert [checker.info.name for checker in chosen] == ["durability", "writes-follow-reads"]
     assert left_out == ["read-your-writes", "monotonic-reads"], "staleness only measures"
 
 

@@ -81,7 +81,7 @@ def test_an_undecided_checker_is_an_error_with_its_reason() -> None:
 
 
 def test_an_undecided_extra_checker_is_skipped() -> None:
-    verdicts = (Verdict("a", "valid"), Verdict("b", "unknown", reason="it takes a search", counts={"extra": 1}))
+    verdicts = (Verdict("a", "valid"), Verdict("b", "unknown", reason="it takes a search", role="advisory"))
     suite = render_suite(result_of(stale_history(), outcome="valid", verdicts=verdicts))
     assert statuses(suite) == {"run": "passed", "a": "passed", "b": "skipped"}
 

@@ -14,6 +14,8 @@ from typing import Any
 import msgspec
 import pytest
 
+from splitbrain.checkers.facts import with_facts
+from splitbrain.checkers.protocol import CheckerInfo
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import EXIT_CODES
 from splitbrain.harness.runs import keep
@@ -156,7 +158,7 @@ def test_many_anomalies_of_one_kind_are_one_group_with_five_examples() -> None:
     other = msgspec.structs.replace(many[0], name="lost-write", guarantee="durability", sentence="A write is lost.")
     verdicts = (
         Verdict("c", "invalid", anomalies=tuple(many), counts={"anomalies": 4000}),
-        Verdict("d", "invalid", anomalies=(other,)),
+        with_facts(Verdict("d", "invalid", anomalies=(other,)), CheckerInfo("d")),
     )
     page = page_of(result_of(history, verdicts=verdicts, outcome="violation"), history)
     assert page.count('class="group"') == 2

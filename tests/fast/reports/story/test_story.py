@@ -16,7 +16,8 @@ from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import Sequential
 from splitbrain.harness.faults.catalogue import summarize_own_faults
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.faults import fault_windows
+from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.harness.products.promises import Break, PromiseTable, stale_reads
 from splitbrain.harness.runs.suites import suite_of
@@ -310,7 +311,10 @@ def test_the_role_of_a_killed_leader_ends_with_its_process() -> None:
 def test_a_node_is_cut_off_only_when_it_reaches_nobody_else(
     nodes: tuple[str, ...], detail: str, condition: str
 ) -> None:
-    cut = FaultProof("partition-1", "partition", nodes, detail, 4 * SECOND, 9 * SECOND, True)
+    value = {"fault": "partition-1", "kind": "partition", "nodes": list(nodes), "detail": detail, "proven": True}
+    start = Op(0, 4 * SECOND, NEMESIS, "invoke", "start-partition")
+    [window] = fault_windows([start, msgspec.structs.replace(start.ok(value), index=1)])
+    cut = FaultProof("partition-1", "partition", nodes, detail, 4 * SECOND, 9 * SECOND, True, sides=window.sides)
     [row] = node_rows(("n1",), [], [cut], 20 * SECOND)
     assert [trouble.condition for trouble in row.troubles] == [condition]
 
@@ -471,6 +475,6 @@ def test_no_cause_is_named_that_the_example_contradicts() -> None:
     assert group.cause == "answered by a node that was cut off"
     reads = [call_of(recorded.operations, row) for row in (2, 3)]
     other, same = sorted(reads, key=lambda read: read.index == named)
-    assert with_counterexample(group, same, recorded.operations, {"n1": cut}, SECOND) == group
-    larger = with_counterexample(group, other, recorded.operations, {"n1": cut}, SECOND)
+    assert with_counterexample(group, same, recorded.operations, {"n1": cut}, result) == group
+    larger = with_counterexample(group, other, recorded.operations, {"n1": cut}, result)
     assert (larger.text, larger.cause) == ("at least 2 answers missed a finished write", "")

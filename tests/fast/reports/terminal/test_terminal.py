@@ -25,13 +25,16 @@ from tests.support.made_runs import (
     Result,
     Run,
     Verdict,
+    about,
     result_of,
     stale_anomaly,
     stale_history,
     write_run,
 )
 
-FAULT = FaultProof("partition-1", "partition", ("n1",), "n1 | n2 n3", 41_000 * MS, 42_000 * MS, True)
+FAULT = FaultProof(
+    "partition-1", "partition", ("n1",), "n1 | n2 n3", 41_000 * MS, 42_000 * MS, True, sides=(("n1",), ("n2", "n3"))
+)
 
 
 def screen(width: int = 80, encoding: str = "utf-8", colour: bool = False) -> Console:
@@ -144,7 +147,7 @@ def test_a_valid_run_says_what_was_looked_for_and_what_was_not_hit(tmp_path: Pat
 
 def test_the_block_names_the_checkers_that_found_something_and_the_weakest_level(tmp_path: Path) -> None:
     history = stale_history()
-    verdicts = (*violation(history).verdicts, Verdict("monotonic-reads", "invalid"))
+    verdicts = (*violation(history).verdicts, about("monotonic-reads", "invalid"))
     text = block(violation(history, verdicts=verdicts), history, tmp_path)
     assert " checker linearizability, monotonic-reads; weakest known broken: monotonic-reads\n" in text
 
@@ -222,7 +225,12 @@ def test_a_reader_that_went_away_is_no_error(tmp_path: Path, monkeypatch: pytest
 def stale_part(name: str, stale: int, reads: int) -> Verdict:
     counts = {"reads": reads, "stale_reads": stale, "k_max": 1 + stale} if reads else {"reads": 0, "stale_reads": 0}
     return Verdict(
-        f"staleness: {name}", "valid", "", counts=counts, measures={"delta_ms_p99": 1.5, "delta_ms_max": 22.0}
+        f"staleness: {name}",
+        "valid",
+        "",
+        counts=counts,
+        measures={"delta_ms_p99": 1.5, "delta_ms_max": 22.0},
+        title=name,
     )
 
 

@@ -73,7 +73,7 @@ CHECKED = {
     "mutex": Case(Structure("mutex"), structure_events(made_structures.FakeMutex)),
     **{n: Case(Structure(n), structure_events(lambda n=n: made_structures.FakePool(*POOLS[n], 0.6))) for n in POOLS},
     **{name: Case(checker, object_events(make, length)) for name, (checker, make, _, length, _) in CASES.items()},
-    **{checker.name: Case(checker, session_events, Header(1, "register")) for checker in SESSIONS},
+    **{checker.info.name: Case(checker, session_events, Header(1, "register")) for checker in SESSIONS},
     **{name: Case(kind.checker, structure_events(kind.fake)) for name, kind in KINDS.items()},
     **{
         level: Case(Transactions(level), lambda seed: made_transactions.made(seed)[0], Header(1, "transactions"))

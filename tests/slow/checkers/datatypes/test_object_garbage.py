@@ -5,7 +5,6 @@ from random import Random
 import pytest
 
 from splitbrain.checkers.availability import Availability
-from splitbrain.checkers.certificates.recheck import recheck
 from splitbrain.checkers.datatypes import AppendOnly, Counter, FencedLock, SetFull, TotalQueue
 from splitbrain.checkers.datatypes.checker import Structure
 from splitbrain.checkers.datatypes.counter import CounterBounds
@@ -14,6 +13,7 @@ from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
 from splitbrain.checkers.log_pattern import LogPattern
 from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.recheck import recheck
 from splitbrain.checkers.transactions.bank import Bank
 from splitbrain.checkers.transactions.comments import Comments
 from splitbrain.checkers.transactions.long_fork import LongFork
@@ -62,7 +62,7 @@ def garbage(random):
     return History(Header(initial=random.choice((None, None, 0, True, [], {}, "x"))), events)
 
 
-@pytest.mark.parametrize("checker", CHECKERS, ids=lambda checker: checker.name)
+@pytest.mark.parametrize("checker", CHECKERS, ids=lambda checker: checker.info.name)
 def test_garbage_is_judged_without_a_crash(checker):
     random = Random(11)
     for _ in range(800):

@@ -9,13 +9,13 @@ import msgspec
 import pytest
 
 import splitbrain.checkers.linearizability.checker as checker
-from splitbrain.checkers.certificates.recheck import recheck
 from splitbrain.checkers.datatypes.models import model
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.depth_first import Dead, depth_first
 from splitbrain.checkers.linearizability.frontier import frontier
 from splitbrain.checkers.linearizability.objects import objects
 from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.recheck import recheck
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 from splitbrain.harness.randomness.streams import Random

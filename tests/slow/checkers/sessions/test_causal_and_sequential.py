@@ -24,7 +24,7 @@ SEEDS = some_and_many(700)
 
 
 @SEEDS
-@pytest.mark.parametrize("checker", [Causal(), CausalConvergent()], ids=lambda checker: checker.name)
+@pytest.mark.parametrize("checker", [Causal(), CausalConvergent()], ids=lambda checker: checker.info.name)
 def test_causal_consistency_matches_the_bad_patterns(checker, seeds):
     compare_causal(checker, seeds)
 

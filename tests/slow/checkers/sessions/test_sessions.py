@@ -105,7 +105,7 @@ def test_verdicts_on_longer_histories_are_confirmed(seeds):
         for checker in (Sessions(random.choice(SUBSETS), definition), Sessions(), Causal(), CausalConvergent(), Pram()):
             verdict = checker.check(history, Budget(60))
             assert verify(history, verdict) == [], (seed, checker)
-            counts[checker.name, verdict.answer, verdict.certificate.get("by")] += 1
+            counts[checker.info.name, verdict.answer, verdict.certificate.get("by")] += 1
     seeds.note(sum(count for (_, answer, _), count in counts.items() if answer == "invalid"), counts.total())
     for expected in (("sessions", "valid", "order"), ("sessions", "invalid", None), ("causal", "valid", "closure")):
         assert counts[expected] > len(seeds) / 50, (expected, counts)

@@ -49,7 +49,7 @@ def _feed_round(checker: StreamingChecker, index: int) -> int:
     from splitbrain.harness.history.op import Op
 
     number = index // 8
-    if checker.name == "counter":
+    if checker.info.name == "counter":
         script = [
             (0, "increment", 1, 2 * number + 1),
             (1, "increment", 1, 2 * number + 2),

@@ -20,7 +20,9 @@ from tests.support.made_runs import (
     write_run,
 )
 
-FAULT = FaultProof("partition-1", "partition", ("n1",), "n1 | n2 n3", 41_000 * MS, 42_000 * MS, True)
+FAULT = FaultProof(
+    "partition-1", "partition", ("n1",), "n1 | n2 n3", 41_000 * MS, 42_000 * MS, True, sides=(("n1",), ("n2", "n3"))
+)
 
 
 def violation(history: History, **more: object) -> Result:

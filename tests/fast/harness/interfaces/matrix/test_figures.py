@@ -6,6 +6,7 @@ from splitbrain.harness.history.result import Counts, Result
 from splitbrain.harness.history.verdict import Verdict
 from splitbrain.harness.interfaces.matrix import measure
 from splitbrain.harness.interfaces.matrix.figures import together
+from tests.support.made_runs import about
 
 SECOND = 1_000_000_000
 
@@ -22,8 +23,8 @@ def history(*events):
 
 def result(**broken):
     verdicts = [
-        Verdict("statistics", "valid", measures={"write_ms_p50": 4.0, "unavailable_s_max": 1.5}),
-        Verdict("durability", "invalid" if broken else "valid", counts={"anomalies": broken.get("lost", 0)}),
+        Verdict("statistics", "valid", role="measure", measures={"write_ms_p50": 4.0, "unavailable_s_max": 1.5}),
+        about("durability", "invalid" if broken else "valid", counts={"anomalies": broken.get("lost", 0)}),
     ]
     return Result("valid", "", "", Counts(0, 0, 0, 0), tuple(verdicts), duration_ns=10 * SECOND)
 

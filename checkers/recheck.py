@@ -8,10 +8,13 @@ stays as it is.
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from splitbrain.checkers.certificates import Checks, GaveUpError
-from splitbrain.harness.base.deadline import TimeIsUp, call_within
+from splitbrain.checkers.compose import ends_by_itself
+from splitbrain.checkers.protocol import SEARCH_ENDS, Budget
+from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, time_limit
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Verdict
 
@@ -43,20 +46,36 @@ def recheck(history: History, verdict: Verdict, checker: Any, seconds: float) ->
     """
     if verifier_of(checker) is None:
         return skip_recheck(verdict, checker, f"{verdict.checker} has no verifier")
-    done: list[str] = []
-    checks: list[Callable[[], str]] = []
-    reasons: list[str] = []
-
-    def run() -> None:
-        checks.extend(_collect_checks(history, verdict, checker))
-        for check in checks:
-            try:
-                done.append(_run_check(check))
-            except GaveUpError as error:
-                reasons.append(str(error))
+    if verdict.answer == "unknown":
+        return Rechecked()
+    if seconds <= 0 or len(history.events) > seconds * EVENTS_PER_S:
+        return Rechecked(missing=f"not re-checked: {TOO_LONG}")
+    run = partial(_recheck_here, history, verdict, checker)
+    if ends_by_itself(_innermost(checker), history.header):
+        return run(Budget(seconds))
+    from splitbrain.checkers.separate_process import ProcessError, call_isolated
 
     try:
-        call_within(seconds if len(history.events) <= seconds * EVENTS_PER_S else 0, run)
+        return call_isolated(run, Budget(seconds), SEARCH_ENDS)
+    except TimeIsUp:
+        return Rechecked(missing=f"not re-checked: {TOO_LONG}")
+    except ProcessError as error:
+        return Rechecked(missing=f"not re-checked: {error}")
+
+
+def _recheck_here(history: History, verdict: Verdict, checker: Any, budget: Budget) -> Rechecked:
+    done: list[str] = []
+    checks: Checks = []
+    reasons: list[str] = []
+    try:
+        with time_limit(budget.left_s()):
+            checks = _collect_checks(history, verdict, checker)
+            for check in checks:
+                checkpoint()
+                try:
+                    done.append(_run_check(check))
+                except GaveUpError as error:
+                    reasons.append(str(error))
     except TimeIsUp:
         reasons.append(TOO_LONG)
     except Exception as error:
@@ -111,6 +130,11 @@ def _collect_checks(history: History, verdict: Verdict, checker: Any) -> Checks:
 
 def verifier_of(checker: Any) -> Callable[[History, Verdict], Checks] | None:
     """The method `verify` of a checker, or of the one that it wraps; None if it has none."""
+    return getattr(_innermost(checker), "verify", None)
+
+
+def _innermost(checker: Any) -> Any:
+    """Unwrap a checker until one has a verifier; None if none has."""
     while checker is not None and not hasattr(checker, "verify"):
         checker = getattr(checker, "checker", None)
-    return getattr(checker, "verify", None)
+    return checker

@@ -1,0 +1,44 @@
+"""How reports speak of broken session guarantees."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import combinations
+from typing import Final
+
+from splitbrain.checkers.sessions.definition import GUARANTEES
+from splitbrain.harness.history.verdict import AnomalyKind
+
+
+def _list_combined_kinds() -> Iterator[AnomalyKind]:
+    """Yield a kind for each set of guarantees that can fail together, though each holds by itself."""
+    for size in range(2, len(GUARANTEES) + 1):
+        for guarantees in combinations(GUARANTEES, size):
+            names = " with ".join(guarantee.replace("-", " ") for guarantee in guarantees)
+            yield AnomalyKind(
+                name="+".join(guarantees),
+                headline="No order of writes explains what clients saw",
+                one=f"violation of {names}",
+                many=f"violations of {names}",
+            )
+
+
+KINDS: Final = (
+    AnomalyKind(
+        name="read-your-writes",
+        headline="Clients missed their own writes",
+        single="A client missed its own write",
+        one="read missed the client's own write",
+        many="reads missed the client's own write",
+        severity=58,
+    ),
+    AnomalyKind(
+        name="monotonic-reads",
+        headline="Clients went back in time",
+        single="A client went back in time",
+        one="read went back in time",
+        many="reads went back in time",
+        severity=57,
+    ),
+    *_list_combined_kinds(),
+)

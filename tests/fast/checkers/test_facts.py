@@ -1,0 +1,208 @@
+"""The judge and the reports read facts from verdicts. Neither a sentence nor the name of a checker decides anything."""
+
+import dataclasses
+import json
+import re
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from splitbrain import Anomaly, AnomalyKind, Budget, CheckerInfo, Verdict
+from splitbrain.checkers.judge import judge_history
+from splitbrain.checkers.untimed import as_known
+from splitbrain.harness.base import registry
+from splitbrain.harness.cli import main
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.result import Result
+from splitbrain.harness.history.verdict import flat
+from splitbrain.harness.runs import judge, suites
+from splitbrain.reports.ci.junit import render_junit
+from splitbrain.reports.html import Content, render_html
+from splitbrain.reports.levels import states_of
+from splitbrain.reports.story import Known, tell
+
+# ── a plug-in ────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+SEVEN = AnomalyKind(name="seven", headline="Sevens were read", one="read saw a 7", many="reads saw a 7", severity=100)
+
+
+class NoSevens:
+    """No read returns 7."""
+
+    info = CheckerInfo(
+        "no-sevens",
+        title="freedom from sevens",
+        kinds=(SEVEN,),
+        polls_budget=True,
+        models=("register",),
+        cost="O(n)",
+        source="Lucky, 2007",
+    )
+
+    def check(self, history, budget):
+        sevens = [op.index - 1 for op in history.events if op.f == "read" and op.value == 7]
+        anomalies = tuple(Anomaly("seven", "no-sevens", "It was 7.", ops=(index,)) for index in sevens)
+        return Verdict(self.info.name, "invalid" if anomalies else "valid", anomalies=anomalies)
+
+
+@pytest.fixture
+def installed(monkeypatch):
+    """Register NoSevens. The test can uninstall it again."""
+    monkeypatch.setitem(registry._entries("checkers"), "no-sevens", SimpleNamespace(load=lambda: NoSevens))
+    return monkeypatch
+
+
+def history_of(model, *calls, **header):
+    """One call after another, each as (process, f, argument, result)."""
+    events = []
+    for process, f, argument, result in calls:
+        events.append(Op(index=len(events), time=len(events), process=process, f=f, value=argument))
+        events.append(Op(index=len(events), time=len(events), process=process, type="ok", f=f, value=result))
+    return History(Header(model=model, **header), events)
+
+
+def check_read_of(value, tmp_path, *options):
+    path = tmp_path / "history.jsonl"
+    path.write_bytes(msgspec.json.Encoder().encode_lines(history_of("", (0, "read", None, value)).events))
+    return main(["check", str(path), "--model", "register", *options])
+
+
+def test_the_list_shows_the_role_cost_and_source_of_a_plugin(installed, capsys):
+    assert main(["list", "checkers"]) == 0
+    listed = " ".join(capsys.readouterr().out.split())
+    assert "no-sevens No read returns 7. role: guarantee; cost: O(n); source: Lucky, 2007" in listed
+
+
+def test_a_plugin_words_and_ranks_its_anomalies_even_after_it_is_uninstalled(installed, tmp_path, capsys):
+    assert check_read_of(7, tmp_path, "--checkers", "linearizability,no-sevens", "--json") == 1
+    printed = capsys.readouterr().out
+    assert json.loads(printed)["story"]["headline"] == "Sevens were read"
+    installed.undo()
+    result = msgspec.json.decode(printed, type=Result)
+    story = tell(result, Known())
+    assert [group.text for group in story.groups] == ["1 read saw a 7", "1 read shows a value that was never written"]
+    assert "Sevens were read" in render_html(Content(result, story, None, ""))
+
+
+def test_a_plugin_names_what_held_and_the_models_that_it_can_judge(installed, tmp_path, capsys):
+    assert check_read_of(1, tmp_path, "--checkers", "no-sevens") == 0
+    assert "Freedom from sevens held." in capsys.readouterr().out
+    assert check_read_of(1, tmp_path, "--checkers", "no-sevens", "--model", "cas-register") == 254
+    assert "cannot judge the model cas-register, only register" in capsys.readouterr().err
+
+
+def test_a_plugin_without_info_is_told_what_to_add(installed, tmp_path, capsys):
+    installed.delattr(NoSevens, "info")
+    assert check_read_of(1, tmp_path, "--checkers", "no-sevens") == 254
+    assert "info = CheckerInfo('no-sevens')" in capsys.readouterr().err
+
+
+def answering(answer, **info):
+    return SimpleNamespace(
+        info=CheckerInfo("mine", polls_budget=True, **info), check=lambda *_: Verdict("mine", answer)
+    )
+
+
+@pytest.mark.parametrize(
+    ("role", "valid_alone", "unknown_beside_a_valid_one"),
+    [
+        ("guarantee", "valid", "inconclusive"),
+        ("advisory", "valid", "valid"),
+        ("measure", "untested", "inconclusive"),
+        ("coverage", "untested", "untested"),
+    ],
+)
+def test_the_role_says_what_an_answer_means(role, valid_alone, unknown_beside_a_valid_one):
+    def outcome(*checkers):
+        return judge_history(history_of("register", (0, "read", None, 1)), checkers, Budget(), "").outcome
+
+    assert outcome(answering("valid", role=role)) == valid_alone
+    assert outcome(answering("unknown", role=role), NoSevens()) == unknown_beside_a_valid_one
+    assert outcome(answering("invalid", role=role)) == "violation"
+
+
+@pytest.mark.parametrize(("needs_real_time", "answer"), [(True, "unknown"), (False, "invalid")])
+def test_a_plugin_says_whether_it_needs_real_time(needs_real_time, answer):
+    history = history_of("register", order="session")
+    checker = as_known(answering("invalid", needs_real_time=needs_real_time), history.header)
+    assert checker.check(history, Budget()).answer == answer
+
+
+# ── other words, other names ─────────────────────────────────────────────────────────────────────────────────────────
+
+WRITES = [(0, "write", 1, 1), (0, "write", 2, 2)]
+STALE = [*WRITES, (1, "read", None, 2), (1, "read", None, 1)]
+FRESH = [*WRITES, (1, "read", None, 2)]
+APPEND = (0, "txn", [["append", "x", 1]], [["append", "x", 1]])
+SESSION_CHECKERS = ("sessions", "pram", "causal", "causal-convergent", "monotonic-reads", "sequential")
+CASES = {
+    "a stale read": (history_of("register", *STALE), ["linearizability", "staleness"]),
+    "a fresh read": (history_of("register", *FRESH), ["linearizability", "staleness"]),
+    "only measures": (history_of("register", *FRESH), ["staleness", "availability"]),
+    **{f"{name} broken": (history_of("session", *STALE), [name]) for name in SESSION_CHECKERS},
+    **{f"{name} held": (history_of("session", *FRESH), [name]) for name in SESSION_CHECKERS},
+    "no real time": (history_of("session", *STALE, order="session"), ["sessions", "linearizability"]),
+    "a lost write": (history_of("register", *WRITES, (1, "read", None, 1)), ["durability"]),
+    "a missed append": (
+        history_of("list-append", APPEND, (1, "txn", [["r", "x", None]], [["r", "x", []]])),
+        ["transactions"],
+    ),
+    "transactions": (
+        history_of("list-append", APPEND, (1, "txn", [["r", "x", None]], [["r", "x", [1]]])),
+        ["transactions"],
+    ),
+    "counted twice": (history_of("counter", (0, "increment", 1, 1), (1, "read", None, 2)), ["counter"]),
+    "a lost element": (history_of("set", (0, "add", 1, 1), (1, "read", None, [])), ["set-full"]),
+}
+
+
+def reworded(verdict):
+    """The verdict with other words for all that it says. They would mislead code that searches them."""
+    words = "Judged by one order. Either read-uncommitted: or not."
+    anomalies = tuple(replace(anomaly, sentence=words) for anomaly in verdict.anomalies)
+    parts = tuple(replace(reworded(part), checker=f"part {number}") for number, part in enumerate(verdict.parts))
+    return replace(verdict, summary=words, reason=verdict.reason and words, anomalies=anomalies, parts=parts)
+
+
+class Disguised:
+    """A checker under another name, with other sentences."""
+
+    def __init__(self, checker, name):
+        self.checker = checker
+        self.info = dataclasses.replace(checker.info, name=name)
+
+    def check(self, history, budget):
+        return reworded(self.checker.check(history, budget))
+
+
+def structure_of(history, checkers):
+    """All of a result and its reports but the words."""
+    checkers = [as_known(checker, history.header) for checker in checkers]
+    result = judge_history(history, checkers, Budget(), "")
+    result = judge.verified(history, result, checkers, Budget(), "all")
+    story = tell(result, Known(history))
+    page = render_html(Content(result, story, history, ""))
+    return {
+        "outcome": result.outcome,
+        "verdicts": [(each.answer, each.role, each.guarantees, each.not_rechecked) for each in flat(result.verdicts)],
+        "levels": states_of(result.verdicts),
+        "headline": story.headline,
+        "groups": [replace(group, checker="") for group in story.groups],
+        "moments": story.moments,
+        "has a conclusion": bool(story.conclusion),
+        "passed": len(story.tested),
+        "page": re.findall(r"<(\w+)", re.sub(r"(?s)<script.*?</script>", "", page)),
+        "junit": re.findall(rb"<(\w+)", render_junit(result, story)),
+    }
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_other_sentences_and_names_change_no_outcome_and_no_structure(case):
+    history, names = CASES[case]
+    checkers = suites.named(names)
+    misleading = ("coverage", "transactions")
+    disguised = [Disguised(checker, name) for checker, name in zip(checkers, misleading, strict=False)]
+    assert structure_of(history, disguised) == structure_of(history, checkers)
