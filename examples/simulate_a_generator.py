@@ -14,8 +14,10 @@ from splitbrain.harness.generator.simulate import simulate
 from splitbrain.harness.history.op import Op
 
 READ = Op(f="read", key="x")  # plain data are a generator too; process and time are filled in by whoever asks
-MILLISECOND_NS = 1_000_000
-LOST = 2
+READ_NS = 10_000_000
+WRITE_NS = 30_000_000
+LOST_WRITE = 2
+"""The answer to this write is lost (1 = the first)."""
 
 
 def write(ctx: Context) -> Generator:
@@ -31,20 +33,28 @@ class MadeUpRegister:
         self.writes = 0
 
     def answer(self, op: Op) -> tuple[Op, int]:
-        """The completion, and how many nanoseconds it took."""
+        """Return the completion, and how many nanoseconds it took."""
         if op.f == "read":
-            return op.ok(self.value), 10 * MILLISECOND_NS
+            return op.ok(self.value), READ_NS
         self.writes += 1
         self.value = op.value
-        return (op.info("timeout") if self.writes == LOST else op.ok()), 30 * MILLISECOND_NS
+        if self.writes == LOST_WRITE:
+            return op.info("timeout"), WRITE_NS
+        return op.ok(), WRITE_NS
 
 
 def main() -> None:
     """Print one line per event."""
-    program = clients(limit(12, stagger(0.02, mix(write, repeat(READ)))))
-    for event in simulate(program, MadeUpRegister().answer, concurrency=3, seed=2):
-        outcome = f"{event.f:<5}  {event.value} {event.error or ''}".rstrip()
-        print(f"{(event.time or 0) / 1e9:.3f} s  process {event.process}  {event.type:<6}  {outcome}")
+    reads_and_writes = mix(write, repeat(READ))
+    every_20_ms = stagger(0.02, reads_and_writes)
+    twelve_operations = limit(12, every_20_ms)
+    register = MadeUpRegister()
+    for event in simulate(clients(twelve_operations), register.answer, concurrency=3, seed=2):
+        time_s = (event.time or 0) / 1e9
+        line = f"{time_s:.3f} s  process {event.process}  {event.type:<6}  {event.f:<5}  {event.value}"
+        if event.error:
+            line += f" {event.error}"
+        print(line)
 
 
 if __name__ == "__main__":

@@ -17,33 +17,54 @@ from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 
 
-def step(state: tuple[Any, ...], call: Call) -> Any:
-    """The state after a call, or IMPOSSIBLE."""
+def step(queue: tuple[Any, ...], call: Call) -> Any:
+    """Return the queue after a call, or IMPOSSIBLE if the call cannot have had its result."""
     if call.f == "offer":
-        accepted = len(state) < 2
-        if call.result is not UNKNOWN and call.result != accepted:
+        has_room = len(queue) < 2
+        if not may_have_returned(call, has_room):
             return IMPOSSIBLE
-        return (*state, call.argument) if accepted else state
-    if not state or (call.result is not UNKNOWN and call.result != state[0]):
-        return IMPOSSIBLE
-    return state[1:]
+        if has_room:
+            return (*queue, call.argument)
+        return queue
+    # A take removes the oldest element, and returns it.
+    if queue and may_have_returned(call, queue[0]):
+        return queue[1:]
+    return IMPOSSIBLE
 
 
-SMALL_QUEUE = Model("small-queue", ("offer", "take"), step, initial=(), summary="holds two: offer, take")
+def may_have_returned(call: Call, result: Any) -> bool:
+    """Whether the history allows this result. An indeterminate call may have returned anything."""
+    return call.result is UNKNOWN or call.result == result
 
 
-def offers(elements: str, accepted: bool) -> History:
-    """One client that offers elements, one after another, and always gets the same answer."""
-    events = []
+SMALL_QUEUE = Model(
+    name="small-queue",
+    fs=("offer", "take"),
+    step=step,
+    initial=(),
+    summary="holds two: offer, take",
+)
+
+
+def record_offers(elements: str) -> History:
+    """Make up the history of one client that offers these elements, one after another. All are accepted."""
+    events: list[Op] = []
     for element in elements:
-        events.append(Op(len(events), process=0, f="offer", value=element))
-        events.append(Op(len(events), process=0, type="ok", f="offer", value=accepted))
+        events.append(Op(index=len(events), process=0, type="invoke", f="offer", value=element))
+        events.append(Op(index=len(events), process=0, type="ok", f="offer", value=True))
     return History(Header(splitbrain=1), events)
 
 
-if __name__ == "__main__":
-    for history in (offers("ab", accepted=True), offers("abc", accepted=True)):
+def main() -> None:
+    """Judge a history with two offers, and one with three. `verify` checks each verdict again, independently."""
+    for elements in ("ab", "abc"):
+        history = record_offers(elements)
         checker = Linearizability(SMALL_QUEUE)
         verdict = checker.check(history, Budget(60))
         problems = verify(history, verdict, checker)
-        print(verdict.answer, *(anomaly.sentence for anomaly in verdict.anomalies), *problems)
+        sentences = [anomaly.sentence for anomaly in verdict.anomalies]
+        print(verdict.answer, *sentences, *problems)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,12 +1,15 @@
-// A client of the stores beside it, which keep JSON under /KEY over HTTP: docs/client-protocol.md explains it.
+// A client of the stores beside it, which keep JSON under /KEY over HTTP.
+//
+// splitbrain writes one operation per line to stdin, and reads one answer per line from stdout: see
+// docs/client-protocol.md. To test your own system, change ask.
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/json"
 	"errors"
 	"io"
+	"log"
 	"net/http"
 	"os"
 	"strconv"
@@ -14,6 +17,7 @@ import (
 	"time"
 )
 
+// An operation is one line from splitbrain.
 type operation struct {
 	ID        int               `json:"id"`
 	F         string            `json:"f"`
@@ -24,65 +28,108 @@ type operation struct {
 	TimeoutMs int               `json:"timeout_ms"`
 }
 
-type answer map[string]any
+// An answer is one line to splitbrain.
+type answer struct {
+	ID int `json:"id"`
+	// Type is "ok" if the operation happened, "fail" if it certainly did not, and "info" if it may have.
+	Type       string          `json:"type"`
+	Value      json.RawMessage `json:"value,omitempty"`
+	Error      string          `json:"error,omitempty"`
+	Version    []int           `json:"version,omitempty"`
+	Node       string          `json:"node,omitempty"`
+	Operations []string        `json:"operations,omitempty"`
+}
 
-func ask(address string, op operation) answer {
-	method := "GET"
+// ask carries out a read or a write at this address.
+func ask(op operation, address string) answer {
+	method := http.MethodGet
 	if op.F == "write" {
-		method = "PUT"
+		method = http.MethodPut
 	}
-	request, _ := http.NewRequest(method, "http://"+address+"/"+op.Key, bytes.NewReader(op.Value))
-	request.GetBody = nil // so that the library never sends it again
-	transport := &http.Transport{DisableKeepAlives: true}
-	client := http.Client{Timeout: time.Duration(op.TimeoutMs) * time.Millisecond, Transport: transport}
+	request, err := http.NewRequest(method, "http://"+address+"/"+op.Key, bytes.NewReader(op.Value))
+	if err != nil {
+		return answer{Type: "fail", Error: "bad-request: " + err.Error()}
+	}
+	// net/http sends some requests again if a reused connection breaks, and that could write twice.
+	// So it gets no way to read the body again, and no connection to reuse.
+	request.GetBody = nil
+	client := http.Client{
+		Timeout:   time.Duration(op.TimeoutMs) * time.Millisecond,
+		Transport: &http.Transport{DisableKeepAlives: true},
+	}
+
 	reply, err := client.Do(request)
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		return answer{"type": "fail", "error": "refused"} // nothing was sent
+		// This is the only error that proves that nothing was sent.
+		return answer{Type: "fail", Error: "refused"}
 	}
 	if err != nil {
-		return answer{"type": "info", "error": "unclear: " + err.Error()} // it may have happened
+		return answer{Type: "info", Error: "unclear: " + err.Error()}
 	}
 	defer reply.Body.Close()
-	if reply.StatusCode == 503 {
-		return answer{"type": "fail", "error": "not-leader"}
+	return interpret(op, reply)
+}
+
+// interpret translates the store's reply into an answer.
+func interpret(op operation, reply *http.Response) answer {
+	if reply.StatusCode == http.StatusServiceUnavailable {
+		// The store says that it did nothing.
+		return answer{Type: "fail", Error: "not-leader"}
 	}
 	value, err := io.ReadAll(reply.Body)
 	if err != nil {
-		return answer{"type": "info", "error": "unclear: " + err.Error()}
+		return answer{Type: "info", Error: "unclear: " + err.Error()}
 	}
-	if op.F == "read" && reply.StatusCode == 404 {
-		value = []byte("null")
-	} else if reply.StatusCode != 200 {
-		return answer{"type": "info", "error": "http: " + reply.Status}
+	if reply.StatusCode == http.StatusNotFound && op.F == "read" {
+		value = []byte("null") // a key that was never written reads as null
+	} else if reply.StatusCode != http.StatusOK {
+		return answer{Type: "info", Error: "http: " + reply.Status}
 	}
-	revision, _ := strconv.Atoi(reply.Header.Get("ETag"))
-	return answer{"type": "ok", "value": json.RawMessage(value), "version": [2]int{0, revision}}
+
+	result := answer{Type: "ok", Value: value}
+	revision, err := strconv.Atoi(reply.Header.Get("ETag"))
+	if err == nil {
+		// A version is [generation, log index]. These stores have no generations.
+		result.Version = []int{0, revision}
+	}
+	return result
 }
 
+// main answers operations until stdin closes.
 func main() {
-	var opened operation
+	input := json.NewDecoder(os.Stdin)
 	output := json.NewEncoder(os.Stdout)
-	input := bufio.NewReader(os.Stdin)
+	var addresses map[string]string
+	var ownNode string
 	for {
-		line, err := input.ReadBytes('\n')
-		if err != nil {
+		var op operation
+		err := input.Decode(&op)
+		if err == io.EOF {
 			return
 		}
-		var op operation
-		json.Unmarshal(line, &op)
-		result := answer{"type": "fail", "error": "unsupported"}
+		if err != nil {
+			log.Fatal(err)
+		}
+
+		var result answer
 		switch op.F {
 		case "open":
-			opened = op
-			result = answer{"type": "ok", "operations": []string{"read", "write"}}
+			addresses = op.Addresses
+			ownNode = op.Node
+			result = answer{Type: "ok", Operations: []string{"read", "write"}}
 		case "read", "write":
-			if op.Node == "" {
-				op.Node = opened.Node
+			node := ownNode
+			if op.Node != "" { // some workloads choose the node
+				node = op.Node
 			}
-			result = ask(opened.Addresses[op.Node], op)
-			result["node"] = op.Node
+			result = ask(op, addresses[node])
+			result.Node = node
+		default:
+			result = answer{Type: "fail", Error: "unsupported"}
 		}
-		result["id"] = op.ID
-		output.Encode(result)
+		result.ID = op.ID
+		if err := output.Encode(result); err != nil {
+			log.Fatal(err)
+		}
 	}
 }

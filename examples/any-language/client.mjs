@@ -1,31 +1,69 @@
-// A client of the stores beside it, which keep JSON under /KEY over HTTP: docs/client-protocol.md explains it.
+// A client of the stores beside it, which keep JSON under /KEY over HTTP.
+//
+// splitbrain writes one operation per line to stdin, and reads one answer per line from stdout: see
+// docs/client-protocol.md. To test your own system, change `ask`.
 import { createInterface } from 'node:readline'
-let addresses, home
+
+// Carries out a read or a write at this address, and returns the answer for splitbrain.
+// Its type is 'ok' if the operation happened, 'fail' if it certainly did not, and 'info' if it may have.
 async function ask(op, address) {
-  const request = { signal: AbortSignal.timeout(op.timeout_ms) }
-  if (op.f === 'write') Object.assign(request, { method: 'PUT', body: JSON.stringify(op.value) })
+  const request = { method: 'GET', signal: AbortSignal.timeout(op.timeout_ms) }
+  if (op.f === 'write') {
+    request.method = 'PUT'
+    request.body = JSON.stringify(op.value)
+  }
   try {
     const reply = await fetch(`http://${address}/${op.key}`, request)
-    if (reply.status === 503) return { type: 'fail', error: 'not-leader' }
-    const isAbsent = op.f === 'read' && reply.status === 404
-    if (reply.status !== 200 && !isAbsent) return { type: 'info', error: `http: ${reply.status}` }
-    const value = reply.status === 200 ? await reply.json() : null
-    return { type: 'ok', value, version: [0, Number(reply.headers.get('etag'))] }
+    return await interpret(op, reply)
   } catch (error) {
-    if (error.cause?.code === 'ECONNREFUSED') return { type: 'fail', error: 'refused' }
+    // A refused connection is the only error that proves that nothing was sent.
+    if (error.cause?.code === 'ECONNREFUSED') {
+      return { type: 'fail', error: 'refused' }
+    }
+    // The request may have arrived. Do not send it again: that could write twice.
     return { type: 'info', error: `unclear: ${error}` }
   }
 }
-for await (const line of createInterface({ input: process.stdin })) {
-  const op = JSON.parse(line)
-  let answer = { type: 'fail', error: 'unsupported' }
-  if (op.f === 'open') {
-    addresses = op.addresses
-    home = op.node
-    answer = { type: 'ok', operations: ['read', 'write'] }
-  } else if (op.f === 'read' || op.f === 'write') {
-    const node = op.node ?? home
-    answer = { ...(await ask(op, addresses[node])), node }
+
+// Translates the store's reply into an answer.
+async function interpret(op, reply) {
+  if (reply.status === 503) {
+    return { type: 'fail', error: 'not-leader' } // the store says that it did nothing
   }
-  console.log(JSON.stringify({ ...answer, id: op.id }))
+  let value
+  if (reply.status === 200) {
+    value = await reply.json()
+  } else if (reply.status === 404 && op.f === 'read') {
+    value = null // a key that was never written reads as null
+  } else {
+    return { type: 'info', error: `http: ${reply.status}` }
+  }
+  // A version is [generation, log index]. These stores have no generations.
+  const revision = Number(reply.headers.get('etag'))
+  return { type: 'ok', value, version: [0, revision] }
 }
+
+// Answers operations until stdin closes.
+async function main() {
+  let addresses
+  let ownNode
+  for await (const line of createInterface({ input: process.stdin })) {
+    const op = JSON.parse(line)
+    let answer
+    if (op.f === 'open') {
+      addresses = op.addresses
+      ownNode = op.node
+      answer = { type: 'ok', operations: ['read', 'write'] }
+    } else if (op.f === 'read' || op.f === 'write') {
+      const node = op.node ?? ownNode // some workloads choose the node
+      answer = await ask(op, addresses[node])
+      answer.node = node
+    } else {
+      answer = { type: 'fail', error: 'unsupported' }
+    }
+    answer.id = op.id
+    console.log(JSON.stringify(answer))
+  }
+}
+
+await main()

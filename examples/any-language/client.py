@@ -1,38 +1,75 @@
-"""A client of the stores beside it, which keep JSON under /KEY over HTTP: docs/client-protocol.md explains it."""
+"""A client of the stores beside it, which keep JSON under /KEY over HTTP.
 
-import http.client
+splitbrain writes one operation per line to stdin, and reads one answer per line from stdout: see
+docs/client-protocol.md. To test your own system, change `ask`.
+"""
+
 import json
 import sys
+from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException
 
 
 def ask(op, address):
-    connection = http.client.HTTPConnection(address, timeout=op["timeout_ms"] / 1000)
+    """Carry out a read or a write at this address, and return the answer for splitbrain.
+
+    Its type is "ok" if the operation happened, "fail" if it certainly did not, and "info" if it may have.
+    """
+    connection = HTTPConnection(address, timeout=op["timeout_ms"] / 1000)
+    # Connect in a step of its own: an error here is the only one that proves that nothing was sent.
     try:
         connection.connect()
     except OSError as error:
-        return {"type": "fail", "error": f"refused: {error}"}  # nothing was sent
+        return {"type": "fail", "error": f"refused: {error}"}
+
+    path = f"/{op['key']}"
     try:
-        method, body = ("GET", None) if op["f"] == "read" else ("PUT", json.dumps(op["value"]))
-        connection.request(method, f"/{op['key']}", body)
-        reply = connection.getresponse()
-        if reply.status == 503:
-            return {"type": "fail", "error": "not-leader"}
-        if reply.status != 200 and (method, reply.status) != ("GET", 404):
-            return {"type": "info", "error": f"http: {reply.status}"}
-        value = json.loads(reply.read()) if reply.status == 200 else None
-        return {"type": "ok", "value": value, "version": [0, int(reply.headers["ETag"])]}
-    except (OSError, http.client.HTTPException) as error:
-        return {"type": "info", "error": f"unclear: {error!r}"}  # it may have happened
+        if op["f"] == "read":
+            connection.request("GET", path)
+        else:
+            connection.request("PUT", path, body=json.dumps(op["value"]))
+        return interpret(op, connection.getresponse())
+    except (OSError, HTTPException) as error:
+        # The request may have arrived. Do not send it again: that could write twice.
+        return {"type": "info", "error": f"unclear: {error!r}"}
+    finally:
+        connection.close()
 
 
-for line in sys.stdin:
-    op = json.loads(line)
-    if op["f"] == "open":
-        addresses, home = op["addresses"], op["node"]
-        answer = {"type": "ok", "operations": ["read", "write"]}
-    elif op["f"] in ("read", "write"):
-        node = op.get("node", home)
-        answer = {**ask(op, addresses[node]), "node": node}
+def interpret(op, reply):
+    """Translate the store's reply into an answer."""
+    if reply.status == HTTPStatus.SERVICE_UNAVAILABLE:  # the store says that it did nothing
+        return {"type": "fail", "error": "not-leader"}
+    if reply.status == HTTPStatus.OK:
+        value = json.loads(reply.read())
+    elif reply.status == HTTPStatus.NOT_FOUND and op["f"] == "read":
+        value = None  # a key that was never written reads as null
     else:
-        answer = {"type": "fail", "error": "unsupported"}
-    print(json.dumps({**answer, "id": op["id"]}), flush=True)
+        return {"type": "info", "error": f"http: {reply.status}"}
+    # A version is [generation, log index]. These stores have no generations.
+    revision = int(reply.headers["ETag"])
+    return {"type": "ok", "value": value, "version": [0, revision]}
+
+
+def main():
+    """Answer operations until stdin closes."""
+    addresses = {}
+    own_node = None
+    for line in sys.stdin:
+        op = json.loads(line)
+        if op["f"] == "open":
+            addresses = op["addresses"]
+            own_node = op["node"]
+            answer = {"type": "ok", "operations": ["read", "write"]}
+        elif op["f"] in ("read", "write"):
+            node = op.get("node", own_node)  # some workloads choose the node
+            answer = ask(op, addresses[node])
+            answer["node"] = node
+        else:
+            answer = {"type": "fail", "error": "unsupported"}
+        answer["id"] = op["id"]
+        print(json.dumps(answer), flush=True)  # without the flush, splitbrain would wait in vain
+
+
+if __name__ == "__main__":
+    main()

@@ -2,8 +2,8 @@
 //
 //	go run store.go NODE PORT PEERS DATA      FIXED=1 writes first
 //
-// The first node leads, and the others pass on what they are asked. GET and PUT /KEY work at every node; the ETag is
-// the revision of the value.
+// PEERS lists all nodes, as "n1=host:port,n2=host:port". The first node leads, and the others forward what they are
+// asked. GET and PUT /KEY work at every node; the ETag is the revision of the value.
 package main
 
 import (
@@ -11,62 +11,117 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"os"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
 )
 
+// An entry is one write. The log has one on each line, as JSON.
 type entry struct {
 	Key      string
 	Value    []byte
 	Revision int
 }
 
-var (
+// A leader has the latest entry of each key in memory, and all entries in its log.
+type leader struct {
 	lock     sync.Mutex
-	store    = map[string]entry{}
-	revision int
+	entries  map[string]entry
+	revision int // of the latest write to any key
 	file     *os.File
 	buffer   *bufio.Writer
-)
+	isFixed  bool
+}
 
-func keep(new entry) {
-	if new.Revision > store[new.Key].Revision {
-		store[new.Key] = new
+// openLeader recovers the entries that earlier starts left in the folder.
+func openLeader(folder string) *leader {
+	file, err := os.OpenFile(filepath.Join(folder, "log"), os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o644)
+	if err != nil {
+		log.Fatal(err)
 	}
-	if new.Revision > revision {
-		revision = new.Revision
+	l := &leader{
+		entries: map[string]entry{},
+		file:    file,
+		buffer:  bufio.NewWriterSize(file, 1<<20), // so large that it never fills up between two flushes
+		isFixed: os.Getenv("FIXED") != "",
+	}
+	decoder := json.NewDecoder(file)
+	for {
+		var logged entry
+		if decoder.Decode(&logged) != nil {
+			return l // the end of the log, or a line that a kill cut short
+		}
+		l.apply(logged)
 	}
 }
 
-func write(key string, value []byte) entry {
-	new := entry{key, value, revision + 1}
-	json.NewEncoder(buffer).Encode(new)
-	if os.Getenv("FIXED") != "" {
-		buffer.Flush()
-		file.Sync()
-	}
-	keep(new)
-	return new
+func (l *leader) apply(written entry) {
+	l.entries[written.Key] = written
+	l.revision = written.Revision
 }
 
-func pass(leader string, reply http.ResponseWriter, request *http.Request) {
-	body, _ := io.ReadAll(request.Body)
-	onward, _ := http.NewRequest(request.Method, "http://"+leader+request.URL.Path, bytes.NewReader(body))
-	onward.GetBody = nil
-	answer, err := http.DefaultClient.Do(onward)
+func (l *leader) write(key string, value []byte) {
+	written := entry{Key: key, Value: value, Revision: l.revision + 1}
+	json.NewEncoder(l.buffer).Encode(written)
+	// The bug: without these two calls, the entry stays in memory for up to a second, and a kill loses it.
+	if l.isFixed {
+		l.buffer.Flush()
+		l.file.Sync()
+	}
+	l.apply(written)
+}
+
+func (l *leader) flushEverySecond() {
+	for range time.Tick(time.Second) {
+		l.lock.Lock()
+		l.buffer.Flush()
+		l.lock.Unlock()
+	}
+}
+
+// ServeHTTP answers both reads and writes with the key's latest entry.
+func (l *leader) ServeHTTP(reply http.ResponseWriter, request *http.Request) {
+	l.lock.Lock()
+	defer l.lock.Unlock()
+	key := strings.TrimPrefix(request.URL.Path, "/")
+	if request.Method == http.MethodPut {
+		value, err := io.ReadAll(request.Body)
+		if err != nil {
+			return // the client is gone
+		}
+		l.write(key, value)
+	}
+	latest, exists := l.entries[key]
+	reply.Header().Set("ETag", strconv.Itoa(latest.Revision))
+	if !exists {
+		reply.WriteHeader(http.StatusNotFound)
+	}
+	reply.Write(latest.Value)
+}
+
+// A follower stores nothing.
+type follower struct {
+	leaderAddress string
+}
+
+// ServeHTTP forwards the request to the leader, and its answer to the client.
+func (f follower) ServeHTTP(reply http.ResponseWriter, request *http.Request) {
+	answer, err := f.forward(request)
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		reply.WriteHeader(503)
+		reply.WriteHeader(http.StatusServiceUnavailable) // the leader got nothing
 		return
 	}
 	if err != nil {
-		panic(http.ErrAbortHandler) // whether the leader did it is not known
+		// The leader may have done it. Hang up, so that the client does not know either.
+		panic(http.ErrAbortHandler)
 	}
 	defer answer.Body.Close()
 	reply.Header().Set("ETag", answer.Header.Get("ETag"))
@@ -74,48 +129,48 @@ func pass(leader string, reply http.ResponseWriter, request *http.Request) {
 	io.Copy(reply, answer.Body)
 }
 
-func main() {
-	node, port, peers, data := os.Args[1], os.Args[2], strings.Split(os.Args[3], ","), os.Args[4]
-	name, leader, _ := strings.Cut(peers[0], "=")
-	file, _ = os.OpenFile(data+"/log", os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o644)
-	buffer = bufio.NewWriterSize(file, 1<<20)
-	for decoder := json.NewDecoder(file); ; {
-		var old entry
-		if decoder.Decode(&old) != nil {
-			break
-		}
-		keep(old)
+func (f follower) forward(request *http.Request) (*http.Response, error) {
+	body, err := io.ReadAll(request.Body)
+	if err != nil {
+		return nil, err
 	}
-	go func() {
-		for range time.Tick(time.Second) {
-			lock.Lock()
-			buffer.Flush()
-			lock.Unlock()
+	url := "http://" + f.leaderAddress + request.URL.Path
+	forwarded, err := http.NewRequest(request.Method, url, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	forwarded.GetBody = nil // so that net/http cannot send a write twice
+	return http.DefaultClient.Do(forwarded)
+}
+
+// parsePeers returns the name of the first node, and the address of each.
+func parsePeers(peers string) (first string, addresses map[string]string) {
+	addresses = map[string]string{}
+	for _, peer := range strings.Split(peers, ",") {
+		name, address, _ := strings.Cut(peer, "=")
+		addresses[name] = address
+		if first == "" {
+			first = name
 		}
-	}()
-	http.HandleFunc("/", func(reply http.ResponseWriter, request *http.Request) {
-		if node != name {
-			pass(leader, reply, request)
-			return
-		}
-		lock.Lock()
-		defer lock.Unlock()
-		key := request.URL.Path[1:]
-		current := store[key]
-		if request.Method == "PUT" {
-			value, err := io.ReadAll(request.Body)
-			if err != nil {
-				return
-			}
-			current = write(key, value)
-		}
-		reply.Header().Set("ETag", fmt.Sprint(current.Revision))
-		if current.Revision == 0 {
-			reply.WriteHeader(404)
-		}
-		reply.Write(current.Value)
-	})
-	_, address, _ := strings.Cut(","+os.Args[3], ","+node+"=")
-	host, _, _ := strings.Cut(address, ":")
-	log.Fatal(http.ListenAndServe(host+":"+port, nil))
+	}
+	return first, addresses
+}
+
+func main() {
+	node := os.Args[1]
+	port := os.Args[2]
+	leaderName, addresses := parsePeers(os.Args[3])
+	folder := os.Args[4]
+
+	var handler http.Handler
+	if node == leaderName {
+		l := openLeader(folder)
+		go l.flushEverySecond()
+		handler = l
+	} else {
+		handler = follower{leaderAddress: addresses[leaderName]}
+	}
+	// Listen on the node's own address only, not on every interface of the machine.
+	host, _, _ := net.SplitHostPort(addresses[node])
+	log.Fatal(http.ListenAndServe(net.JoinHostPort(host, port), handler))
 }

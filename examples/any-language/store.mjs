@@ -2,55 +2,109 @@
 //
 //     node store.mjs NODE PORT PEERS DATA      FIXED=1 asks the leader instead
 //
-// The first node leads. GET and PUT /KEY work at every node; the ETag is the revision of the value.
+// PEERS lists all nodes, as "n1=host:port,n2=host:port". The first node leads. GET and PUT /KEY work at every node;
+// the ETag is the revision of the value.
 import { appendFileSync, existsSync, readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 
-const [node, port, peers, data] = process.argv.slice(2)
+const [node, port, peers, folder] = process.argv.slice(2)
 const addresses = Object.fromEntries(peers.split(',').map((peer) => peer.split('=')))
 const [leader, ...followers] = Object.keys(addresses)
-const log = `${data}/log`
-const store = new Map()
-let revision = 0
+const logPath = `${folder}/log`
+const isFixed = Boolean(process.env.FIXED)
 
-function keep(key, entry) {
-  if (entry.revision <= (store.get(key)?.revision ?? 0)) return
-  store.set(key, entry)
-  revision = Math.max(revision, entry.revision)
+const entries = new Map() // key → { value, revision }
+let latestRevision = 0 // of any key
+
+// Stores an entry unless the key has a newer one: copies can overtake each other.
+function apply(key, entry) {
+  const knownRevision = entries.get(key)?.revision ?? 0
+  if (entry.revision > knownRevision) {
+    entries.set(key, entry)
+    latestRevision = Math.max(latestRevision, entry.revision)
+  }
 }
 
+// Applies the writes that earlier starts left in the log.
+function recover() {
+  if (!existsSync(logPath)) {
+    return
+  }
+  const lines = readFileSync(logPath, 'utf8').split('\n')
+  lines.pop() // what follows the last newline is empty, or a line that a kill cut short
+  for (const line of lines) {
+    const [key, entry] = JSON.parse(line)
+    apply(key, entry)
+  }
+}
+
+// Writes on the leader: to the disk first, and then to the followers, without waiting for them.
+function write(key, value) {
+  const entry = { value, revision: latestRevision + 1 }
+  appendFileSync(logPath, JSON.stringify([key, entry]) + '\n', { flush: true })
+  apply(key, entry)
+  // The header `revision` marks a request as a copy.
+  const copy = { method: 'PUT', body: value, headers: { revision: entry.revision } }
+  for (const follower of followers) {
+    // A follower that is down or cut off misses the write.
+    fetch(`http://${addresses[follower]}/${key}`, copy).catch(() => {})
+  }
+}
+
+function readOwnCopy(key) {
+  const entry = entries.get(key)
+  if (entry === undefined) {
+    return { status: 404, revision: 0, text: '' }
+  }
+  return { status: 200, revision: entry.revision, text: entry.value }
+}
+
+async function askLeader(key, request) {
+  const reply = await fetch(`http://${addresses[leader]}/${key}`, request)
+  return { status: reply.status, revision: reply.headers.get('etag'), text: await reply.text() }
+}
+
+// Carries out a request, and returns the status, the revision and the text of the reply.
 async function answer(request, body) {
   const key = request.url.slice(1)
-  const isRead = request.method === 'GET'
-  if (request.headers.revision) {
-    keep(key, { value: body, revision: Number(request.headers.revision) }) // a copy from the leader
-  } else if (node !== leader && !(isRead && !process.env.FIXED)) {
-    const reply = await fetch(`http://${addresses[leader]}/${key}`, { method: request.method, body: isRead ? null : body })
-    return [reply.status, reply.headers.get('etag'), await reply.text()]
-  } else if (!isRead) {
-    const entry = { value: body, revision: revision + 1 }
-    appendFileSync(log, JSON.stringify([key, entry]) + '\n', { flush: true })
-    keep(key, entry)
-    for (const follower of followers) {
-      const copy = { method: 'PUT', body, headers: { revision: entry.revision } }
-      fetch(`http://${addresses[follower]}/${key}`, copy).catch(() => {})
+  if (request.method === 'GET') {
+    if (isFixed && node !== leader) {
+      return askLeader(key, { method: 'GET' })
     }
+    return readOwnCopy(key) // the bug: a follower may have missed writes
   }
-  const entry = store.get(key)
-  return [entry ? 200 : 404, entry?.revision ?? 0, entry?.value ?? '']
+  if (request.headers.revision) {
+    apply(key, { value: body, revision: Number(request.headers.revision) })
+    return readOwnCopy(key)
+  }
+  if (node !== leader) {
+    return askLeader(key, { method: 'PUT', body })
+  }
+  write(key, body)
+  return readOwnCopy(key)
 }
 
-if (existsSync(log)) {
-  for (const line of readFileSync(log, 'utf8').split('\n').slice(0, -1)) keep(...JSON.parse(line))
-}
-createServer(async (request, reply) => {
+async function serve(request, reply) {
   let body = ''
-  for await (const chunk of request) body += chunk
-  try {
-    const [status, etag, text] = await answer(request, body)
-    reply.writeHead(status, { etag }).end(text)
-  } catch (error) {
-    if (error.cause?.code === 'ECONNREFUSED') reply.writeHead(503).end()
-    else reply.destroy() // whether the leader did it is not known
+  for await (const chunk of request) {
+    body += chunk
   }
-}).listen(Number(port), addresses[node].split(':')[0])
+  try {
+    const { status, revision, text } = await answer(request, body)
+    reply.writeHead(status, { etag: revision })
+    reply.end(text)
+  } catch (error) {
+    if (error.cause?.code === 'ECONNREFUSED') {
+      reply.writeHead(503) // the leader got nothing
+      reply.end()
+    } else {
+      // The leader may have done it. Hang up, so that the client does not know either.
+      reply.destroy()
+    }
+  }
+}
+
+recover()
+// Listen on the node's own address only, not on every interface of the machine.
+const [host] = addresses[node].split(':')
+createServer(serve).listen(Number(port), host)

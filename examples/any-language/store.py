@@ -2,8 +2,8 @@
 
     python3 store.py NODE PORT PEERS DATA      FIXED=1 waits for the leader instead
 
-The first node that is heard leads. GET and PUT /KEY work at every node; the ETag is the revision of the value.
-GET /leader says who leads.
+PEERS lists all nodes, as "n1=host:port,n2=host:port". The first node that is heard leads. GET and PUT /KEY work at
+every node; the ETag is the revision of the value. GET /leader says who leads.
 """
 
 import json
@@ -11,107 +11,181 @@ import os
 import sys
 import threading
 import time
+from contextlib import closing, suppress
+from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from typing import NamedTuple
 
-node, port, peers, data = sys.argv[1:]
-addresses = dict(peer.split("=") for peer in peers.split(","))
-log = Path(data, "log").open("a+")
-lock = threading.Lock()
-store = {}
-leader = next(iter(addresses))
+PEER_TIMEOUT_S = 1.0
+HEARTBEAT_S = 0.2
 
 
-def ask(name, method, path, body=None, **headers):
-    connection = HTTPConnection(addresses[name], timeout=1)
-    connection.request(method, path, body, headers)
-    reply = connection.getresponse()
-    return reply.status, reply.headers["ETag"], reply.read()
+class Entry(NamedTuple):
+    """The value of a key. Revisions count the writes to all keys, from 1."""
+
+    value: str
+    revision: int
 
 
-def keep(key, value, revision):
-    if revision > store.get(key, ("", 0))[1]:
-        store[key] = value, revision
+ABSENT = Entry(value="", revision=0)
 
 
-def write(key, value):
-    with lock:
-        revision = max((revision for _, revision in store.values()), default=0) + 1
-        log.write(json.dumps([key, value, revision]) + "\n")
-        log.flush()
-        os.fsync(log.fileno())
-        keep(key, value, revision)
-    for name in addresses:
-        if name != node:
-            threading.Thread(target=copy, args=(name, key, value, revision), daemon=True).start()
-    return revision
+class Reply(NamedTuple):
+    """What a node answers over HTTP."""
+
+    status: int
+    revision: int = 0
+    text: str = ""
 
 
-def copy(name, key, value, revision):
-    try:
-        ask(name, "PUT", f"/{key}", value, revision=str(revision))
-    except (OSError, HTTPException):
-        pass
+class Node:
+    """One node: its copy of the data, its log, and whom it takes for the leader."""
 
+    def __init__(self, name, addresses, folder):
+        self.name = name
+        self.addresses = addresses
+        self.leader = next(iter(addresses))
+        self.entries = {}
+        self.lock = threading.RLock()
+        self.log = Path(folder, "log").open("a+")  # noqa: SIM115 (it stays open until the process ends)
 
-def watch():
-    """Follow the first node that answers."""
-    global leader
-    while not os.environ.get("FIXED"):
-        for name in addresses:
-            try:
-                if name == node or ask(name, "GET", "/leader"):
-                    leader = name
-                    break
-            except (OSError, HTTPException):
-                continue
-        time.sleep(0.2)
+    def recover(self):
+        """Apply the writes that earlier starts left in the log."""
+        self.log.seek(0)
+        for line in self.log:
+            key, value, revision = json.loads(line)
+            self.apply(key, Entry(value=value, revision=revision))
+
+    def apply(self, key, entry):
+        """Store an entry unless the key has a newer one: copies can overtake each other."""
+        with self.lock:
+            if entry.revision > self.entries.get(key, ABSENT).revision:
+                self.entries[key] = entry
+
+    def write(self, key, value):
+        """Write as the leader: to the disk first, and then to the others, without waiting for them."""
+        with self.lock:
+            latest = max((entry.revision for entry in self.entries.values()), default=0)
+            entry = Entry(value=value, revision=latest + 1)
+            self.log.write(json.dumps([key, entry.value, entry.revision]) + "\n")
+            self.log.flush()
+            os.fsync(self.log.fileno())
+            self.apply(key, entry)
+        for peer in self.addresses:
+            if peer != self.name:
+                threading.Thread(target=self.send_copy, args=(peer, key, entry), daemon=True).start()
+        return entry
+
+    def send_copy(self, peer, key, entry):
+        """Replicate a write. A peer that is down or cut off misses it."""
+        with suppress(OSError, HTTPException):
+            # The header `revision` marks a request as a copy.
+            self.ask(peer, "PUT", f"/{key}", body=entry.value, headers={"revision": str(entry.revision)})
+
+    def keep_choosing_leader(self):
+        """Follow the first node that answers. The bug: each side of a partition then has a leader of its own."""
+        while True:
+            self.leader = next(peer for peer in self.addresses if self.can_reach(peer))
+            time.sleep(HEARTBEAT_S)
+
+    def can_reach(self, peer):
+        """Whether the peer answers. A node always reaches itself."""
+        if peer == self.name:
+            return True
+        try:
+            self.ask(peer, "GET", "/leader")
+        except (OSError, HTTPException):
+            return False
+        return True
+
+    def ask(self, peer, method, path, body=None, headers=None):
+        """Send one request to another node, and return its reply."""
+        with closing(HTTPConnection(self.addresses[peer], timeout=PEER_TIMEOUT_S)) as connection:
+            connection.request(method, path, body, headers or {})
+            response = connection.getresponse()
+            return Reply(status=response.status, revision=int(response.headers["ETag"]), text=response.read().decode())
 
 
 class Handler(BaseHTTPRequestHandler):
+    """Serves one request of a client or of another node."""
+
     def do_GET(self):
+        node = self.server.node
         if self.path == "/leader":
-            self.answer(200, 0, leader.encode())
-        elif leader == node:
-            value, revision = store.get(self.path[1:], ("", 0))
-            self.answer(200 if revision else 404, revision, value.encode())
+            self.send(Reply(status=HTTPStatus.OK, text=node.leader))
+        elif node.leader == node.name:
+            key = self.path.removeprefix("/")
+            self.send_entry(node.entries.get(key, ABSENT))
         else:
-            self.pass_on(None)
+            self.forward(body=None)
 
     def do_PUT(self):
-        key, value = self.path[1:], self.rfile.read(int(self.headers["Content-Length"])).decode()
-        if revision := int(self.headers["revision"] or 0):
-            with lock:
-                keep(key, value, revision)
-        elif leader == node:
-            revision = write(key, value)
+        node = self.server.node
+        key = self.path.removeprefix("/")
+        length = int(self.headers["Content-Length"])
+        value = self.rfile.read(length).decode()
+        if "revision" in self.headers:
+            copy = Entry(value=value, revision=int(self.headers["revision"]))
+            node.apply(key, copy)
+            self.send_entry(copy)
+        elif node.leader == node.name:
+            self.send_entry(node.write(key, value))
         else:
-            return self.pass_on(value)
-        self.answer(200, revision, value.encode())
+            self.forward(body=value)
 
-    def pass_on(self, body):
+    def forward(self, body):
+        """Pass the request to the leader, and its reply to the client."""
+        node = self.server.node
         try:
-            self.answer(*ask(leader, self.command, self.path, body))
+            self.send(node.ask(node.leader, self.command, self.path, body))
         except ConnectionRefusedError:
-            self.answer(503, 0, b"")
+            self.send(Reply(status=HTTPStatus.SERVICE_UNAVAILABLE))  # the leader got nothing
         except (OSError, HTTPException):
-            self.close_connection = True  # whether the leader did it is not known
+            # The leader may have done it. Hang up, so that the client does not know either.
+            self.close_connection = True
 
-    def answer(self, status, revision, body):
-        self.send_response(status)
-        self.send_header("ETag", str(revision))
+    def send_entry(self, entry):
+        if entry is ABSENT:
+            self.send(Reply(status=HTTPStatus.NOT_FOUND))
+        else:
+            self.send(Reply(status=HTTPStatus.OK, revision=entry.revision, text=entry.value))
+
+    def send(self, reply):
+        body = reply.text.encode()
+        self.send_response(reply.status)
+        self.send_header("ETag", str(reply.revision))
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
 
-    def log_message(self, *words):
-        pass
+    def log_message(self, *arguments):
+        """Do not log every request."""
 
 
-log.seek(0)
-for line in log:
-    keep(*json.loads(line))
-threading.Thread(target=watch, daemon=True).start()
-ThreadingHTTPServer.request_queue_size = 128
-ThreadingHTTPServer((addresses[node].rpartition(":")[0], int(port)), Handler).serve_forever()
+class Server(ThreadingHTTPServer):
+    """Serves each request on a thread of its own."""
+
+    request_queue_size = 128  # with the default of 5, a burst of connections would have to wait for a second
+    node: Node
+
+
+def main():
+    """Recover from the log, and serve until killed."""
+    name, port, peers, folder = sys.argv[1:]
+    addresses = dict(peer.split("=") for peer in peers.split(","))
+    node = Node(name, addresses, folder)
+    node.recover()
+    if not os.environ.get("FIXED"):
+        threading.Thread(target=node.keep_choosing_leader, daemon=True).start()
+
+    # Listen on the node's own address only, not on every interface of the machine.
+    host, _, _ = addresses[name].rpartition(":")
+    server = Server((host, int(port)), Handler)
+    server.node = node
+    server.serve_forever()
+
+
+if __name__ == "__main__":
+    main()

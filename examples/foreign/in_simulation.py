@@ -20,63 +20,76 @@ class Resp(System):
     """What the simulation needs to know of a system: its port, and what to run on a node."""
 
     name = "resp"
-    operations = frozenset()
-    options = ()
-    port = 6379
+    ports = {"client": 6379}
 
     def program(self, machine, addresses, options):
-        """The server's own main, as it is."""
-        return resp_server.main(*addresses[machine.name])
+        """Return the server's own main coroutine, unchanged."""
+        host, port = addresses[machine.name]
+        return resp_server.main(host, port)
 
 
-async def story(cluster, say):
-    """A client on n2 counts on n1's server."""
-    address = cluster.address("n1")
-    client = await RespClient.connect(*address)
-    say("counted to", (await client.pipeline([("INCR", "hits")] * 3))[-1])
-    await client.call("SET", "soon", "gone", "PX", 500)
+async def use_server(cluster, report):
+    """Talk to the server on n1 while time passes, the link degrades, and the server is killed."""
+    host, port = cluster.address("n1")
+    client = await RespClient.connect(host, port)
+    counts = await client.pipeline([("INCR", "hits")] * 3)
+    report(f"counted to {counts[-1]}")
+
+    await client.call("SET", "soon", "gone", "PX", 500)  # the key expires after 500 ms
     await asyncio.sleep(0.6)
-    say("what was set for half a second is", await client.call("GET", "soon"))
-    await cluster.net.shape(
-        {(a, b): LinkShape(delay_ms=40, loss=0.1) for a in ("n1", "n2") for b in ("n1", "n2") if a != b}
-    )
-    await asyncio.sleep(3600)
+    value = await client.call("GET", "soon")
+    report(f"what was set for half a second is {value}")
+
+    bad_link = LinkShape(delay_ms=40, loss=0.1)
+    await cluster.net.shape({("n1", "n2"): bad_link, ("n2", "n1"): bad_link})
+    await asyncio.sleep(3600)  # virtual time: the clock jumps to the next timer
     try:
         await client.call("PING")
     except (ConnectionError, TimeoutError):
-        say("idle for an hour, hung up on:", "yes")
+        report("idle for an hour, hung up on: yes")
     client.writer.close()
+
     await cluster.processes.kill("n1")
     try:
-        await RespClient.connect(*address)
+        await RespClient.connect(host, port)
     except ConnectionRefusedError:
-        say("after the kill", "refused")
+        report("after the kill refused")
+
     await cluster.processes.start("n1")
     await asyncio.sleep(1)
-    client = await RespClient.connect(*address)
-    say("after the restart the count is", await client.call("GET", "hits"))
+    client = await RespClient.connect(host, port)
+    count = await client.call("GET", "hits")  # the server keeps nothing on disk
+    report(f"after the restart the count is {count}")
     await client.close()
 
 
 def run(seed):
-    """Return the output lines and the digest of the run."""
+    """Return the output lines, and a digest of everything that happened in the simulation."""
     environment = SimEnvironment(seed)
     loop = environment.new_event_loop()
     lines = []
 
-    def say(what, value):
-        lines.append(f"{loop.time():12.6f} s  {what} {value}")
+    def report(text):
+        lines.append(f"{loop.time():12.6f} s  {text}")
 
-    async def main():
+    async def start_and_use_server():
         async with environment.cluster(Resp(), ("n1", "n2"), {}, "run") as cluster:
-            await asyncio.sleep(0.1)
-            await story(cluster, say)
+            await asyncio.sleep(0.1)  # until the server listens
+            await use_server(cluster, report)
 
-    loop.run_until_complete(main())
+    loop.run_until_complete(start_and_use_server())
     loop.close()
     return lines, environment.digest()
 
 
+def main():
+    """Run with the seed on the command line, or with seed 1."""
+    seed = int(sys.argv[1]) if len(sys.argv) > 1 else 1
+    lines, digest = run(seed)
+    for line in lines:
+        print(line)
+    print(f"digest {digest}")
+
+
 if __name__ == "__main__":
-    lines, digest = run(int(sys.argv[1]) if len(sys.argv) > 1 else 1)
-    print(*lines, f"digest {digest}", sep="\n")
+    main()

@@ -4,11 +4,20 @@ import asyncio
 
 
 class ServerError(Exception):
-    """What the server answered instead."""
+    """An error reply of the server."""
+
+
+def encode_request(words):
+    r"""Encode a command as an array of bulk strings: ("GET", "k") becomes b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n"."""
+    request = b"*%d\r\n" % len(words)
+    for word in words:
+        content = word if isinstance(word, bytes) else str(word).encode()
+        request += b"$%d\r\n%s\r\n" % (len(content), content)
+    return request
 
 
 class RespClient:
-    """One connection; requests are pipelined and answered in order."""
+    """One connection. The server answers requests in the order in which they were sent."""
 
     def __init__(self, reader, writer):
         self.reader = reader
@@ -17,30 +26,31 @@ class RespClient:
     @classmethod
     async def connect(cls, host, port, timeout_s=5.0):
         """Connect, or raise OSError or TimeoutError."""
-        return cls(*await asyncio.wait_for(asyncio.open_connection(host, port), timeout_s))
+        reader, writer = await asyncio.wait_for(asyncio.open_connection(host, port), timeout_s)
+        return cls(reader, writer)
 
     async def call(self, *words, timeout_s=5.0):
-        """One request and its answer."""
+        """Send one command, and return its answer. An error reply is raised as `ServerError`."""
         [answer] = await self.pipeline([words], timeout_s)
         if isinstance(answer, ServerError):
             raise answer
         return answer
 
     async def pipeline(self, requests, timeout_s=5.0):
-        """All requests at once, then all answers; an error is an answer among them."""
+        """Send all commands at once, and then read all answers. An error reply is returned among them."""
         for words in requests:
-            parts = [word if isinstance(word, bytes) else str(word).encode() for word in words]
-            self.writer.write(b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(p), p) for p in parts))
+            self.writer.write(encode_request(words))
         async with asyncio.timeout(timeout_s):
             await self.writer.drain()
             return [await self.read() for _ in requests]
 
     async def read(self):
-        """The next answer, or message."""
+        """Read the next answer or published message. Its first byte says what kind it is."""
         line = await self.reader.readline()
         if not line.endswith(b"\r\n"):
             raise ConnectionResetError("the server went away")
-        kind, rest = line[:1], line[1:-2]
+        kind = line[:1]
+        rest = line[1:].removesuffix(b"\r\n")
         if kind == b"+":
             return rest.decode()
         if kind == b"-":
@@ -48,10 +58,17 @@ class RespClient:
         if kind == b":":
             return int(rest)
         if kind == b"$":
-            return None if rest == b"-1" else (await self.reader.readexactly(int(rest) + 2))[:-2]
+            return await self.read_bulk_string(length=int(rest))
+        # What remains is "*": an array of so many elements.
         return [await self.read() for _ in range(int(rest))]
 
+    async def read_bulk_string(self, length):
+        """Read the bytes that a line such as "$5" has announced. The length -1 stands for None."""
+        if length == -1:
+            return None
+        content = await self.reader.readexactly(length + len(b"\r\n"))
+        return content[:length]
+
     async def close(self):
-        """Hang up."""
         self.writer.close()
         await self.writer.wait_closed()

@@ -14,12 +14,15 @@ import sys
 import time
 
 IDLE_S = 300.0
+"""The server hangs up on a client that sends nothing for this long."""
 SWEEP_S = 0.05
+SWEEP_KEYS_MAX = 20
 BACKLOG_MAX = 100
+"""How many published messages may wait for one subscriber. It misses further ones."""
 
 
 class Database:
-    """Values with an optional deadline, and who listens to what."""
+    """Values with an optional deadline, and the subscribers of each channel."""
 
     def __init__(self):
         self.values = {}
@@ -29,55 +32,68 @@ class Database:
         self.saved = b"{}"
 
     def get(self, key):
-        """The value, or None when there is none or its time is over."""
+        """Return the value, or None if there is none or it has expired."""
         if self.deadlines.get(key, float("inf")) <= time.monotonic():
-            self.forget(key)
+            self.delete(key)
         return self.values.get(key)
 
-    def forget(self, key):
-        """Whether there was such a key."""
+    def delete(self, key):
+        """Delete a key, and return whether it existed."""
         self.deadlines.pop(key, None)
         return self.values.pop(key, None) is not None
 
     async def sweep(self):
-        """Forget what is over, now and then, as Redis does: of some keys, not of all."""
+        """Delete expired keys in the background. Like Redis, look at a random sample of them each time."""
         while True:
             await asyncio.sleep(SWEEP_S)
-            for key in random.sample(sorted(self.deadlines), min(20, len(self.deadlines))):
-                self.get(key)
+            expiring = sorted(self.deadlines)
+            sample_size = min(SWEEP_KEYS_MAX, len(expiring))
+            for key in random.sample(expiring, sample_size):
+                self.get(key)  # deletes the key if it has expired
 
 
 def simple(text):
+    """Encode a short reply without line breaks, such as OK."""
     return b"+%s\r\n" % text
 
 
 def failure(text):
+    """Encode an error reply."""
     return b"-ERR %s\r\n" % text.encode()
 
 
 def number(value):
+    """Encode an integer reply."""
     return b":%d\r\n" % value
 
 
 def bulk(value):
-    return b"$-1\r\n" if value is None else b"$%d\r\n%s\r\n" % (len(value), value)
+    """Encode any bytes, preceded by their length. None has the length -1."""
+    if value is None:
+        return b"$-1\r\n"
+    return b"$%d\r\n%s\r\n" % (len(value), value)
 
 
 def array(parts):
+    """Encode a list of replies that are encoded already."""
     return b"*%d\r\n" % len(parts) + b"".join(parts)
 
 
 async def read_request(reader):
-    """One request as a list of words; None at the end."""
+    """Read one request as a list of words. Return None once the client has hung up."""
     line = await reader.readline()
     if not line:
         return None
-    if not line.startswith(b"*"):
+    if not line.startswith(b"*"):  # an inline command, as typed into telnet
         return line.split()
+    # "*2" announces two words. Each has a line with its length, such as "$3", and a line with its bytes.
+    count = int(line[1:])
     words = []
-    for _ in range(int(line[1:])):
-        size = int((await reader.readline())[1:])
-        words.append((await reader.readexactly(size + 2))[:-2])
+    for _ in range(count):
+        length_line = await reader.readline()
+        length = int(length_line[1:])
+        content = await reader.readexactly(length + len(b"\r\n"))
+        words.append(content[:length])
     return words
 
 
@@ -92,13 +108,14 @@ class Session:
         self.subscribed = set()
 
     async def run(self):
+        """Serve the connection until it ends, and then cancel its subscriptions."""
         try:
             async with asyncio.TaskGroup() as group:
                 pushing = group.create_task(self.push())
                 await self.serve()
                 pushing.cancel()
         except* (OSError, ValueError, TimeoutError, asyncio.IncompleteReadError):
-            pass
+            pass  # the client went away, was idle for too long, or does not speak the protocol
         finally:
             for channel in self.subscribed:
                 self.database.channels[channel].discard(self)
@@ -107,23 +124,28 @@ class Session:
                 await self.writer.wait_closed()
 
     async def serve(self):
+        """Answer requests in order."""
         while True:
             async with asyncio.timeout(IDLE_S):
                 words = await read_request(self.reader)
             if words is None:
                 return
             if words:
-                self.writer.write(await self.answer(words[0].upper(), words[1:]))
+                reply = await self.answer(command=words[0].upper(), arguments=words[1:])
+                self.writer.write(reply)
                 await self.writer.drain()
 
     async def push(self):
+        """Send the messages that others publish to this session's channels."""
         while True:
-            self.writer.write(await self.messages.get())
+            message = await self.messages.get()
+            self.writer.write(message)
             await self.writer.drain()
 
-    async def answer(self, command, words):
+    async def answer(self, command, arguments):
+        """Run one command, and return the encoded reply."""
         database = self.database
-        match command, words:
+        match command, arguments:
             case b"PING", []:
                 return simple(b"PONG")
             case b"ECHO", [word]:
@@ -139,7 +161,8 @@ class Session:
                 database.deadlines[key] = time.monotonic() + int(milliseconds) / 1000
                 return simple(b"OK")
             case b"DEL", [*keys]:
-                return number(sum(database.forget(key) for key in keys))
+                deleted = sum(database.delete(key) for key in keys)
+                return number(deleted)
             case b"INCR", [key]:
                 return await self.increment(key)
             case b"SUBSCRIBE", [channel]:
@@ -147,39 +170,51 @@ class Session:
                 database.channels.setdefault(channel, set()).add(self)
                 return array([bulk(b"subscribe"), bulk(channel), number(len(self.subscribed))])
             case b"PUBLISH", [channel, message]:
-                return number(self.publish(channel, array([bulk(b"message"), bulk(channel), bulk(message)])))
+                receivers = self.publish(channel, message)
+                return number(receivers)
             case b"SAVE", []:
-                values = {key.decode(): value.decode() for key, value in database.values.items()}
-                loop = asyncio.get_running_loop()
-                database.saved = await loop.run_in_executor(None, lambda: json.dumps(values).encode())
+                await self.save()
                 return simple(b"OK")
             case _:
                 return failure(f"unknown command {command.decode(errors='replace')!r}")
 
     async def increment(self, key):
         async with self.database.lock:
-            value = self.database.get(key) or b"0"
-            await asyncio.sleep(0)  # as if the value came from somewhere
+            old = self.database.get(key) or b"0"
+            await asyncio.sleep(0)  # lets other sessions run, as a read from a disk would
             try:
-                self.database.values[key] = b"%d" % (int(value) + 1)
+                new = int(old) + 1
             except ValueError:
                 return failure("value is not an integer")
-            return number(int(value) + 1)
+            self.database.values[key] = b"%d" % new
+            return number(new)
 
     def publish(self, channel, message):
-        """How many took it; who does not keep up is left out."""
-        taken = 0
+        """Queue a message for the channel's subscribers, and return how many had room for it."""
+        encoded = array([bulk(b"message"), bulk(channel), bulk(message)])
+        receivers = 0
         for session in self.database.channels.get(channel, ()):
             with contextlib.suppress(asyncio.QueueFull):
-                session.messages.put_nowait(message)
-                taken += 1
-        return taken
+                session.messages.put_nowait(encoded)
+                receivers += 1
+        return receivers
+
+    async def save(self):
+        """Take a snapshot. It is encoded on another thread, which shows that the simulation can run executors."""
+        values = {key.decode(): value.decode() for key, value in self.database.values.items()}
+        loop = asyncio.get_running_loop()
+        snapshot = await loop.run_in_executor(None, json.dumps, values)
+        self.database.saved = snapshot.encode()
 
 
 async def main(host, port):
     """Serve until cancelled."""
     database = Database()
-    server = await asyncio.start_server(lambda *ends: Session(database, *ends).run(), host, port)
+
+    def serve_connection(reader, writer):
+        return Session(database, reader, writer).run()  # asyncio runs this coroutine as a task
+
+    server = await asyncio.start_server(serve_connection, host, port)
     async with server, asyncio.TaskGroup() as group:
         group.create_task(database.sweep())
         await server.serve_forever()

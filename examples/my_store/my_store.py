@@ -15,84 +15,120 @@ import json
 from splitbrain.harness.products import System
 
 LEADER = "n1"
+REQUEST_TIMEOUT_S = 0.5
+
+
+def encode(message):
+    """Encode a request or an answer as one line."""
+    return json.dumps(message).encode() + b"\n"
+
+
+async def ask(address, request):
+    """Send one request on a connection of its own. Return the answer, or None if none comes in time."""
+    host, port = address
+    try:
+        async with asyncio.timeout(REQUEST_TIMEOUT_S):
+            reader, writer = await asyncio.open_connection(host, port)
+            writer.write(encode(request))
+            line = await reader.readline()
+            writer.close()
+    except (OSError, TimeoutError):
+        return None
+    if not line:  # the server hung up
+        return None
+    return json.loads(line)
 
 
 class Node:
+    """One server. It keeps its values in memory only."""
+
     def __init__(self, name, addresses):
-        self.name, self.addresses, self.data = name, addresses, {}
+        self.name = name
+        self.addresses = addresses
+        self.values = {}
 
     async def run(self):
-        server = await asyncio.start_server(self.serve, *self.addresses[self.name])
+        host, port = self.addresses[self.name]
+        server = await asyncio.start_server(self.serve, host, port)
         async with server:
             await server.serve_forever()
 
     async def serve(self, reader, writer):
+        """Answer the requests of one connection."""
         while line := await reader.readline():
-            writer.write(json.dumps(await self.answer(json.loads(line))).encode() + b"\n")
+            answer = await self.answer(json.loads(line))
+            writer.write(encode(answer))
         writer.close()
 
     async def answer(self, request):
+        key = request["key"]
         if request["f"] == "read":
-            return {"value": self.data.get(request["key"]), "node": self.name}
-        if request["f"] == "write" and self.name == LEADER:
-            self.data[request["key"]] = request["value"]
-            others = [name for name in self.addresses if name != self.name]
-            copies = [asyncio.create_task(ask(self.addresses[name], {**request, "f": "copy"})) for name in others]
-            for copied in asyncio.as_completed(copies):
-                if await copied is not None:
-                    return {"value": request["value"], "node": self.name}
-            return {"error": "not-replicated"}
-        if request["f"] == "copy":
-            self.data[request["key"]] = request["value"]
+            return {"value": self.values.get(key), "node": self.name}
+        if request["f"] == "copy":  # from the leader
+            self.values[key] = request["value"]
             return {}
-        return {"error": "not-leader"}
+        if self.name != LEADER:
+            return {"error": "not-leader"}
+        return await self.write(key, request["value"])
 
-
-async def ask(address, request, timeout_s=0.5):
-    """One request on a connection of its own; None when there is no answer in time."""
-    try:
-        async with asyncio.timeout(timeout_s):
-            reader, writer = await asyncio.open_connection(*address)
-            writer.write(json.dumps(request).encode() + b"\n")
-            line = await reader.readline()
-            writer.close()
-            return json.loads(line) if line else None
-    except (OSError, TimeoutError):
-        return None
+    async def write(self, key, value):
+        """Store a value, send it to all followers, and acknowledge it as soon as one of them has it."""
+        self.values[key] = value
+        copy = {"f": "copy", "key": key, "value": value}
+        copying = []
+        for name, address in self.addresses.items():
+            if name != self.name:
+                copying.append(asyncio.create_task(ask(address, copy)))
+        for next_answer in asyncio.as_completed(copying):
+            if await next_answer is not None:
+                return {"value": value, "node": self.name}
+        return {"error": "not-replicated"}
 
 
 class Client:
+    """Carries out the operations of one process, and says of each whether it happened."""
+
     def __init__(self, cluster, home, honest):
-        self.cluster, self.home, self.honest = cluster, home, honest
+        self.cluster = cluster
+        self.reads_from = LEADER if honest else home
 
     async def invoke(self, op):
-        node = self.home if op.f == "read" and not self.honest else LEADER
-        answer = await ask(self.cluster.address(node), {"f": op.f, "key": op.key, "value": op.value})
-        if answer is None or "error" in answer:
-            return op.fail("unread") if op.f == "read" else op.info("no answer")
-        return op.ok(answer["value"], node=answer["node"])
+        node = self.reads_from if op.f == "read" else LEADER
+        request = {"f": op.f, "key": op.key, "value": op.value}
+        answer = await ask(self.cluster.address(node), request)
+        if answer is not None and "error" not in answer:
+            return op.ok(answer["value"], node=answer["node"])
+        if op.f == "read":
+            return op.fail("unread")  # a read changes nothing, so it may always fail
+        # Even after "not-replicated", the leader has the value: the write is indeterminate.
+        return op.info("no answer")
 
     async def close(self):
-        pass
+        """Do nothing: no connection outlives its request."""
 
 
 class MyStore(System):
-    """What splitbrain needs to know of it: how to start a node, how to talk to it, when it is ready."""
+    """What splitbrain needs to know of the store: how to start a node, how to talk to it, when it is ready."""
 
-    name, port, options, operations = "my-store", 7000, (), frozenset({"read", "write"})
+    name = "my-store"
+    ports = {"client": 7000}
+    operations = frozenset({"read", "write"})
 
     def __init__(self, honest=False):
         self.honest = honest
 
     def program(self, machine, addresses, options):
+        """Return the coroutine that the simulation runs on a machine, at every start."""
         return Node(machine.name, addresses).run()
 
     def client(self, cluster, home, options, seed):
-        return Client(cluster, home, self.honest)
+        return Client(cluster, home, honest=self.honest)
 
     async def wait_ready(self, cluster, options, timeout_s):
+        """Return once every node answers a read."""
+        any_read = {"f": "read", "key": ""}
         for node in cluster.nodes:
-            while await ask(cluster.address(node), {"f": "read", "key": ""}) is None:
+            while await ask(cluster.address(node), any_read) is None:  # noqa: ASYNC110 (polls the server)
                 await asyncio.sleep(0.05)
 
     async def leader(self, cluster):

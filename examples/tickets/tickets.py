@@ -28,68 +28,81 @@ COUNTER = "tickets"
 
 @dataclass(frozen=True)
 class Draws:
-    """Generator: draw the ticket after the newest one that anybody saw.
+    """A generator that draws the ticket after the newest one that anybody saw.
 
     Attributes:
-        seen: the counter as it was seen last; None before the first ticket.
+        seen: The counter as it was seen last; None before the first ticket.
     """
 
     seen: int | None = None
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
-        """A draw by the first thread that is free; a stale number does no harm, it is just refused."""
+        """Let a free thread draw. A stale number does no harm: the store refuses it."""
         thread = ctx.free_thread()
         if thread is None:
             return PENDING, self
         ticket = 0 if self.seen is None else self.seen + 1
-        return Op(process=ctx.process(thread), time=ctx.time_ns, f="cas", key=COUNTER, value=[self.seen, ticket]), self
+        draw = Op(process=ctx.process(thread), time=ctx.time_ns, f="cas", key=COUNTER, value=[self.seen, ticket])
+        return draw, self
 
     def update(self, ctx: Context, event: Op) -> Generator:
         """Learn from draws, and from refusals that tell what the counter was instead."""
         if event.f == "cas" and event.type == "ok":
-            return Draws(event.value[1])
+            _expected, ticket = event.value
+            return Draws(seen=ticket)
         if event.f == "cas" and event.type == "fail" and event.error == "mismatch":
-            return Draws(event.value[2])
+            _expected, _ticket, actual = event.value
+            return Draws(seen=actual)
         return self
 
 
 @dataclass(frozen=True)
+class Buyer:
+    """A process that got a ticket, and the index of the invocation with which it drew."""
+
+    process: int | str
+    invocation: int
+
+
+@dataclass(frozen=True)
 class NoTicketTwice:
-    """Checker: every number is acknowledged at most once."""
+    """A checker: every number is acknowledged at most once."""
 
     info = CheckerInfo("no-ticket-twice")
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        """One pass over the history; every further draw of a number is an anomaly."""
-        owners: dict[int, tuple[int, int | str]] = {}  # ticket → invocation and process of its first draw
-        running: dict[int | str, int] = {}  # process → its invocation
+        """Go through the history once. Every further draw of a number is an anomaly."""
+        owners: dict[int, Buyer] = {}  # by ticket: who got it first
+        invocations: dict[int | str, int] = {}  # by process: the index of its latest invocation
         anomalies = []
         for op in history.events:
             if op.type == "invoke":
-                running[op.process] = op.index
+                invocations[op.process] = op.index
             elif op.type == "ok" and op.f == "cas":
-                draw = (running[op.process], op.process)
-                owner = owners.setdefault(op.value[1], draw)
-                if owner != draw:
-                    anomalies.append(given_twice(op.value[1], owner, draw))
+                _expected, ticket = op.value
+                buyer = Buyer(process=op.process, invocation=invocations[op.process])
+                if ticket in owners:
+                    anomalies.append(describe_duplicate(ticket, owner=owners[ticket], other=buyer))
+                else:
+                    owners[ticket] = buyer
         return Verdict(
-            self.info.name,
-            "invalid" if anomalies else "valid",
-            f"{len(owners)} tickets were drawn, {len(anomalies)} of them again.",
-            tuple(anomalies[:100]),
-            {"tickets": len(owners), "anomalies": len(anomalies)},
+            checker=self.info.name,
+            answer="invalid" if anomalies else "valid",
+            summary=f"{len(owners)} tickets were drawn, {len(anomalies)} of them again.",
+            anomalies=tuple(anomalies[:100]),  # nobody reads more, and the counts have the total
+            counts={"tickets": len(owners), "anomalies": len(anomalies)},
         )
 
 
-def given_twice(ticket: int, owner: tuple[int, int | str], other: tuple[int, int | str]) -> Anomaly:
-    """The two draws, and what they mean."""
+def describe_duplicate(ticket: int, owner: Buyer, other: Buyer) -> Anomaly:
+    """Name the two draws that got the same ticket. The one that was acknowledged later is the culprit."""
     return Anomaly(
         name="ticket-given-twice",
         guarantee="no-ticket-twice",
-        sentence=f"Processes {owner[1]} and {other[1]} both got ticket {ticket}.",
+        sentence=f"Processes {owner.process} and {other.process} both got ticket {ticket}.",
         key=COUNTER,
-        ops=(min(owner[0], other[0]), max(owner[0], other[0])),
-        culprit=other[0],
+        ops=tuple(sorted([owner.invocation, other.invocation])),
+        culprit=other.invocation,
     )
 
 
@@ -103,19 +116,24 @@ class TicketsWorkload:
     options: tuple[Option, ...] = ()
 
     def header(self, plan: Plan) -> Header:
-        """A register that can be compared and set; `splitbrain check --model cas-register` judges the same history."""
-        return Header(splitbrain=1, model="cas-register", fail_cas="returned", workload=self.name, plan=plan.digest())
+        """Describe the history, so that `splitbrain check` can also judge it as a register with compare-and-set."""
+        return Header(
+            splitbrain=1,  # the version of the history format
+            model="cas-register",
+            fail_cas="returned",  # a failed compare-and-set shows that the register had another value
+            workload=self.name,
+            plan=plan.digest(),
+        )
 
     def generator(self, plan: Plan) -> Generator:
         """Draw until the time is up."""
         return Draws()
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Everybody looks at the counter once more."""
+        """Let every client read the counter once more."""
         return each_thread(Op(f="read", key=COUNTER))
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
-        """One checker, ours."""
         return (NoTicketTwice(),)
 
 
