@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from splitbrain.checkers.certificates import recheck
+from splitbrain.checkers import recheck
 from splitbrain.harness.base import registry
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Verdict
