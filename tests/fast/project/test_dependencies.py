@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import re
+import sys
 import tomllib
 from pathlib import Path
 
@@ -17,6 +18,8 @@ TO_RUN = {Requirement(text).name for text in PROJECT["project"]["dependencies"]}
 DRIVERS = {Requirement(text).name for text in PROJECT["project"]["optional-dependencies"]["products"]}
 TO_DEVELOP = {Requirement(text).name for text in PROJECT["project"]["optional-dependencies"]["dev"]} - DRIVERS
 TO_BUILD = {Requirement(text).name for text in PROJECT["build-system"]["requires"]}
+IMPORTED_IF_THERE = {"clingo", "distributed", "pytest"}
+"""Two extras, and the program that loads our plug-in."""
 PACKAGES = ("harness", "system_under_test", "checkers", "workloads", "reports")
 
 
@@ -52,5 +55,10 @@ def imported() -> set[str]:
     return modules
 
 
-def test_every_dependency_to_run_is_used() -> None:
-    assert imported() >= TO_RUN, f"declared, and imported nowhere: {sorted(TO_RUN - imported())}"
+def test_every_dependency_to_run_is_used_and_everything_that_is_used_is_declared() -> None:
+    used = imported() - sys.stdlib_module_names - {"splitbrain"}
+    assert used >= TO_RUN, f"declared, and imported nowhere: {sorted(TO_RUN - used)}"
+
+    drivers = {name.removesuffix("-py").replace("-", "_") for name in DRIVERS}
+    undeclared = used - TO_RUN - drivers - IMPORTED_IF_THERE
+    assert not undeclared, f"imported, and declared nowhere: {sorted(undeclared)}"

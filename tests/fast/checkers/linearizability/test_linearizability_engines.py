@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator
 from typing import Any
 
 import pytest
@@ -10,9 +9,9 @@ import pytest
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.by_register import decide_register, smallest_witness
 from splitbrain.checkers.linearizability.depth_first import Dead, depth_first
-from splitbrain.checkers.linearizability.frontier import Window, frontier, states_reached, whole
+from splitbrain.checkers.linearizability.frontier import Window, frontier
 from splitbrain.checkers.linearizability.refutation import Refutation
-from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, NOT, READ, Register, after, columns_of
+from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, NOT, READ, Register, after
 from splitbrain.checkers.linearizability.search import search
 from splitbrain.checkers.linearizability.stale import first_stale, possible_states
 from splitbrain.checkers.linearizability.steps import Undecided
@@ -22,37 +21,10 @@ from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.randomness.streams import Random
-from tests.support.oracle.linearizability import linearizable
 from tests.support.oracle.registers import Shape, interleaved, random_events, random_shape
+from tests.support.register_cases import cases, registers, run_to_end
 
-KEYS = 60
-SEEDS = range(5_000, 5_025)
 REFUSALS = ("drop", "returned", "mismatch")
-Case = tuple[Register, bool]
-
-
-def registers(history, model):
-    columns = columns_of(history, model)
-    return (columns.register(columns.rows(number)) for number in range(columns.places))
-
-
-def cases(refusals: Any) -> Iterator[Case]:
-    """Registers, and whether brute force finds an order."""
-    header = Header(splitbrain=1, model="cas-register", fail_cas=refusals)
-    for seed in SEEDS:
-        random = Random(seed)
-        parts = [random_events(random, random_shape(random, True, refusals), None) for _ in range(KEYS)]
-        history = History(header, interleaved(random, parts))
-        for register in registers(history, "cas-register"):
-            yield register, linearizable(parts[register.key], None, refusals)
-
-
-def run_to_end(turns: Generator[None, None, Any]) -> Any:
-    while True:
-        try:
-            next(turns)
-        except StopIteration as stop:
-            return stop.value
 
 
 def is_legal(register: Register, order: list[int]) -> bool:
@@ -180,33 +152,6 @@ def test_all_together_agree_with_brute_force() -> None:
         for register, expected in cases("mismatch")
         for answer in decide_register(register, lambda: False)
     )
-
-
-def test_no_state_that_is_possible_is_left_out() -> None:
-    """A read after the last event is linearizable exactly if it returns a state that was reached."""
-    for register, expected in cases("drop"):
-        if not expected:
-            continue
-        end = max([*register.invoke, *(r for r in register.response if r != NEVER)], default=0) + 1
-        reached = set(states_reached(register.steps, whole(register.steps)))
-        readable = {value for value in range(len(register.values)) if has_order_with_read(register, value, end)}
-        assert reached == readable
-        assert readable <= set(possible_states(register, end))
-
-
-def has_order_with_read(register: Register, value: int, end: int) -> bool:
-    read = Register(
-        register.key,
-        register.initial,
-        [*register.kind, READ],
-        [*register.expected, value],
-        [*register.produced, NO_VALUE],
-        [*register.invoke, end],
-        [*register.response, end + 1],
-        register.values,
-        register.aborted,
-    )
-    return isinstance(run_to_end(depth_first(read.steps)), list)
 
 
 def still_broken(refutation: Refutation, steps: tuple[int, ...]) -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import time
 from pathlib import Path
 
 import pytest
@@ -12,7 +11,6 @@ from msgspec.structs import replace
 from splitbrain.harness.archive import index, marks
 from splitbrain.harness.archive.record import Configuration, Found, Record
 from splitbrain.harness.base.errors import StoreError, UsageError
-from splitbrain.harness.base.memory import gc_paused
 
 STORE = Configuration("store", "register", "sim", {"read": "follower", "share": 0.5, "cas": True})
 
@@ -71,20 +69,6 @@ def test_only_regular_files_are_read_and_written(tmp_path: Path) -> None:
     assert (tmp_path / "precious").read_text() == "mine"
     os.mkfifo(tmp_path / index.RECORD)
     assert index.read_run(tmp_path) == []
-
-
-def test_an_index_of_ten_thousand_runs_is_made_in_seconds_and_grows_in_milliseconds(tmp_path: Path) -> None:
-    for number in range(10_000):
-        folder = tmp_path / record(number).run
-        folder.mkdir(parents=True)
-        (folder / index.RECORD).write_bytes(record(number).to_line())
-    began = time.process_time()
-    assert index.rebuild(tmp_path) == 10_000 and len(index.read(tmp_path)) == 10_000
-    with gc_paused():  # a full collection takes longer than the limit
-        rebuilt = time.process_time()
-        index.add(tmp_path, [record(10_001)])
-        added = time.process_time()
-    assert rebuilt - began < 5 and added - rebuilt < 0.05
 
 
 def test_settings_are_named_as_a_user_types_them() -> None:

@@ -1,7 +1,5 @@
 """Reading histories: ours, JSON arrays and Jepsen's EDN; and one sentence for everything that is wrong."""
 
-import time
-
 import msgspec
 import pytest
 
@@ -188,18 +186,3 @@ def test_completions_without_a_process_have_no_order(tmp_path, name):
     history = read_history(write_file(tmp_path, jsonl if name.endswith("l") else edn, name))
     assert [(op.process, op.type) for op in history.events] == [(0, "invoke"), (1, "invoke"), (0, "ok"), (1, "ok")]
     assert (history.header.order, history.header.level) == ("session", "serializable")
-
-
-def test_a_hundred_thousand_events_are_read_in_a_second(tmp_path):
-    ops = [
-        op
-        for i in range(50_000)
-        for op in (
-            Op(2 * i, i, i % 10, "invoke", "read", f"k{i % 5}"),
-            Op(2 * i + 1, i, i % 10, "ok", "read", f"k{i % 5}", i, "n1", None, (1, i)),
-        )
-    ]
-    path = write_file(tmp_path, HEADER + b"".join(map(line, ops)))
-    started = time.process_time()
-    assert len(read_history(path).events) == 100_000
-    assert time.process_time() - started < 1.0

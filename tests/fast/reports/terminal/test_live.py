@@ -6,7 +6,6 @@ import io
 import itertools
 import re
 import threading
-import time
 from typing import Any
 
 import msgspec
@@ -315,15 +314,3 @@ def test_a_pipe_that_closes_does_not_stop_the_run() -> None:
         panel.phase("main")
         feed(panel, clock, list(busy_history(300).events), clock.now_ns)
     assert panel.counts["ok"] > 200
-
-
-EVENT_US_MAX = 40  # about 1 µs on an idle core; the bound is for a machine that is busy with other tests
-
-
-def test_an_event_costs_next_to_nothing() -> None:
-    clock, events = FakeClock(), list(busy_history(20_000).events)
-    panel = LivePanel(PLAN, clock, quiet=True, console=console())
-    began_ns = time.thread_time_ns()
-    for op in events:
-        panel.event(op)
-    assert (time.thread_time_ns() - began_ns) / len(events) < EVENT_US_MAX * 1000

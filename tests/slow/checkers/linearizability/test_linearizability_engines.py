@@ -1,0 +1,36 @@
+"""The states that the engines keep, against brute force."""
+
+from __future__ import annotations
+
+from splitbrain.checkers.linearizability.depth_first import depth_first
+from splitbrain.checkers.linearizability.frontier import states_reached, whole
+from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, READ, Register
+from splitbrain.checkers.linearizability.stale import possible_states
+from tests.support.register_cases import cases, run_to_end
+
+
+def test_no_state_that_is_possible_is_left_out() -> None:
+    """A read after the last event is linearizable exactly if it returns a state that was reached."""
+    for register, expected in cases("drop"):
+        if not expected:
+            continue
+        end = max([*register.invoke, *(r for r in register.response if r != NEVER)], default=0) + 1
+        reached = set(states_reached(register.steps, whole(register.steps)))
+        readable = {value for value in range(len(register.values)) if has_order_with_read(register, value, end)}
+        assert reached == readable
+        assert readable <= set(possible_states(register, end))
+
+
+def has_order_with_read(register: Register, value: int, end: int) -> bool:
+    read = Register(
+        register.key,
+        register.initial,
+        [*register.kind, READ],
+        [*register.expected, value],
+        [*register.produced, NO_VALUE],
+        [*register.invoke, end],
+        [*register.response, end + 1],
+        register.values,
+        register.aborted,
+    )
+    return isinstance(run_to_end(depth_first(read.steps)), list)

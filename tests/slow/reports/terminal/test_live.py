@@ -1,0 +1,42 @@
+"""What the live panel costs for each event."""
+
+from __future__ import annotations
+
+import io
+import time
+from typing import Any
+
+from rich.console import Console
+
+from splitbrain.harness.plan import Plan
+from splitbrain.reports.terminal.live import LivePanel
+from tests.support.made_runs import SECOND, busy_history
+
+PLAN = Plan(seed=7, nemesis=("partition", "kill"))
+
+
+class FakeClock:
+    """The run's clock, which only the test moves."""
+
+    def __init__(self) -> None:
+        self.now_ns = 5 * SECOND
+
+    def __call__(self) -> int:
+        return self.now_ns
+
+
+def console(terminal: bool = False, width: int = 110) -> Console:
+    settings: dict[str, Any] = {"_environ": {"TERM": "xterm-256color"}} if terminal else {}
+    return Console(file=io.StringIO(), width=width, height=40, force_terminal=terminal, highlight=False, **settings)
+
+
+EVENT_US_MAX = 40  # about 1 µs on an idle core; the bound is for a machine that is busy with other tests
+
+
+def test_an_event_costs_next_to_nothing() -> None:
+    clock, events = FakeClock(), list(busy_history(20_000).events)
+    panel = LivePanel(PLAN, clock, quiet=True, console=console())
+    began_ns = time.thread_time_ns()
+    for op in events:
+        panel.event(op)
+    assert (time.thread_time_ns() - began_ns) / len(events) < EVENT_US_MAX * 1000

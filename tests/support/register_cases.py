@@ -1,0 +1,40 @@
+"""Small registers for the engines of the linearizability checker, with the answers of brute force."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator
+from typing import Any
+
+from splitbrain.checkers.linearizability.register import Register, columns_of
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.randomness.streams import Random
+from tests.support.oracle.linearizability import linearizable
+from tests.support.oracle.registers import interleaved, random_events, random_shape
+
+KEYS = 60
+SEEDS = range(5_000, 5_025)
+Case = tuple[Register, bool]
+
+
+def registers(history, model):
+    columns = columns_of(history, model)
+    return (columns.register(columns.rows(number)) for number in range(columns.places))
+
+
+def cases(refusals: Any) -> Iterator[Case]:
+    """Registers, and whether brute force finds an order."""
+    header = Header(splitbrain=1, model="cas-register", fail_cas=refusals)
+    for seed in SEEDS:
+        random = Random(seed)
+        parts = [random_events(random, random_shape(random, True, refusals), None) for _ in range(KEYS)]
+        history = History(header, interleaved(random, parts))
+        for register in registers(history, "cas-register"):
+            yield register, linearizable(parts[register.key], None, refusals)
+
+
+def run_to_end(turns: Generator[None, None, Any]) -> Any:
+    while True:
+        try:
+            next(turns)
+        except StopIteration as stop:
+            return stop.value
