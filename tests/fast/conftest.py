@@ -66,12 +66,16 @@ GUARD = Guard()
 sys.addaudithook(GUARD.audit)
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_setup(item: pytest.Item) -> Iterator[None]:
-    # Our marks say that a test needs something of the machine, or real time.
-    for mark in item.iter_markers():
+@pytest.fixture(autouse=True)
+def needs_nothing(request: pytest.FixtureRequest) -> None:
+    """Refuse the marks that ask for real time, or for something that a machine may lack."""
+    for mark in request.node.iter_markers():
         if mark.name not in HARMLESS_MARKS:
             pytest.fail(f"This test has the mark {mark.name}; move it to tests/slow or tests/system.")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_setup() -> Iterator[None]:
     return (yield from GUARD.watch())
 
 
