@@ -204,6 +204,7 @@ def _proofs(windows: Sequence[FaultWindow], measures: Sequence[dict[str, Any]] =
             measured.get("unavailable_s"),
             measured.get("dip"),
             window.sides,
+            program=window.program,
         )
         for window, measured in zip_longest(windows, measures, fillvalue=NOTHING)
         if isinstance(window, FaultWindow)

@@ -1,9 +1,11 @@
-"""Packs files into a tar, for build contexts, containers and remote machines."""
+"""Puts files where a node needs them: into a tar for build contexts, containers and machines, or into a folder."""
 
 import io
 import tarfile
 from collections.abc import Mapping
 from pathlib import Path
+
+from splitbrain.harness.environments.disk import checked_path
 
 
 def pack_files(files: Mapping[str, str | bytes | Path], prefix: str = "") -> bytes:
@@ -16,11 +18,31 @@ def pack_files(files: Mapping[str, str | bytes | Path], prefix: str = "") -> byt
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as tar:
         for name, content in sorted(files.items()):
+            data, mode = _read(content)
             member = tarfile.TarInfo(prefix + name)
-            if isinstance(content, Path):
-                member.mode = 0o755 if content.stat().st_mode & 0o100 else 0o644
-                content = content.read_bytes()
-            data = content.encode() if isinstance(content, str) else content
+            member.mode = mode
             member.size = len(data)
             tar.addfile(member, io.BytesIO(data))
     return buffer.getvalue()
+
+
+def write_files(files: Mapping[str, str | bytes | Path], folder: Path) -> None:
+    """Write files below a folder, with the permissions that `pack_files` gives them."""
+    for name, content in files.items():
+        data, mode = _read(content)
+        relative = Path(checked_path(name))
+        for parent in reversed(relative.parents[:-1]):
+            (folder / parent).mkdir(exist_ok=True)
+            (folder / parent).chmod(0o755)
+        path = folder / relative
+        path.unlink(missing_ok=True)  # a running executable cannot be overwritten
+        path.write_bytes(data)
+        path.chmod(mode)
+
+
+def _read(content: str | bytes | Path) -> tuple[bytes, int]:
+    """Return the bytes and the permissions of a file."""
+    if isinstance(content, Path):
+        is_executable = content.stat().st_mode & 0o100
+        return content.read_bytes(), 0o755 if is_executable else 0o644
+    return content.encode() if isinstance(content, str) else content, 0o644

@@ -1,40 +1,159 @@
-"""Runs on a node: starts the server under test, and stops, continues or ends all of its processes.
+"""Runs on a node: starts the programs under test, and stops, continues or ends all processes of each.
 
-    python3 server.py start COMMAND...    run it in the background, appending its output to the log
-    python3 server.py kill                SIGKILL
-    python3 server.py stop                SIGTERM, and SIGKILL to what has not ended five seconds later
-    python3 server.py pause | resume      SIGSTOP, SIGCONT
-    python3 server.py state               print running, paused or stopped
-    python3 server.py attend PID COMMAND...    run it in the foreground, and end it when the parent process PID ends
+    python3 server.py start NAME        run a program in the background, appending its output to its log
+    python3 server.py kill NAME         SIGKILL; without a name, to all programs and commands
+    python3 server.py stop NAME         SIGTERM, and SIGKILL to what has not ended five seconds later
+    python3 server.py pause NAME        SIGSTOP
+    python3 server.py resume NAME       SIGCONT
+    python3 server.py state NAME        print running, paused or stopped
+    python3 server.py exit NAME         print the exit status and the end of the log; nothing while it runs
+    python3 server.py note NAME LINE    append a line to the log
+    python3 server.py run SECONDS       run a command to its end, for at most that long
+    python3 server.py attend PID        run a command to its end, or until the parent process PID ends
+    python3 server.py missing           print the first executable that is not installed
+    python3 server.py own FOLDER USER   give a folder to a user
 
-A keeper process starts the server and stays the ancestor of all that the server starts: Linux gives it every
+`start`, `run` and `attend` read a `Command` as JSON from stdin, and `missing` the arguments of `find_missing`.
+
+A keeper process starts the program and stays the ancestor of all that the program starts: Linux gives it every
 descendant that loses its parent. So a database that puts each connection into a process, session or user of its own is
-signalled as a whole. When the server's first process ends, the keeper kills the others, as a container would.
+signalled as a whole. When the program's first process ends, the keeper kills the others, as a container would.
 
-Every command is idempotent, and returns once /proc shows the new state. The pid file also has the keeper's start time,
-so that a process that reuses the pid is never signalled.
+Every verb but `run`, `attend` and `note` is idempotent, and returns once /proc shows the new state. The pid file also
+has the keeper's start time, so that a process that reuses the pid is never signalled.
 """
 
 from __future__ import annotations
 
 import contextlib
 import ctypes
+import glob
+import json
 import os
+import pwd
+import re
+import shutil
 import signal
+import subprocess
 import sys
 import time  # noqa: TID251 - runs on a node, where there is no harness
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
-from typing import Literal
+from typing import Literal, NamedTuple
 
-PID_FILE = Path("/run/splitbrain/server.pid")
-LOG_FILE = Path("/var/log/splitbrain/server.log")
+RUN_FOLDER = Path("/run/splitbrain/programs")
+LOG_FOLDER = Path("/var/log/splitbrain")
 PROC = Path("/proc")
-PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER = 1, 36
-TRIES, PAUSE_S = 500, 0.01
+PR_SET_PDEATHSIG = 1
+PR_SET_CHILD_SUBREAPER = 36
+CLONE_NEWUSER = 0x10000000
+TRIES = 500
+PAUSE_S = 0.01
+TAIL_BYTES = 4096
+NOBODY = 65534
+CANNOT_START = 127
+"""The exit status for a command that cannot be started, as in a shell."""
+SYSTEM_PATH = ("/usr/local/sbin", "/usr/sbin", "/sbin")
+"""Where distributions keep servers. A user's PATH often lacks these folders."""
 SIGNALS = {"kill": signal.SIGKILL, "pause": signal.SIGSTOP, "resume": signal.SIGCONT}
-STOPPED, ENDED = "Tt", "ZXx"
+STOPPED = "Tt"
+ENDED = "ZXx"
 """State letters of /proc/PID/stat."""
+
+
+class Command(NamedTuple):
+    """What a keeper runs.
+
+    Attributes:
+        words: The command line.
+        environment: Variables to add to the keeper's own.
+        user: A name, "uid" or "uid:gid"; "" for the keeper's own user.
+        folder: The working directory.
+        search_path: Folders to search before PATH; they may be globs.
+    """
+
+    words: Sequence[str]
+    environment: dict[str, str]
+    user: str
+    folder: str
+    search_path: Sequence[str]
+
+    def to_json(self) -> bytes:
+        return json.dumps(self._asdict()).encode()
+
+
+# ── executables and users ────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def extend_path(path: str, search_path: Sequence[str]) -> str:
+    """Put the folders of `search_path` before a PATH. Of those that match one glob, the newest version comes first."""
+    folders = []
+    for pattern in search_path:
+        folders += sorted(glob.glob(pattern), key=_numbers_in, reverse=True)  # noqa: PTH207 (the pattern is absolute)
+    return os.pathsep.join([*folders, path, *SYSTEM_PATH])
+
+
+def _numbers_in(text: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", text)]
+
+
+def find_missing(executables: Sequence[str], search_path: Sequence[str]) -> str:
+    """Return the first name that is not on the path, or absolute glob that matches nothing; "" if there is none."""
+    path = extend_path(os.environ.get("PATH", os.defpath), search_path)
+    for name in executables:
+        found = glob.glob(name) if name.startswith("/") else shutil.which(name, path=path)  # noqa: PTH207 (absolute)
+        if not found:
+            return name
+    return ""
+
+
+def find_user(user: str) -> tuple[int, int]:
+    """Return uid and gid. Any user without rights does for an account that only the product's image has."""
+    name, _, group = user.partition(":")
+    if name.isdecimal():
+        return int(name), int(group if group.isdecimal() else name)
+    try:
+        account = pwd.getpwnam(name)
+    except KeyError:
+        return NOBODY, NOBODY
+    return account.pw_uid, account.pw_gid
+
+
+def has_other_users() -> bool:
+    """Whether this process can act as another user. The root of an ordinary user's namespace cannot."""
+    if os.geteuid() != 0:
+        return False
+    ranges = (PROC / "self/uid_map").read_text().splitlines()
+    return sum(int(line.split()[2]) for line in ranges) > 1
+
+
+def become(user: str) -> None:
+    """Change the user of this process, as far as it can be changed."""
+    if not user or os.geteuid() != 0:
+        return
+    uid, gid = find_user(user)
+    if has_other_users():
+        os.setgroups([])
+        os.setgid(gid)
+        os.setuid(uid)
+        return
+    # Root is the only user of this namespace, and servers such as PostgreSQL refuse to run as root. In a nested
+    # namespace, the same user has another number and no rights.
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWUSER) != 0:
+        raise OSError(ctypes.get_errno(), "unshare failed")
+    (PROC / "self/setgroups").write_text("deny")
+    (PROC / "self/uid_map").write_text(f"{uid} 0 1")
+    (PROC / "self/gid_map").write_text(f"{gid} 0 1")
+
+
+def give_folder(folder: str, user: str) -> None:
+    """Make a folder belong to the user that `become` changes to."""
+    if user and has_other_users():
+        os.chown(folder, *find_user(user))
+
+
+# ── processes ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def stat(pid: int | str) -> list[str]:
@@ -92,101 +211,191 @@ def strike(keeper: int, number: signal.Signals) -> None:
     raise TimeoutError(f"{number.name} did not work on the server's processes {' '.join(map(str, left))}")
 
 
-def keep(command: list[str], started: Callable[[], object]) -> None:
-    """Start the server, call `started`, and return when none of the server's processes is left.
+def act(keeper: int, action: str) -> None:
+    """Kill, stop, pause or resume all processes of a keeper."""
+    if action != "stop":
+        strike(keeper, SIGNALS[action])
+        return
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(keeper, signal.SIGTERM)
+    for _ in range(TRIES):
+        if state(keeper) == "stopped":
+            return
+        time.sleep(PAUSE_S)
+    strike(keeper, signal.SIGKILL)
 
-    Raises:
-        OSError: the server cannot be started.
-    """
+
+def keep(command: Command, started: Callable[[], object]) -> int:
+    """Start the command, call `started`, and return its exit status when none of its processes is left."""
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-    ignored = (signal.SIGPIPE, signal.SIGXFSZ)  # Python ignores these, and the server would inherit that
-    first = os.posix_spawnp(command[0], command, os.environ, setsid=True, setsigdef=ignored)
-    signal.signal(signal.SIGTERM, lambda *_: os.killpg(first, signal.SIGTERM))
+    environment = {**os.environ, **command.environment}
+    environment["PATH"] = extend_path(environment.get("PATH", os.defpath), command.search_path)
+    try:
+        first = subprocess.Popen(  # noqa: S603 - the system's own command line
+            command.words,
+            stdin=subprocess.DEVNULL,
+            stderr=subprocess.STDOUT,
+            env=environment,
+            cwd=command.folder,
+            start_new_session=True,
+            preexec_fn=partial(become, command.user),
+        )
+    except (OSError, subprocess.SubprocessError) as error:
+        os.write(1, f"{command.words[0]} cannot be started: {error}\n".encode())
+        return CANNOT_START
+    signal.signal(signal.SIGTERM, lambda *_: _terminate_group(first.pid))
     started()
+    code = 0
     while True:
         try:
-            ended, _ = os.wait()
+            ended, status = os.wait()
         except ChildProcessError:
-            return
-        if ended == first and (left := descendants(os.getpid())):
-            os.write(2, f"The server's first process ended, so the {len(left)} others are killed.\n".encode())
+            return code
+        if ended != first.pid:
+            continue
+        code = 128 + os.WTERMSIG(status) if os.WIFSIGNALED(status) else os.WEXITSTATUS(status)
+        first.returncode = code
+        if left := descendants(os.getpid()):
+            os.write(1, f"The server's first process ended, so the {len(left)} others are killed.\n".encode())
             with contextlib.suppress(TimeoutError):  # one that waits for a hung disk dies later
                 strike(os.getpid(), signal.SIGKILL)
 
 
-def keep_with(parent: int, command: list[str]) -> None:
-    """As `keep`, for a server that must not outlive the process that started its keeper."""
+def _terminate_group(leader: int) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(leader, signal.SIGTERM)
+
+
+def keep_with(parent: int, command: Command) -> int:
+    """As `keep`, for a command that must not outlive the process that started its keeper."""
     signal.signal(signal.SIGHUP, lambda *_: strike(os.getpid(), signal.SIGKILL))
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGHUP, 0, 0, 0)
-    if os.getppid() == parent:
-        keep(command, lambda: None)
+    if os.getppid() != parent:
+        return CANNOT_START
+    return keep(command, lambda: None)
 
 
-def start(command: list[str]) -> None:
-    """Start a keeper in the background; returns when the server runs.
+def keep_for(seconds: float, command: Command) -> int:
+    """As `keep`, for a command that is killed after a time, or by the verb `kill`."""
+    name = f"command-{os.getpid()}"
+    signal.signal(signal.SIGALRM, lambda *_: strike(os.getpid(), signal.SIGKILL))
+    signal.setitimer(signal.ITIMER_REAL, seconds)
+    try:
+        return keep(command, partial(write_pid_file, name))
+    finally:
+        (RUN_FOLDER / f"{name}.pid").unlink(missing_ok=True)
 
-    Raises:
-        OSError: The server did not start. Its log has the reason.
-    """
-    PID_FILE.unlink(missing_ok=True)
+
+def read_tail(log: Path) -> str:
+    """The end of a log; "" if it cannot be read."""
+    try:
+        with log.open("rb") as file:
+            file.seek(max(0, log.stat().st_size - TAIL_BYTES))
+            return file.read(TAIL_BYTES).decode(errors="replace")
+    except OSError:
+        return ""
+
+
+# ── programs in the background ───────────────────────────────────────────────────────────────────────────────────────
+
+
+def start(name: str, command: Command) -> None:
+    """Start a keeper in the background. Returns when the program runs, or has ended already."""
+    pid_file = RUN_FOLDER / f"{name}.pid"
+    exit_file = RUN_FOLDER / f"{name}.exit"
+    wait_for_keeper(name)
+    pid_file.unlink(missing_ok=True)
+    exit_file.unlink(missing_ok=True)
     keeper = os.fork()
     if keeper == 0:
-        os.setsid()
-        with Path(os.devnull).open("rb") as nothing, LOG_FILE.open("ab") as log:
-            for file, descriptor in ((nothing, 0), (log, 1), (log, 2)):
-                os.dup2(file.fileno(), descriptor)
         try:
-            keep(command, write_pid_file)
-        except OSError as error:
-            os.write(2, f"The server cannot be started: {error}\n".encode())
-        os._exit(0)
-    while not PID_FILE.exists():
-        if os.waitpid(keeper, os.WNOHANG)[0]:
-            raise ChildProcessError(f"the server did not start; see {LOG_FILE}")
+            os.setsid()
+            with Path(os.devnull).open("rb") as nothing, (LOG_FOLDER / f"{name}.log").open("ab") as log:
+                for file, descriptor in ((nothing, 0), (log, 1), (log, 2)):
+                    os.dup2(file.fileno(), descriptor)
+            exit_file.write_text(str(keep(command, partial(write_pid_file, name))))
+        finally:
+            os._exit(0)
+    while not pid_file.exists() and not os.waitpid(keeper, os.WNOHANG)[0]:
         time.sleep(PAUSE_S)
 
 
-def write_pid_file() -> None:
+def wait_for_keeper(name: str) -> None:
+    """A keeper ends a moment after the last process of its program, once it has recorded the exit status."""
+    for _ in range(TRIES):
+        if not read_pid_file(name):
+            return
+        time.sleep(PAUSE_S)
+
+
+def format_exit(name: str) -> str:
+    """The exit status of a program that has ended, and the end of its log on the following lines."""
+    wait_for_keeper(name)
+    exit_file = RUN_FOLDER / f"{name}.exit"
+    recorded = exit_file.read_text() if exit_file.exists() else ""
+    code = recorded or 128 + signal.SIGKILL  # the keeper itself was killed
+    return f"{code}\n{read_tail(LOG_FOLDER / f'{name}.log')}"
+
+
+def write_pid_file(name: str) -> None:
     """Atomically record the keeper's pid and start time."""
-    temporary = PID_FILE.with_suffix(".new")
+    temporary = RUN_FOLDER / f"{name}.new"
     temporary.write_text(f"{os.getpid()} {stat(os.getpid())[19]}\n")
-    temporary.replace(PID_FILE)
+    temporary.replace(RUN_FOLDER / f"{name}.pid")
 
 
-def read_pid_file() -> int:
-    """The pid of the running keeper; 0 if there is none."""
+def read_pid_file(name: str) -> int:
+    """The pid of a program's running keeper; 0 if there is none."""
     try:
-        number, started = PID_FILE.read_text().split()
+        number, started = (RUN_FOLDER / f"{name}.pid").read_text().split()
     except (OSError, ValueError):
         return 0
     fields = stat(number)
     return int(number) if fields and fields[0] not in ENDED and fields[19] == started else 0
 
 
-def main(verb: str, command: list[str]) -> None:
-    """Run one of the commands in the module docstring."""
-    if verb == "attend":
-        keep_with(int(command[0]), command[1:])
-        return
-    keeper = read_pid_file()
+def control(verb: str, name: str) -> None:
+    """Run a verb that takes only the name of a program."""
+    keeper = read_pid_file(name)
     now = state(keeper) if keeper else "stopped"
     if verb == "state":
         sys.stdout.write(f"{now}\n")
-    elif verb == "start" and now == "stopped":
-        start(command)
-    elif verb == "stop" and now != "stopped":
-        os.kill(keeper, signal.SIGTERM)
-        for _ in range(TRIES):
-            if state(keeper) == "stopped":
-                return
-            time.sleep(PAUSE_S)
-        strike(keeper, signal.SIGKILL)
-    elif verb in SIGNALS and now != "stopped":
-        strike(keeper, SIGNALS[verb])
+    elif verb == "start":
+        command = _read_command()
+        if now == "stopped":
+            start(name, command)
+    elif verb == "exit":
+        if now == "stopped":
+            sys.stdout.buffer.write(format_exit(name).encode())
+    elif now != "stopped":
+        act(keeper, verb)
+
+
+def _read_command() -> Command:
+    return Command(**json.load(sys.stdin.buffer))
+
+
+def main(verb: str, arguments: Sequence[str]) -> int:
+    """Run one of the commands in the module docstring, and return the exit status."""
+    if verb == "attend":
+        return keep_with(int(arguments[0]), _read_command())
+    if verb == "run":
+        return keep_for(float(arguments[0]), _read_command())
+    if verb == "missing":
+        sys.stdout.write(find_missing(**json.load(sys.stdin.buffer)))
+    elif verb == "own":
+        give_folder(*arguments)
+    elif verb == "note":
+        with (LOG_FOLDER / f"{arguments[0]}.log").open("a") as log:
+            log.write(f"{arguments[1]}\n")
+    else:
+        for name in arguments or [file.stem for file in RUN_FOLDER.glob("*.pid")]:
+            control(verb, name)
+    return 0
 
 
 if __name__ == "__main__":
     try:
-        main(sys.argv[1], sys.argv[2:])
+        sys.exit(main(sys.argv[1], sys.argv[2:]))
     except OSError as error:
         sys.exit(str(error))

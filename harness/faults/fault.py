@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, Protocol, TypeVar, runtime_checkable
 
 from splitbrain.harness.faults.targets import Scene
-from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.harness.interfaces.protocols import Cluster, RunsPrograms
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.randomness.streams import Random
@@ -90,6 +90,7 @@ class FaultContext:
         kind: The name under which the kind is registered.
         planned: The fault as listed in the plan, with exact cuts or offsets.
         target: The nodes to hit, in the terms of `targets.resolve`.
+        program: The only program of these nodes to hit; "" for all.
     """
 
     kind: str
@@ -98,13 +99,19 @@ class FaultContext:
     plan: Plan
     cluster: Cluster
     random: Random
+    program: str = ""
 
     def interface(self, protocol: type[Interface]) -> Interface:
         """The fault interface of the cluster that implements a protocol, such as `Net` or `ShapesLinks`.
 
         The plan was validated, so there is one.
         """
-        interfaces = (getattr(self.cluster, name) for name in INTERFACES)
+        cluster = self.cluster
+        processes = cluster.processes
+        if self.program:
+            assert isinstance(processes, RunsPrograms)
+            processes = processes.only(self.program)
+        interfaces = (cluster.net, processes, cluster.disks, cluster.clocks)
         return next(interface for interface in interfaces if isinstance(interface, protocol))
 
 
@@ -121,6 +128,7 @@ class FaultKind:
         slot: The setting that it changes: "cut", "shape", "clock", ... Faults with the same slot never hit the same
             node, and link faults with the same slot never overlap. "" if the fault conflicts with no other.
         target: A fixed target that overrides the plan's; "" for none.
+        hits_programs: Whether it can hit one program of a node, if the target names one.
     """
 
     summary: str
@@ -129,6 +137,7 @@ class FaultKind:
     holds: bool = False
     slot: str = ""
     target: str = ""
+    hits_programs: bool = False
 
     @property
     def needs_process(self) -> bool:

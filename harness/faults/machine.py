@@ -121,6 +121,10 @@ def _prove_lifted(text: str, limits: Limits, name: str) -> Evidence:
     return Evidence(f"{text}; {state}", proven=not limited)
 
 
-CPU: Final = FaultKind("limit nodes to a share of a core", {"processes", "limits"}, SlowCpu, slot="cpu")
-MEMORY: Final = FaultKind("leave nodes little memory", {"processes", "limits"}, LittleMemory, holds=True)
+CPU: Final = FaultKind(
+    "limit nodes to a share of a core", {"processes", "limits"}, SlowCpu, slot="cpu", hits_programs=True
+)
+MEMORY: Final = FaultKind(
+    "leave nodes little memory", {"processes", "limits"}, LittleMemory, holds=True, hits_programs=True
+)
 FREEZE: Final = FaultKind("stop everything on a node", {"processes", "freezes"}, Freeze, holds=True)

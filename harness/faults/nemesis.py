@@ -21,10 +21,10 @@ from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.interfaces.product_protocol import GoesOffline
-from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.harness.interfaces.protocols import Cluster, RunsPrograms
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import THERE, PlannedFault
+from splitbrain.harness.plan.script import THERE, PlannedFault, split_target
 from splitbrain.harness.randomness.streams import Streams
 
 Look = Callable[[], Awaitable[Situation]]
@@ -101,9 +101,13 @@ class FaultNemesis:
         """Create the runner of a fault. `node` is where its trigger fired, if it has one."""
         fault = self._faults[index]
         kind = find_fault(fault.kind)
-        target = kind.target or (node or "none" if fault.target == THERE else fault.target)
+        target, program = split_target(kind.target or fault.target)
+        if target == THERE:
+            target = node or "none"
+        if not kind.hits_programs or not isinstance(self._cluster.processes, RunsPrograms):
+            program = ""
         random = Streams(fault.draw).stream(f"faults/{fault.kind}")
-        context = FaultContext(fault.kind, fault, target, self._plan, self._cluster, random)
+        context = FaultContext(fault.kind, fault, target, self._plan, self._cluster, random, program)
         return FaultRunner(f"{fault.kind}-{index + 1}", kind, context)
 
     async def _inject(self, runner: FaultRunner, op: Op, others: Sequence[FaultRunner]) -> Op:

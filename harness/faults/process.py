@@ -12,6 +12,7 @@ from typing import Any, Final
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import (
     Evidence,
+    Fault,
     FaultContext,
     FaultKind,
     Nodes,
@@ -164,12 +165,16 @@ def _power(context: FaultContext) -> Silenced:
     return Silenced(processes, context.interface(Disks).power_off, processes.start, "stopped", "bytes lost")
 
 
-KILL: Final = FaultKind("kill servers, then start them", {"processes"}, _kill, holds=True)
-PAUSE: Final = FaultKind("pause servers (SIGSTOP), then let them continue", {"processes"}, _pause, holds=True)
-STOP: Final = FaultKind("ask servers to end (SIGTERM), then start them", {"processes", "stops"}, _stop, holds=True)
+def _process_fault(summary: str, make: Callable[[FaultContext], Fault], *capabilities: str) -> FaultKind:
+    return FaultKind(summary, {"processes", *capabilities}, make, holds=True, hits_programs=True)
+
+
+KILL: Final = _process_fault("kill servers, then start them", _kill)
+PAUSE: Final = _process_fault("pause servers (SIGSTOP), then let them continue", _pause)
+STOP: Final = _process_fault("ask servers to end (SIGTERM), then start them", _stop, "stops")
+RESTART: Final = _process_fault("kill servers and start them at once", Restart)
+ROLLING_RESTART: Final = _process_fault("restart servers one after another", RepeatedRestart)
+CRASH_LOOP: Final = _process_fault("restart servers again and again", RepeatedRestart)
 POWER: Final = FaultKind(
     "cut the power: data that was never fsynced is lost", {"processes", "disks"}, _power, holds=True
 )
-RESTART: Final = FaultKind("kill servers and start them at once", {"processes"}, Restart, holds=True)
-ROLLING_RESTART: Final = FaultKind("restart servers one after another", {"processes"}, RepeatedRestart, holds=True)
-CRASH_LOOP: Final = FaultKind("restart servers again and again", {"processes"}, RepeatedRestart, holds=True)

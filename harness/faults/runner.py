@@ -50,6 +50,8 @@ class FaultRunner:
             nodes = self._choose_targets(scene)
             kind = self.context.kind
             self.active = {"fault": self.name, "kind": kind, "nodes": list(nodes), "detail": " ".join(nodes)}
+            if program := self.context.program:
+                self.active["program"] = program
             evidence = await self.fault.inject(nodes)
         except NotNow as reason:
             self.active = None
@@ -59,6 +61,8 @@ class FaultRunner:
         assert self.active is not None
         if evidence.detail:
             self.active["detail"] = evidence.detail
+        if self.context.program:
+            self.active["detail"] = f"{self.context.program} on {self.active['detail']}"
         return _build_completion(op, self.active, evidence)
 
     async def lift(self, op: Op, scene: Scene) -> Op:
@@ -106,4 +110,5 @@ class FaultRunner:
 
 
 def _build_completion(op: Op, fault: Mapping[str, Any], evidence: Evidence) -> Op:
-    return op.ok(value={**fault, "proven": evidence.proven, "evidence": evidence.text, **evidence.figures})
+    text = f"{fault['program']}: {evidence.text}" if "program" in fault else evidence.text
+    return op.ok(value={**fault, "proven": evidence.proven, "evidence": text, **evidence.figures})

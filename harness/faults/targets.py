@@ -1,5 +1,7 @@
 """Which nodes a fault hits. Resolved when the fault fires, because "the leader" moves.
 
+A target may end in the name of a program, as "leader:sentinel" does. The fault then hits only that program.
+
 >>> from splitbrain.harness.randomness.streams import Streams
 >>> resolve("n2,n1", ("n1", "n2", "n3"), None, Streams(0).stream("faults"))
 ('n1', 'n2')
@@ -17,6 +19,7 @@ from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.history.circumstances import OLD_LEADER
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.interfaces.protocols import Cut
+from splitbrain.harness.plan.script import split_target
 from splitbrain.harness.randomness.streams import Random
 
 
@@ -48,6 +51,7 @@ NAMED: Final = ("none", "one", "minority", "minority-third", "majority", "leader
 
 def validate(target: str, nodes: Sequence[str]) -> None:
     """Raise PlanError unless the target is a known group, a role, or a list of these nodes."""
+    target, _ = split_target(target)
     if target in NAMED:
         return
     for name in target.split(","):

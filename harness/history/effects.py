@@ -8,7 +8,8 @@
 - If the environment counts how often servers ran into a fault (`harness.faults.encounters`), at least one fault of each
   kind must have reached them. It is fine if one cut link was never used, but not if none was used.
 
-Limits: operations that do not name the node that answered refute nothing.
+Limits: operations that do not name the node that answered refute nothing, and a fault of one program cannot be
+refuted.
 """
 
 from __future__ import annotations
@@ -57,6 +58,8 @@ def without_effect(faults: Iterable[FaultWindow]) -> Iterator[str]:
 def _find_refutation(history: History, fault: FaultWindow) -> str:
     """An operation that a node answered although the fault had silenced it, as a sentence; "" if there is none."""
     if fault.kind not in SILENCING or not fault.injected_proven or fault.certain_until is None:
+        return ""
+    if fault.program:  # another program of the node may have answered
         return ""
     operations = history.operations
     silent = [code for code, name in enumerate(operations.names) if name in fault.nodes]

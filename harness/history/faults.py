@@ -40,6 +40,7 @@ class FaultWindow:
         id: Such as "partition-3".
         kind: Such as "partition" or "kill".
         nodes: The nodes that it was aimed at.
+        program: The only program of these nodes that it was aimed at; "" for whole nodes.
         detail: A description for people, such as "n1 n2 | n3 n4 n5".
         roles, phase: The role of each node, and what the cluster was doing, when the fault was injected; empty if
             that is unknown (`harness.history.circumstances`).
@@ -72,6 +73,7 @@ class FaultWindow:
     certain_from: int = 0
     certain_until: int | None = None
     refutation: str = ""
+    program: str = ""
 
     @property
     def had_effect(self) -> bool:
@@ -147,6 +149,7 @@ def _complete_injection(
         id=_text(fields.get("fault")) or window.id,
         kind=_text(fields.get("kind")) or kind,
         nodes=_names(fields.get("nodes")),
+        program=_text(fields.get("program")),
         detail=_text(fields.get("detail")),
         roles=_names(fields.get("roles")),
         phase=_text(fields.get("phase")),

@@ -32,6 +32,7 @@ class FaultProof(msgspec.Struct, frozen=True, omit_defaults=True):
         unavailable_s: The longest time without a success that overlaps it.
         dip: The share by which successes per second dropped during the fault, compared with before.
         sides: The groups of nodes that a complete partition separates; empty for any other fault or shape.
+        program: The only program of its nodes that it hit; empty if it hit whole nodes.
     """
 
     fault: str
@@ -49,6 +50,7 @@ class FaultProof(msgspec.Struct, frozen=True, omit_defaults=True):
     unavailable_s: float | None = None
     dip: float | None = None
     sides: tuple[tuple[str, ...], ...] = ()
+    program: str = ""
 
 
 class FaultHits(msgspec.Struct, frozen=True):

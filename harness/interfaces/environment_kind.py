@@ -12,7 +12,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Any, Literal, Protocol
+from typing import TYPE_CHECKING, Any, Literal, Protocol, runtime_checkable
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError
@@ -53,6 +53,18 @@ class Environment(Protocol):
 
     def now_ns(self) -> int:
         """Monotonic nanoseconds on this environment's clock (virtual on `sim`)."""
+
+
+@runtime_checkable
+class Preflighted(Protocol):
+    """An environment that can check its prerequisites before a run."""
+
+    def preflight(self, system: System) -> None:
+        """Check quickly whether it can run the system here, without starting anything.
+
+        Raises:
+            InfrastructureError: what is missing and what to do about it.
+        """
 
 
 @dataclass(frozen=True)

@@ -1,6 +1,6 @@
 """The protocols through which environments, systems, clients and faults work together.
 
-Nothing here is subclassed: code asks for a capability (`Installable`, `Simulated`, `Net`, ...), never for a class.
+Nothing here is subclassed: code asks for a capability (`Simulated`, `Net`, ...), never for a class.
 
     Environment ──enters──▶ Cluster ──offers──▶ Net, Processes, Clocks, Disks      (fault interfaces; None where absent)
     System ──opens───▶ Client  ──answers─▶ Op                                  (one per process)
@@ -12,7 +12,7 @@ Each interface has a real and a simulated implementation; the same tests run on 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any, Final, Literal, Protocol, runtime_checkable
 
@@ -44,7 +44,8 @@ class Client(Protocol):
 # ── environments ────────────────────────────────────────────────────────────────────────────────────────────────────
 
 Cut = tuple[str, str]  # (source, destination): destination drops whatever source sends
-ProcessState = Literal["running", "paused", "stopped"]
+ProcessState = Literal["running", "paused", "stopped", "partly running"]
+"""A node is partly running if some of its programs run and others do not."""
 
 
 @runtime_checkable
@@ -63,7 +64,7 @@ class Net(Protocol):
 
 @runtime_checkable
 class Processes(Protocol):
-    """Fault interface: the server process of each node. All idempotent."""
+    """Fault interface: the programs of each node, with all their processes. All idempotent."""
 
     async def kill(self, node: str) -> None:
         """End it at once (SIGKILL); what it wrote, synced or not, stays in the machine's page cache."""
@@ -171,6 +172,14 @@ class StopsProcesses(Processes, Protocol):
 
     async def stop(self, node: str) -> None:
         """Send SIGTERM, then SIGKILL after a few seconds. Returns when the process is gone; idempotent."""
+
+
+@runtime_checkable
+class RunsPrograms(Processes, Protocol):
+    """On `processes`: nodes that run several named programs."""
+
+    def only(self, program: str) -> Processes:
+        """Return the same interface, with the same capabilities, for one program of each node."""
 
 
 @runtime_checkable
@@ -312,18 +321,6 @@ class ObservesNodes(Protocol):
 
 
 @runtime_checkable
-class Preflighted(Protocol):
-    """An environment that can check its prerequisites before a run."""
-
-    def preflight(self) -> None:
-        """Check the prerequisites quickly, without starting anything.
-
-        Raises:
-            InfrastructureError: what is missing and what to do about it.
-        """
-
-
-@runtime_checkable
 class EntersNamespace(Protocol):
     """An environment that needs more rights than the user has, and can get them in a namespace."""
 
@@ -458,31 +455,6 @@ class Simulated(Protocol):
     @property
     def port(self) -> int:
         """Where each simulated node listens."""
-
-
-@runtime_checkable
-class Installable(Protocol):
-    """A system that is installed by copying files to a machine, and started with a command."""
-
-    port: int
-
-    def files(self) -> Mapping[str, bytes | Path]:
-        """Files by name below /opt/splitbrain."""
-
-    def command(self, node: str, addresses: Mapping[str, tuple[str, int]], options: Mapping[str, Any]) -> Sequence[str]:
-        """As `Launchable.launch(node, addresses, options, data)`, with the data in /var/lib/splitbrain."""
-
-
-@runtime_checkable
-class Launchable(Protocol):
-    """A system whose server runs as a plain process of this machine."""
-
-    port: int
-
-    def launch(
-        self, node: str, addresses: Mapping[str, tuple[str, int]], options: Mapping[str, Any], data: Path
-    ) -> Sequence[str]:
-        """Return the command that serves in the foreground on `addresses[node]`, with `options` and files in `data`."""
 
 
 @runtime_checkable

@@ -26,7 +26,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from splitbrain.harness.base.calls import call
-from splitbrain.harness.base.errors import PlanError, SetupError
+from splitbrain.harness.base.errors import PlanError, SetupError, nearest
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.interfaces.product_protocol import (
     SERVER,
@@ -50,8 +50,8 @@ if TYPE_CHECKING:
 STATUS_S: Final = 1.0
 """How long a node may take to report its status."""
 POLL_S: Final = 0.1
-SILENT_SHARE: Final = 1 / 6
-"""After this share of the time that a new cluster may take, the user is told what is missing."""
+SILENT_S: Final = 15.0
+"""How long to wait for a new cluster before saying what is missing."""
 EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
 
 
@@ -174,6 +174,16 @@ class System:
         """Whether it says how real servers start."""
         return self._overrides("start")
 
+    def find_faulty_port(self, name: str = "") -> int:
+        """Return the port that the fault `port` cuts: the one of this name, else "peer" if there is one, else "client".
+
+        Raises:
+            PlanError: The system has no port of that name.
+        """
+        if name and name not in self.ports:
+            raise PlanError(f"{self.name} has no port {name!r}.{nearest(name, self.ports)}")
+        return self.ports[name or ("peer" if "peer" in self.ports else "client")]
+
     def at(self, version: str) -> Self:
         """Return a copy for another version: the newest known one with this prefix, or else exactly this one."""
         if not self.versions and not self.image:
@@ -207,8 +217,8 @@ class System:
                 await self.check_servers(cluster)
                 waited_s = loop.time() - began_s
                 if waited_s >= timeout_s:
-                    raise SetupError(f"{self.name} was not ready after {timeout_s:g} s: {missing}.")
-                if waited_s >= timeout_s * SILENT_SHARE and not has_warned and not members.formed:
+                    raise SetupError(f"{self.describe_delay(timeout_s)}: {missing}.")
+                if waited_s >= SILENT_S and not has_warned and not members.formed:
                     logging.getLogger("servers").warning("Not ready yet, waiting up to %g s: %s.", timeout_s, missing)
                     has_warned = True
                 await asyncio.sleep(POLL_S)
@@ -223,6 +233,10 @@ class System:
             except Exception as error:  # a product's code may raise anything
                 raise SetupError(f"{self.name} could not be prepared: {type(error).__name__}: {error}") from error
             members.formed = True
+
+    def describe_delay(self, timeout_s: float) -> str:
+        """The beginning of the message for a cluster that was not ready in time."""
+        return f"{self.name} was not ready after {timeout_s:g} s"
 
     async def needs_forming(self, cluster: Cluster) -> bool:
         """Whether `form` is to be called. Servers that somebody else has started may be a cluster already."""

@@ -49,6 +49,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         seed: decides every random choice; on `sim` it decides the run.
         nemesis: kinds of faults to inject; each happens at least once. Empty: a run without faults.
         target: which nodes faults aim at: one, minority, majority, leader, followers, all, none, random, or n1,n2.
+            With a suffix, as in leader:sentinel, process faults hit only that program of these nodes.
         partition: shape of partitions: halves, random-halves, isolate, blocks, majorities-ring, bridge, one-way; auto
             isolates the target, and draws random halves when the target is random.
         interval_s: mean pause between faults.

@@ -5,7 +5,7 @@
     at_s = 1.25                      # from the beginning of the main phase; or, instead:
     after = {event = "acknowledged", node = "leader", count = 2, delay_s = 0.05}
     duration_s = 0.3                 # from when it took effect; left out: until the final heal
-    target = "leader"                # resolved when it fires; or names: "n1,n2"
+    target = "leader"                # resolved when it fires; or names: "n1,n2"; or one program: "leader:sentinel"
 
     [[operations]]
     at_s = 0.5
@@ -42,6 +42,16 @@ EFFECTS: Final = (*DISK_EVENTS, SEND, SENT)
 """The disk and message events, at which a fault can take effect immediately."""
 THERE: Final = "there"
 """As a fault's target: the node at which its trigger happened."""
+
+
+def split_target(target: str) -> tuple[str, str]:
+    """Separate the nodes of a target from the program that it names; "" if it means whole nodes.
+
+    >>> split_target("leader:sentinel"), split_target("n1,n2")
+    (('leader', 'sentinel'), ('n1,n2', ''))
+    """
+    nodes, _, program = target.partition(":")
+    return nodes, program
 
 
 def _intern_defaults(struct: Any) -> None:

@@ -202,6 +202,7 @@ def _describe_versions(run: Run) -> Iterator[tuple[str, str]]:
     product = run.product()
     if product:
         yield "tested", " ".join(filter(None, (product.get("product"), product.get("version"))))
+    if "image" in product:
         yield "image", " ".join(filter(None, (product.get("image"), product.get("digest"))))
     if failures := run.client_failures():
         yield "clients", failures

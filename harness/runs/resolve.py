@@ -21,11 +21,12 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SplitbrainError, nearest
 from splitbrain.harness.faults.catalogue import system_faults, validate_faults, validate_names
-from splitbrain.harness.faults.schedule.checking import check_lists, check_targets
+from splitbrain.harness.faults.schedule.checking import check_lists, check_programs, check_targets
 from splitbrain.harness.interfaces.arguments import flag
 from splitbrain.harness.interfaces.environment_kind import (
     Environment,
     EnvironmentKind,
+    Preflighted,
     all_environments,
     environment_traits,
     find_environment,
@@ -36,7 +37,6 @@ from splitbrain.harness.interfaces.protocols import (
     Counted,
     EntersNamespace,
     Option,
-    Preflighted,
     Simulated,
     Tunable,
 )
@@ -378,6 +378,7 @@ def _check_fit(test: Test) -> None:
     if plan.checkers:
         suites.require_fit(suites.named(plan.checkers), workload.header(plan).model, workload.operations)
     test.system.check_plan(plan)
+    check_programs(plan, test.system)
     validate_names(plan)
     check_targets(plan, workload.operations)
 
@@ -403,7 +404,7 @@ def _check_environment(test: Test) -> None:
 def _preflight(test: Test) -> None:
     environment = test.build_environment()
     if isinstance(environment, Preflighted):
-        environment.preflight()
+        environment.preflight(test.system)
 
 
 def _suggest_options(test: Test) -> str:

@@ -66,16 +66,27 @@ def begin_text(fault: FaultProof, summary: str) -> str:
     if not fault.nodes:
         return f"The fault {inert(fault.kind, 24)} begins."
     is_single = len(fault.nodes) == 1
+    if fault.program:
+        return _begin_text_of_program(fault)
     if fault.kind in _BEGINS:
         return f"{_name_targets(fault)} {_BEGINS[fault.kind][not is_single]}."
     meaning = f": {inert(summary, 120)}" if summary else ""
     return f"The fault {inert(fault.kind, 24)} begins on {listed(fault.nodes)}{meaning}."
 
 
+def _begin_text_of_program(fault: FaultProof) -> str:
+    program = f"program {inert(fault.program, 24)} on"
+    if fault.kind in _BEGINS:
+        return f"The {program} {_name_targets(fault)} {_BEGINS[fault.kind][0]}."
+    return f"The fault {inert(fault.kind, 24)} begins for the {program} {listed(fault.nodes)}."
+
+
 def end_text(fault: FaultProof) -> str:
     """How a fault ends."""
     if fault.kind == "partition":
         return "The network is whole again."
+    if fault.program and fault.nodes and fault.kind in _ENDS:
+        return f"The program {inert(fault.program, 24)} on {listed(fault.nodes)} {_ENDS[fault.kind][0]}."
     if fault.nodes and fault.kind in _ENDS:
         return f"{listed(fault.nodes)} {_ENDS[fault.kind][len(fault.nodes) > 1]}."
     where = f" on {listed(fault.nodes)}" if fault.nodes else ""

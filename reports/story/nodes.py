@@ -31,9 +31,9 @@ MARKS: Final = {"dropped": "deleted", "standing": "candidate", "up": "started", 
 
 def condition_of(fault: FaultProof) -> str:
     """Return the condition of a fault's nodes: "cut off", "paused", "off", or else the fault's kind."""
-    if fault.kind in PAUSED:
+    if fault.kind in PAUSED and not fault.program:
         return "paused"
-    if fault.kind in OFF:
+    if fault.kind in OFF and not fault.program:
         return "off"
     return "cut off" if fault.kind == "partition" and sides_of(fault) else inert(fault.kind, 24)
 

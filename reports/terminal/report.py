@@ -253,8 +253,9 @@ class _Block:
                 )
         if self.run is not None and (product := self.run.product()):
             named = " ".join(filter(None, (product.get("product"), product.get("version"))))
-            image = f"{product.get('image')} ({product.get('digest', '')[-64:][:12]})"
-            yield from self._wrap_labelled("tested", inert(f"{named}, image {image}", 300), most=1)
+            if "image" in product:
+                named += f", image {product['image']} ({product.get('digest', '')[-64:][:12]})"
+            yield from self._wrap_labelled("tested", inert(named, 300), most=1)
         if self.run is not None and (failures := self.run.client_failures()):
             yield from self._wrap_labelled("clients", inert(failures, 600), "yellow", most=7)
         if self.result.reason:

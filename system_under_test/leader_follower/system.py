@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -26,11 +26,11 @@ STATUS_TIMEOUT_S = 0.25
 CHANGE_TIMEOUT_S = 5.0
 POLL_S = 0.05
 DATA_FOLDER = "/var/lib/splitbrain"
-CODE_FOLDER = "/opt/splitbrain"
 PORTS = {"client": 7000}
 HARNESS_FILES = (
     "__init__.py",
-    "clock.py",
+    "base/__init__.py",
+    "base/clock.py",
     "environments/__init__.py",
     "environments/disk.py",
     "randomness/__init__.py",
@@ -80,9 +80,9 @@ EVENTS = {
 
 
 class LeaderFollower(System):
-    """The built-in store, as a product with its own client.
+    """The built-in store, with its own client.
 
-    It also implements `Simulated`, `Launchable`, `Installable` and `ChangesMembers`.
+    It also implements `Simulated` and `ChangesMembers`.
     """
 
     name = "leader-follower"
@@ -92,6 +92,8 @@ class LeaderFollower(System):
     options = OPTIONS
     ports = PORTS
     data = DATA_FOLDER
+    executables = ("python3",)
+    search_path = (str(Path(sys.executable).parent),)  # on this machine, the Python of the harness is new enough
     nodes = 5
     patience = Patience(start_s=85, recover_s=10)
     promises = PROMISES
@@ -106,8 +108,13 @@ class LeaderFollower(System):
 
     def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Start:
         """A restart uses the same command: the node finds its data and its peers by itself."""
-        addresses = {each.name: (each.host, each.ports["client"]) for each in cluster.nodes}
-        return Start(self.command(node.name, addresses, options))
+        # With -S, Python sees only the standard library and our files, whatever else the machine has installed.
+        command = ["python3", "-S", "-m", "splitbrain.system_under_test.leader_follower"]
+        return Start(
+            command=[*command, *_build_arguments(node, cluster, options)],
+            files=self.files(),
+            working_directory=node.files,
+        )
 
     async def status(self, node: Node) -> Status:
         answer = await ask_once((node.host, node.ports["client"]), {"f": "status"}, STATUS_TIMEOUT_S)
@@ -135,6 +142,7 @@ class LeaderFollower(System):
             if loop.time() >= deadline:
                 raise SetupError(f"The leader-follower store was not ready after {timeout_s:g} s: {missing}.")
             await asyncio.sleep(POLL_S)
+        self.members_of(cluster).formed = True
 
     async def situation(self, cluster: Cluster) -> Situation:
         """Find the leader, the old leaders that still claim to lead, and the members that are catching up."""
@@ -191,24 +199,11 @@ class LeaderFollower(System):
             **{f"splitbrain/harness/{name}": harness_folder / name for name in HARNESS_FILES},
         }
 
-    def command(self, node: str, addresses: Mapping[str, tuple[str, int]], options: Mapping[str, Any]) -> Sequence[str]:
-        """Runs one node in the foreground, from any folder."""
-        code = ["env", f"PYTHONPATH={CODE_FOLDER}", "python3"]
-        return [*code, *_build_arguments(node, addresses, options, DATA_FOLDER)]
 
-    def launch(
-        self, node: str, addresses: Mapping[str, tuple[str, int]], options: Mapping[str, Any], data: Path
-    ) -> Sequence[str]:
-        """Runs one node in the foreground, with the interpreter and the code of this process."""
-        return [sys.executable, *_build_arguments(node, addresses, options, str(data))]
-
-
-def _build_arguments(
-    node: str, addresses: Mapping[str, tuple[str, int]], options: Mapping[str, Any], data: str
-) -> list[str]:
-    """Build the arguments with which Python runs one node."""
-    peers = ",".join(f"{name}={host}:{port}" for name, (host, port) in addresses.items())
-    arguments = ["-m", "splitbrain.system_under_test.leader_follower", "--node", node, "--peers", peers, "--data", data]
+def _build_arguments(node: Node, cluster: Members, options: Mapping[str, Any]) -> list[str]:
+    """Build the command-line arguments of one node."""
+    peers = ",".join(f"{peer.name}={peer.host}:{peer.ports['client']}" for peer in cluster.nodes)
+    arguments = ["--node", node.name, "--peers", peers, "--data", node.data]
     for option in OPTIONS:
         if option.name in options:
             value = options[option.name]

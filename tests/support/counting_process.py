@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 
+from splitbrain.harness.products import Start
 from tests.support.counting_system import CountingSystem
 
 NODES = ("n1", "n2", "n3")
@@ -25,6 +26,5 @@ socketserver.ThreadingTCPServer((host, int(port)), Tell).serve_forever()
 class Launched(CountingSystem):
     """The counting system, as a plain process."""
 
-    def launch(self, node, addresses, options, data):
-        host, port = addresses[node]
-        return [sys.executable, "-I", "-c", SERVER, node, host, str(port), str(data)]
+    def start(self, node, cluster, options):
+        return Start([sys.executable, "-I", "-c", SERVER, node.name, node.host, str(node.ports["client"]), node.data])

@@ -16,7 +16,7 @@ from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.network import SHOW_ADDRESSES
 from splitbrain.harness.environments.docker.node_image import CHAIN, CONNECT, HEARD_FOLDER, TELL_LINKS
 from splitbrain.harness.environments.ssh.connection import Completed
-from splitbrain.harness.environments.ssh.servers import SERVER
+from splitbrain.harness.environments.ssh.node import SERVER
 
 
 class MemoryNodes:
@@ -126,8 +126,11 @@ class MemoryRemote:
         elif tuple(words[: len(CONNECT)]) == CONNECT:
             return Completed(0, " ".join(self.nodes.connect(self.name, address) for address in words[-2::-2]), "")
         elif tuple(words[: len(SERVER)]) == SERVER:
-            verb, *command = words[len(SERVER) :]
+            verb = words[len(SERVER)]
+            command = json.loads(stdin)["words"] if verb == "start" else []
             return Completed(0, self.nodes.serve(self.name, verb, command), "")
+        elif words[:2] == ["ls", "-A"]:
+            pass
         elif words[:2] == ["test", "-e"]:
             heard = words[2].removeprefix(f"{HEARD_FOLDER}/") in self.nodes.heard[self.name]
             return Completed(0 if heard else 1, "", "")

@@ -1,4 +1,4 @@
-"""The `docker` environment. Each node has two containers: ours and the product's.
+"""The `docker` environment. Each node has a container of ours, and one for each program of the product.
 
 - `environment`, `availability`: the entry point, its options, and what this machine supports
 - `engine`, `threads`: the connection to the engine

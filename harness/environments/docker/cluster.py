@@ -14,49 +14,33 @@ from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.kept_log import LOG_BYTES_MAX
 from splitbrain.harness.environments.docker.node import DockerNode
+from splitbrain.harness.environments.supervised import SupervisedCluster
 from splitbrain.harness.interfaces.product_protocol import Image, Members
 from splitbrain.harness.interfaces.protocols import Clocks, Disks, Net, Processes
 
 
-class DockerCluster:
-    """Implements the protocols `Cluster`, `HasMembers` and `ReportsExits`.
+class DockerCluster(SupervisedCluster[DockerNode]):
+    """Containers, which this machine reaches directly at their own addresses.
 
     Attributes:
-        members: The nodes as the product sees them.
-        image: What the servers run.
-        faulty_port: The port that the fault `port` cuts.
+        image: What the programs run in.
     """
 
     def __init__(
         self,
         nodes: Mapping[str, DockerNode],
+        members: Members,
         image: Image,
         faults: tuple[Net, Processes, Clocks, Disks],
         read_logs: Callable[[str], IO[bytes]],
     ) -> None:
-        self.nodes = tuple(nodes)
-        self.members = Members(tuple(nodes.values()))
+        super().__init__(nodes, members, net=faults[0], faulty_port=0)
+        self.net, self.processes, self.clocks, self.disks = faults
         self.image = image
-        self.faulty_port = 0
-        self.net: Net | None = faults[0]
-        self.processes: Processes | None = faults[1]
-        self.clocks: Clocks | None = faults[2]
-        self.disks: Disks | None = faults[3]
-        self._nodes, self._read_logs = nodes, read_logs
-        for node in nodes.values():
-            node.members = self.members
-
-    def address(self, node: str) -> tuple[str, int]:
-        """The node container's own address, which this machine reaches directly."""
-        return self._nodes[node].host, self._nodes[node].ports["client"]
-
-    async def exited(self, node: str) -> str | None:
-        """Why a server ended by itself, with its last log lines; None while it runs."""
-        return await self._nodes[node].exited()
+        self._read_logs = read_logs
 
     def log_tail(self, node: str) -> str:
-        """See `harness.interfaces.product_protocol.TailsLogs`."""
-        return self._nodes[node].log_tail()
+        return self.by_name[node].log_tail()
 
     async def collect_logs(self, folder: Path) -> None:
         """Write each node's logs to `folder/<node>/`, or the reason for a failure to `missing.txt` there."""
@@ -67,7 +51,7 @@ class DockerCluster:
         try:
             with self._read_logs(node) as packed:
                 unpack_logs(packed, folder)
-            self._nodes[node].write_log(folder)
+            self.by_name[node].write_logs(folder)
         except (InfrastructureError, OSError, tarfile.TarError, docker.errors.DockerException) as error:
             (folder / MISSING_LOG).write_text(f"The logs of {node} could not be read: {error}\n", encoding="utf-8")
 

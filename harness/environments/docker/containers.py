@@ -2,7 +2,7 @@
 
     network    splitbrain-<run>               internal: only this machine reaches it
     container  splitbrain-<run>-n1            ours: owns the node's network, processes and volume; packet filter, SSH
-    container  splitbrain-<run>-n1-server     the product's: joins both namespaces and mounts the volume
+    container  splitbrain-<run>-n1-server     one for each of its programs: joins both namespaces, mounts the volume
     volume     splitbrain-<run>-n1
 
 Removal goes by label, so it also finds resources that were created just before a failure.
@@ -14,7 +14,7 @@ import tarfile
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Executor
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, Final
 
@@ -28,6 +28,7 @@ from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker import node_image
 from splitbrain.harness.environments.docker.engine import plain
 from splitbrain.harness.environments.docker.owner import this_process
+from splitbrain.harness.interfaces.product_protocol import Start
 
 RUN_LABEL: Final = "splitbrain.run"
 OWNER_LABEL: Final = "splitbrain.owner"
@@ -69,20 +70,19 @@ class Server:
         node: The container whose namespaces it joins.
         image: The product's image.
         mounts: By mount point, a volume name or a host folder.
-        command, environment, user, shared_memory_mib: As in `harness.products.Start`.
+        command: What it runs.
+        start: Has its environment, user, working directory and shared memory.
         limits: The engine's arguments for memory and CPU limits.
-        is_lasting: True for the server, False for a one-off command.
+        program: The name of the program that it runs; "" for a one-off command.
     """
 
     node: NodeContainer
     image: str
     mounts: Mapping[str, str]
     command: Sequence[str]
-    environment: Mapping[str, str] = field(default_factory=dict)
-    user: str = ""
-    shared_memory_mib: int = 64
-    limits: Mapping[str, Any] = field(default_factory=dict)
-    is_lasting: bool = False
+    start: Start
+    limits: Mapping[str, Any]
+    program: str
 
 
 def make_network(client: DockerClient, run_id: str) -> str:
@@ -164,15 +164,16 @@ def make_server(
     created = api.create_container(
         server.image,
         entrypoint=list(server.command),
-        name=f"splitbrain-{run_id}-{node.node}-server" if server.is_lasting else None,
+        name=f"splitbrain-{run_id}-{node.node}-{server.program}" if server.program else None,
         labels=run_labels(run_id),
-        environment=dict(server.environment),
-        user=server.user or "0",  # the image's own user could not write to the data folder
+        environment=dict(server.start.environment),
+        working_dir=server.start.working_directory or None,
+        user=server.start.user or "0",  # the image's own user could not write to the data folder
         host_config=api.create_host_config(
             network_mode=f"container:{node.container}",
             pid_mode=f"container:{node.container}",
-            binds=[f"{source}:{target}" for target, source in server.mounts.items()],
-            shm_size=server.shared_memory_mib * MEBIBYTE,
+            binds=[_format_mount(source, target) for target, source in server.mounts.items()],
+            shm_size=server.start.shared_memory_mib * MEBIBYTE,
             log_config=LogConfig(type="json-file", config=LOGS),
             **server.limits,
         ),
@@ -180,6 +181,12 @@ def make_server(
     if files:
         api.put_archive(created["Id"], "/", pack_files(files, f"{folder.strip('/')}/"))
     return str(created["Id"])
+
+
+def _format_mount(source: str, target: str) -> str:
+    """Without `nocopy`, the engine fills an empty volume from the image, and gives it the owner of that folder."""
+    is_volume = not source.startswith("/")
+    return f"{source}:{target}:nocopy" if is_volume else f"{source}:{target}"
 
 
 def run_labels(run_id: str) -> dict[str, str]:

@@ -138,7 +138,7 @@ class DockerDisks:
         return f"{describe(during)}; before, {describe(before)}"
 
     async def _throttle(self, node: str, bytes_per_s: int) -> None:
-        if (server := await self._nodes[node].server_host()) is not None:  # the limit disappears with the container
+        for server in await self._nodes[node].hosts_of_programs():  # the limit disappears with the container
             await self._threads.run(self._volume(node).throttle, server, bytes_per_s)
 
     async def _median_probe(self, node: str) -> dict[str, Any]:
@@ -162,7 +162,8 @@ class DockerDisks:
             return probe
         user, _, group = self._nodes[node].owner.partition(":")
         as_server = ["setpriv", "--reuid", user, "--regid", group, "--clear-groups", *command]
-        host, server = self._nodes[node].host_of_node, await self._nodes[node].server_host()
+        host = self._nodes[node].host_of_node
+        server = next(iter(await self._nodes[node].hosts_of_programs()), None)
         result = await self._threads.run(partial(enter, host, as_server, b"", PROBE_S, server))
         if result.status == KILLED:  # the server crashed, and the engine killed its whole control group
             result = await self._threads.run(partial(enter, host, as_server, b"", PROBE_S))

@@ -16,7 +16,7 @@ from contextlib import ExitStack, asynccontextmanager
 from typing import Any, Final
 
 from splitbrain.harness.base import clock
-from splitbrain.harness.base.errors import InfrastructureError, PlanError
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.availability import OPTIONS, lacking, refused
 from splitbrain.harness.environments.docker.clocks import DockerClocks
 from splitbrain.harness.environments.docker.disks import DockerDisks
@@ -25,7 +25,7 @@ from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.processes import DockerProcesses
 from splitbrain.harness.environments.docker.product_images import Images
-from splitbrain.harness.environments.docker.provision import Provision, port_of
+from splitbrain.harness.environments.docker.provision import Provision
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.progress import Tell, say_nothing
 from splitbrain.harness.interfaces.options import own_options
@@ -60,7 +60,7 @@ class DockerEnvironment:
     def now_ns(self) -> int:
         return clock.monotonic_ns()
 
-    def preflight(self) -> None:
+    def preflight(self, system: System) -> None:
         """Raise InfrastructureError if no engine answers."""
         with connect(PREFLIGHT_S):
             pass
@@ -78,13 +78,11 @@ class DockerEnvironment:
         """Get the images and start the nodes on entry; remove everything on exit.
 
         Raises:
-            PlanError: The system does not say how its servers start.
+            PlanError: The system has no port of the name that `--port` gives.
             InfrastructureError: The engine or an image is unavailable, or a container did not start.
         """
-        if not system.has_start:
-            raise PlanError(f"The system {system.name!r} has no image, so it cannot run on docker.")
         own = own_options(options, self.name)
-        faulty_port = port_of(system, str(own.get("port", "")))
+        faulty_port = system.find_faulty_port(str(own.get("port", "")))
         threads = Threads()
         with ExitStack() as stack:
             stack.callback(threads.close)

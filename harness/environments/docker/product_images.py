@@ -74,6 +74,10 @@ class Images:
             return self._inspect(official)
         if recipe is None:
             known = ", ".join(product.versions)
+            if not official:
+                raise InfrastructureError(
+                    f"{product.name} has no image: name one with --image, or run what is installed with --on local."
+                )
             if not known:
                 raise InfrastructureError(
                     f"{product.name} needs --image here, because the image {official} cannot be pulled: {problem}."

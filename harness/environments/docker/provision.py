@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import AsyncExitStack, ExitStack
 from functools import partial
 from pathlib import Path
 from typing import IO, Any, Final
 
 from docker import DockerClient
 
-from splitbrain.harness.base.errors import InfrastructureError, PlanError, nearest
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.clocks import DockerClocks
 from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.containers import (
@@ -37,6 +37,7 @@ from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import Volume, release
 from splitbrain.harness.environments.ledger import Ledger
 from splitbrain.harness.environments.ssh import connection as ssh
+from splitbrain.harness.environments.supervised import start_nodes
 from splitbrain.harness.interfaces.product_protocol import Image
 from splitbrain.harness.interfaces.system import System
 
@@ -54,6 +55,7 @@ class Provision:
         self._containers: dict[str, str] = {}
         self._nodes: dict[str, DockerNode] = {}
         self._disks = ExitStack()
+        self._supervision = AsyncExitStack()
 
     async def up(
         self,
@@ -88,12 +90,12 @@ class Provision:
             await control.everywhere(nodes, lambda node: control.check(node, start))
         net = IptablesNet(control, tuple(product.ports.values()), by_netem=own.get("links") == "netem")
         faults = net, DockerProcesses(self._nodes), clocks, DockerDisks(control, self._nodes, disks, self._threads)
-        cluster = DockerCluster(self._nodes, image, faults, self._read_logs)
-        await control.everywhere(nodes, lambda node: self._nodes[node].start())
-        return cluster
+        members = await self._supervision.enter_async_context(start_nodes(list(self._nodes.values())))
+        return DockerCluster(self._nodes, members, image, faults, self._read_logs)
 
     async def down(self) -> None:
         """Close connections, wait for running calls, and remove everything that carries the run's label."""
+        await self._supervision.aclose()
         if self._control is not None:
             self._control.close()
         await self._threads.run(release, self._run_id)
@@ -157,14 +159,3 @@ class Provision:
             return read_archive(self._client, self._containers[node], LOG_FOLDER)
         except FAILURES as error:
             raise InfrastructureError(f"{plain(error)}.") from error
-
-
-def port_of(product: System, name: str) -> int:
-    """Look up a port by name. "" means the peer port if the product has one, else the client port.
-
-    Raises:
-        PlanError: The product has no port of that name.
-    """
-    if name and name not in product.ports:
-        raise PlanError(f"{product.name} has no port {name!r}.{nearest(name, product.ports)}")
-    return product.ports[name or ("peer" if "peer" in product.ports else "client")]

@@ -1,4 +1,4 @@
-"""The `local` environment: for each node a folder, a command line and, where root allows, a network namespace.
+"""The `local` environment: for each node a folder, its installed programs and, where root allows, a network namespace.
 
     async with LocalEnvironment().cluster(system, ("n1", "n2", "n3"), options, run_id) as cluster:
         await cluster.processes.kill("n2")
@@ -9,44 +9,33 @@ Without namespaces, all nodes listen on different ports of 127.0.0.1, and plans 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import shutil
 import socket
 from collections.abc import AsyncIterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.base import clock, commands
-from splitbrain.harness.base.errors import InfrastructureError, PlanError
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.availability import ON_QUEUE, no_queue
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.ledger import Ledger
 from splitbrain.harness.environments.local.namespaces import Hosts, control_of, enter_user_namespace, missing
-from splitbrain.harness.environments.local.processes import LocalProcesses
+from splitbrain.harness.environments.local.node import LocalNode, require_installed
+from splitbrain.harness.environments.server import read_tail
+from splitbrain.harness.environments.supervised import NodeProcesses, SupervisedCluster, start_nodes
 from splitbrain.harness.faults.catalogue import general_faults
-from splitbrain.harness.interfaces.protocols import (
-    Clocks,
-    Cluster,
-    Disks,
-    Launchable,
-    Net,
-    Option,
-    Processes,
-    capabilities,
-)
+from splitbrain.harness.interfaces.protocols import Cluster, Option, capabilities
 from splitbrain.harness.interfaces.system import System
 
-LOG = "server.log"
-TAIL_BYTES = 4096
-LINES = 4
-"""The number of log lines in an error message."""
+LOOPBACK = "127.0.0.1"
 
 
 class LocalEnvironment:
-    """Implements `Environment` and `Tunable` of `harness.interfaces.protocols`."""
+    """Implements `Environment`, `Preflighted` and `Tunable` of `harness.interfaces`."""
 
     name = "local"
     options: tuple[Option, ...] = ()
@@ -58,7 +47,8 @@ class LocalEnvironment:
     @property
     def faults(self) -> frozenset[str]:
         """Process faults, and network faults if namespaces are available."""
-        return frozenset({"processes"}) if self.no_net else frozenset({"processes", "net"}) | capabilities(IptablesNet)
+        faults = frozenset({"processes"}) | capabilities(NodeProcesses)
+        return faults if self.no_net else faults | {"net"} | capabilities(IptablesNet)
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
         return None
@@ -83,106 +73,82 @@ class LocalEnvironment:
     def now_ns(self) -> int:
         return clock.monotonic_ns()
 
-    def cluster(
-        self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
-    ) -> AbstractAsyncContextManager[Cluster]:
-        """Start every server on entry; kill them and clean up on exit.
-
-        Raises:
-            PlanError: The system cannot run as a plain process.
-            InfrastructureError: A server or a namespace could not be created.
-        """
-        if not isinstance(system, Launchable):
-            raise PlanError(
-                f"The system {system.name!r} does not run as a plain process; choose another environment with --on."
-            )
-        return self._cluster(system, nodes, options, run_id)
+    def preflight(self, system: System) -> None:
+        """Raise SetupError if this machine lacks an executable of the system."""
+        require_installed(system, system.executables)
 
     @asynccontextmanager
-    async def _cluster(
-        self, system: Launchable, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
+    async def cluster(
+        self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
     ) -> AsyncIterator[Cluster]:
-        with ExitStack() as stack:
+        """Start every program on entry; kill them and clean up on exit.
+
+        Raises:
+            InfrastructureError: An executable is missing, or a program or a namespace could not be created.
+        """
+        self.preflight(system)
+        async with AsyncExitStack() as stack:
             ledger = stack.enter_context(Ledger(run_id))
             folder = ledger.make_folder()
-            hosts = None if self.no_net else Hosts(run_id, nodes, folder)
-            if hosts is not None:
+            hosts = None
+            net = None
+            if not self.no_net:
+                hosts = Hosts(run_id, nodes, folder)
                 stack.callback(hosts.down)
                 await asyncio.to_thread(hosts.up, ledger)
                 hosts.listen()
-            cluster = _build_cluster(system, nodes, options, folder, hosts)
-            if hosts is not None:
                 threads = stack.enter_context(ThreadPoolExecutor(thread_name_prefix="namespaces"))
-                cluster.net = IptablesNet(control_of(hosts, threads), (system.port,))
-            stack.callback(cluster.servers.end_all)
-            for node in nodes:
-                await cluster.servers.start(node)
-            yield cluster
+                net = IptablesNet(control_of(hosts, threads), tuple(system.ports.values()))
+            local_nodes = _build_nodes(system, nodes, options, folder, hosts)
+            for node in local_nodes.values():
+                stack.callback(node.end_all)
+            members = await stack.enter_async_context(start_nodes(list(local_nodes.values())))
+            yield LocalCluster(local_nodes, members, net, system.find_faulty_port())
 
 
-class LocalCluster:
-    """Implements `interfaces.protocols.Cluster`, and `ReportsExits` of `interfaces.product_protocol`."""
-
-    def __init__(self, addresses: Mapping[str, tuple[str, int]], servers: LocalProcesses) -> None:
-        self.nodes = tuple(addresses)
-        self.servers = servers
-        self.processes: Processes | None = servers
-        self.net: Net | None = None
-        self.clocks: Clocks | None = None
-        self.disks: Disks | None = None
-        self._addresses = dict(addresses)
-
-    def address(self, node: str) -> tuple[str, int]:
-        return self._addresses[node]
-
-    async def exited(self, node: str) -> str | None:
-        """The last lines of a server that ended; None while it runs."""
-        if await self.servers.state(node) != "stopped":
-            return None
-        lines = self.servers.logs[node].read_text(errors="replace").splitlines()[-LINES:]
-        return f"{node}: the server exited: {' / '.join(line.strip() for line in lines) or 'its log is empty'}"
+class LocalCluster(SupervisedCluster[LocalNode]):
+    """Processes of this machine."""
 
     def log_tail(self, node: str) -> str:
-        """See `harness.interfaces.product_protocol.TailsLogs`."""
-        with self.servers.logs[node].open("rb") as log:
-            log.seek(max(0, self.servers.logs[node].stat().st_size - TAIL_BYTES))
-            return log.read(TAIL_BYTES).decode(errors="replace")
+        first_log, *_ = self.by_name[node].logs.values()
+        return read_tail(first_log)
 
     async def collect_logs(self, folder: Path) -> None:
-        """Copy each node's log to `folder/<node>/server.log`; one that cannot be read is named in `missing.txt`."""
-        for node, log in self.servers.logs.items():
-            (folder / node).mkdir(parents=True, exist_ok=True)
-            try:
-                shutil.copyfile(log, folder / node / LOG)
-            except OSError as error:
-                reason = f"The logs of {node} could not be read: {error}\n"
-                (folder / node / MISSING_LOG).write_text(reason, encoding="utf-8")
+        """Copy each log to `folder/<node>/<program>.log`; one that cannot be read is named in `missing.txt`."""
+        for name, node in self.by_name.items():
+            (folder / name).mkdir(parents=True, exist_ok=True)
+            for log in node.logs.values():
+                try:
+                    shutil.copyfile(log, folder / name / log.name)
+                except OSError as error:
+                    reason = f"The logs of {name} could not be read: {error}\n"
+                    (folder / name / MISSING_LOG).write_text(reason, encoding="utf-8")
 
 
-def _build_cluster(
-    system: Launchable, nodes: Sequence[str], options: Mapping[str, Any], folder: Path, hosts: Hosts | None
-) -> LocalCluster:
-    """Give each node an address, a data folder and a command line."""
-    if hosts is None:
-        addresses = {node: ("127.0.0.1", port) for node, port in zip(nodes, _free_ports(len(nodes)), strict=True)}
-    else:
-        addresses = {node: (address, system.port) for node, address in hosts.addresses.items()}
-    command_lines: dict[str, Sequence[str]] = {}
-    logs: dict[str, Path] = {}
-    for node in nodes:
-        data = folder / node / "data"
-        data.mkdir(parents=True)
-        logs[node] = folder / node / LOG
-        command = system.launch(node, addresses, options, data)
-        command_lines[node] = command if hosts is None else hosts.inside(node, command)
-    return LocalCluster(addresses, LocalProcesses(command_lines, logs))
+def _build_nodes(
+    system: System, names: Sequence[str], options: Mapping[str, Any], folder: Path, hosts: Hosts | None
+) -> dict[str, LocalNode]:
+    """Give each node an address and a folder."""
+    free_ports = _find_free_ports(len(names) * len(system.ports)) if hosts is None else []
+    nodes = {}
+    for name in names:
+        if hosts is None:
+            host = LOOPBACK
+            ports = {port_name: free_ports.pop() for port_name in system.ports}
+            prefix = []
+        else:
+            host = hosts.addresses[name]
+            ports = dict(system.ports)
+            prefix = hosts.inside(name, [])
+        nodes[name] = LocalNode(system, options, name=name, host=host, ports=ports, folder=folder / name, prefix=prefix)
+    return nodes
 
 
-def _free_ports(count: int) -> list[int]:
+def _find_free_ports(count: int) -> list[int]:
     """Free ports of 127.0.0.1. They are reserved together, so that they differ."""
-    with contextlib.ExitStack() as stack:
+    with ExitStack() as stack:
         try:
-            sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
+            sockets = [stack.enter_context(socket.create_server((LOOPBACK, 0))) for _ in range(count)]
         except OSError as error:
-            raise InfrastructureError(f"127.0.0.1 has no free port: {error}.") from error
+            raise InfrastructureError(f"{LOOPBACK} has no free port: {error}.") from error
         return [taken.getsockname()[1] for taken in sockets]

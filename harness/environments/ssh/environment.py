@@ -1,4 +1,4 @@
-"""Prepares the user's machines, installs and starts the system, and cleans up after the run.
+"""Prepares the user's machines, starts the system's programs there, and cleans up after the run.
 
     options = {"machines": "admin@10.0.0.1,admin@10.0.0.2,admin@10.0.0.3", "sudo": True}
     async with SshEnvironment().cluster(system, ("n1", "n2", "n3"), options, run_id) as cluster:
@@ -25,8 +25,8 @@ from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.ssh.fleet import Fleet
 from splitbrain.harness.environments.ssh.login import Access
 from splitbrain.harness.environments.ssh.machines import Machine, parse_machine, read_machines
-from splitbrain.harness.environments.ssh.servers import ServerProcesses
-from splitbrain.harness.interfaces.protocols import Cluster, Installable, Option, capabilities
+from splitbrain.harness.environments.supervised import NodeProcesses
+from splitbrain.harness.interfaces.protocols import Cluster, Option, capabilities
 from splitbrain.harness.interfaces.system import System
 
 THREADS_PER_MACHINE: Final = 8
@@ -47,7 +47,7 @@ class SshEnvironment:
     """Implements `Environment`, `Tunable` and `Counted` of `harness.interfaces.protocols`."""
 
     name = "ssh"
-    faults = frozenset({"net", "processes"}) | capabilities(IptablesNet, ServerProcesses)
+    faults = frozenset({"net", "processes"}) | capabilities(IptablesNet, NodeProcesses)
     options = OPTIONS
 
     def new_event_loop(self) -> asyncio.AbstractEventLoop:
@@ -78,12 +78,10 @@ class SshEnvironment:
         """Prepare, install and start on entry; clean every reachable machine on exit.
 
         Raises:
-            PlanError: The system cannot be installed, or there are fewer machines than nodes.
+            PlanError: There are fewer machines than nodes.
             UsageError: The list of machines or the SSH configuration is invalid.
             InfrastructureError: A machine could not be set up.
         """
-        if not isinstance(system, Installable):
-            raise PlanError(f"The system {system.name!r} cannot be installed over SSH; choose another environment.")
         machines = machines_of(options)
         if len(machines) < len(nodes):
             raise PlanError(
@@ -95,7 +93,7 @@ class SshEnvironment:
     @asynccontextmanager
     async def _cluster(
         self,
-        system: Installable,
+        system: System,
         machines: Mapping[str, Machine],
         access: Access,
         options: Mapping[str, Any],

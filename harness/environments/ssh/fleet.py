@@ -8,6 +8,7 @@ import logging
 import socket
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,19 +16,17 @@ from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.network import IptablesNet
-from splitbrain.harness.environments.docker.node_image import CHAIN, LOG_FOLDER, PROBE_PORT
+from splitbrain.harness.environments.docker.node_image import CHAIN, PROBE_PORT
 from splitbrain.harness.environments.ssh.connection import Connection
-from splitbrain.harness.environments.ssh.installation import MACHINE_SCRIPT, archive
+from splitbrain.harness.environments.ssh.installation import MACHINE_SCRIPT, pack_helpers
 from splitbrain.harness.environments.ssh.login import Access
 from splitbrain.harness.environments.ssh.machines import Machine, named
-from splitbrain.harness.environments.ssh.servers import ServerProcesses
-from splitbrain.harness.interfaces.protocols import Clocks, Disks, Installable, Net, Processes
+from splitbrain.harness.environments.ssh.node import SshNode
+from splitbrain.harness.environments.supervised import SupervisedCluster, start_nodes
+from splitbrain.harness.interfaces.system import System
 
 SETUP_S: Final = 60.0
 CLEAN_S: Final = 20.0
-LOG: Final = "server.log"
-LOG_BYTES_MAX: Final = 4_000_000
-"""How much of the end of each log is collected."""
 
 
 class Fleet:
@@ -41,19 +40,22 @@ class Fleet:
         }
         self._logins = logins
         self._prepared: set[str] = set()
+        self._supervision = AsyncExitStack()
 
-    async def up(self, system: Installable, options: Mapping[str, Any], run_id: str) -> SshCluster:
-        """Claim every machine for `run_id`, install `system`, and start its servers with `options`."""
-        addresses = {node: (await self._resolve_host(node), system.port) for node in self.nodes}
-        control = Control(self.remotes, {node: host for node, (host, _) in addresses.items()})
-        packed = await asyncio.to_thread(archive, system.files())
+    async def up(self, system: System, options: Mapping[str, Any], run_id: str) -> SshCluster:
+        """Claim every machine for `run_id`, and start the programs of `system` with `options`."""
+        control = Control(self.remotes, {node: await self._resolve_host(node) for node in self.nodes})
+        packed = await asyncio.to_thread(pack_helpers)
         await self._everywhere(lambda node: self._install(node, run_id, packed))
-        processes = ServerProcesses(control, {node: system.command(node, addresses, options) for node in self.nodes})
-        await self._everywhere(processes.start)
-        return SshCluster(addresses, IptablesNet(control, (system.port,)), processes, self.remotes)
+        nodes = {name: SshNode(system, options, name, control, self.remotes[name]) for name in self.nodes}
+        await control.everywhere(self.nodes, lambda node: nodes[node].require_installed(system.executables))
+        members = await self._supervision.enter_async_context(start_nodes(list(nodes.values())))
+        net = IptablesNet(control, tuple(system.ports.values()))
+        return SshCluster(nodes, members, net, system.find_faulty_port())
 
     async def down(self) -> None:
         """Clean every prepared machine, and warn about failures. An error would hide the result of the run."""
+        await self._supervision.aclose()
         results = await asyncio.gather(*(self.clean(node) for node in self._prepared), return_exceptions=True)
         for remote in self.remotes.values():
             remote.close()
@@ -116,36 +118,19 @@ class Fleet:
         return f"{host}:{port}"
 
 
-class SshCluster:
-    """Implements `harness.interfaces.protocols.Cluster`, without clock or disk faults."""
-
-    def __init__(
-        self,
-        addresses: Mapping[str, tuple[str, int]],
-        net: Net,
-        processes: Processes,
-        remotes: Mapping[str, Connection],
-    ) -> None:
-        self.nodes = tuple(addresses)
-        self.net: Net | None = net
-        self.processes: Processes | None = processes
-        self.clocks: Clocks | None = None
-        self.disks: Disks | None = None
-        self._addresses, self._remotes = dict(addresses), dict(remotes)
-
-    def address(self, node: str) -> tuple[str, int]:
-        return self._addresses[node]
+class SshCluster(SupervisedCluster[SshNode]):
+    """Other machines, without clock or disk faults."""
 
     async def collect_logs(self, folder: Path) -> None:
-        """Write the end of each node's log to `folder/<node>/server.log`, or the error to `missing.txt`."""
+        """Write the end of each log to `folder/<node>/<program>.log`, or the error to `missing.txt`."""
         await asyncio.gather(*(self._collect(node, folder / node) for node in self.nodes))
 
     async def _collect(self, node: str, folder: Path) -> None:
         await asyncio.to_thread(folder.mkdir, parents=True, exist_ok=True)
         try:
-            command = ["tail", "-c", str(LOG_BYTES_MAX), f"{LOG_FOLDER}/{LOG}"]
-            text = await self._remotes[node].check(command, timeout_s=30.0)
-            (folder / LOG).write_text(text, encoding="utf-8")
+            for program in self.by_name[node].programs:
+                text = await self.by_name[node].read_log(program)
+                (folder / f"{program}.log").write_text(text, encoding="utf-8")
         except InfrastructureError as error:
             (folder / MISSING_LOG).write_text(f"The logs of {node} could not be read: {error}\n", encoding="utf-8")
 

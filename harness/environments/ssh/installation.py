@@ -1,11 +1,10 @@
-"""Packs the harness's helper programs and the system's files into one archive for a machine.
+"""Packs the harness's helper programs into one archive for a machine.
 
 The machine downloads nothing, so everything else must be installed there already.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
@@ -18,7 +17,7 @@ HELPERS: Final = ("probe_listener.py", "connect.py", "link_queue.py")
 MACHINE_SCRIPT: Final = Path(__file__).parent / "machine.sh"
 
 
-def archive(files: Mapping[str, bytes | Path]) -> bytes:
-    """A tar of helpers and system, to be unpacked at the root."""
+def pack_helpers() -> bytes:
+    """A tar of the helpers, to be unpacked at the root."""
     helpers = (Path(server.__file__), *(NODE_FOLDER / name for name in HELPERS))
-    return pack_files({**{f"node/{path.name}": path for path in helpers}, **files}, f"{CODE_FOLDER}/")
+    return pack_files({path.name: path for path in helpers}, f"{CODE_FOLDER}/node/")

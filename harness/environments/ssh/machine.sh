@@ -41,7 +41,8 @@ case $verb in
             exit 3
         fi
         rm -rf "$data" "$log" "$run"
-        mkdir -p "$data" "$log" "$run/heard"
+        mkdir -p "$code/files" "$data" "$log" "$run/heard" "$run/programs"
+        chmod 755 "$code" "$code/files" # programs may run as other users
         unchain filter INPUT "$2"
         unchain raw PREROUTING "$2"
         chain filter INPUT "$2"

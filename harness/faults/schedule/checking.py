@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from splitbrain.harness.base.errors import PlanError, nearest
+from splitbrain.harness.faults.catalogue import find_fault, general_faults
 from splitbrain.harness.faults.schedule.watch import check_triggers
 from splitbrain.harness.faults.shapes import SHAPES
-from splitbrain.harness.faults.targets import validate, validate_end
+from splitbrain.harness.faults.targets import NAMED, validate, validate_end
 from splitbrain.harness.history.holders import ACQUIRE, LOCK_HOLDER
+from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import THERE, PlannedFault
+from splitbrain.harness.plan.script import THERE, PlannedFault, split_target
 
 
 def check_lists(plan: Plan, system: System, *, observed: bool) -> None:
@@ -48,19 +50,48 @@ def check_lists(plan: Plan, system: System, *, observed: bool) -> None:
 def check_targets(plan: Plan, operations: Collection[str]) -> None:
     """Raise PlanError if the plan targets the lock holder but the workload takes no locks."""
     targets = [fault.target for fault in plan.faults] if plan.faults is not None else [plan.target] * bool(plan.nemesis)
-    if LOCK_HOLDER in targets and ACQUIRE not in operations:
+    if any(split_target(target)[0] == LOCK_HOLDER for target in targets) and ACQUIRE not in operations:
         raise PlanError(
             f"The target {LOCK_HOLDER!r} needs a workload that takes locks, as --workload lock;"
             f" {plan.workload!r} takes none."
         )
 
 
+def check_programs(plan: Plan, system: System) -> None:
+    """Raise PlanError if a target names a program that the system lacks, or that no fault can hit by itself."""
+    _check_program(plan.target, () if plan.faults is not None else plan.nemesis, system, plan.on)
+    for index, fault in enumerate(plan.faults or ()):
+        try:
+            _check_program(fault.target, [fault.kind], system, plan.on)
+        except PlanError as error:
+            raise PlanError(f"Fault {index + 1} of the plan: {error}") from error
+
+
+def _check_program(target: str, kinds: Collection[str], system: System, on: str) -> None:
+    nodes, program = split_target(target)
+    if nodes in system.programs and nodes not in NAMED:
+        raise PlanError(f"Target {target!r}: say on which nodes, as in leader:{nodes} or random:{nodes}.")
+    if ":" not in target:
+        return
+    if program not in system.programs:
+        known = ", ".join(system.programs)
+        raise PlanError(f"Target {target!r}: {system.name} has no program {program!r}. Its programs: {known}.")
+    aimed = [kind for kind in kinds if find_fault(kind).hits_programs]
+    if aimed and len(system.programs) > 1 and environment_traits(on).attaches:
+        raise PlanError(f"Target {target!r}: the {on} environment can only hit whole nodes; leave out ':{program}'.")
+    # A plan may mix faults, and a system may have a program in its default target. So one fault that fits is enough.
+    if kinds and not aimed and target != system.defaults.get("target"):
+        able = ", ".join(name for name, kind in general_faults().items() if kind.hits_programs)
+        raise PlanError(f"Target {target!r}: {', '.join(kinds)} cannot hit one program. These faults can: {able}.")
+
+
 def _check_fault(plan: Plan, fault: PlannedFault) -> None:
     if fault.at_s < 0 or (fault.duration_s is not None and fault.duration_s < 0):
         raise PlanError("at_s and duration_s must not be below zero.")
-    if fault.target == THERE and fault.after is None:
+    nodes, _ = split_target(fault.target)
+    if nodes == THERE and fault.after is None:
         raise PlanError(f"the target {THERE!r} is where a trigger happened, and it has none.")
-    if fault.target != THERE:
+    if nodes != THERE:
         validate(fault.target, plan.node_names())
     if fault.partition not in SHAPES:
         raise PlanError(f"there is no partition shape {fault.partition!r}.{nearest(fault.partition, SHAPES)}")

@@ -18,7 +18,7 @@ from typing import Final
 import msgspec
 
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.harness.plan.script import PlannedFault, split_target
 from splitbrain.harness.randomness.streams import Random, Streams
 
 FAULTS_MAX: Final = 100_000
@@ -29,7 +29,7 @@ def draw_faults(plan: Plan, streams: Streams) -> tuple[PlannedFault, ...]:
     """Return the plan's listed faults, or draw a list in chronological order."""
     if plan.faults is not None:
         return plan.faults
-    if not plan.nemesis or plan.target == "none":
+    if not plan.nemesis or split_target(plan.target)[0] == "none":
         return ()
     if not plan.combine:
         return tuple(_draw_sequence(plan, plan.nemesis, streams.stream("schedule")))

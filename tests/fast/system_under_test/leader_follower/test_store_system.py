@@ -5,6 +5,7 @@ import dataclasses
 import pytest
 
 from splitbrain.harness.base.errors import SetupError
+from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.interfaces.protocols import Simulated
 from splitbrain.harness.products import System
 from splitbrain.system_under_test.leader_follower.configuration import Configuration
@@ -27,7 +28,8 @@ def test_the_switches_default_to_what_the_server_defaults_to():
 
 def test_the_command_carries_every_switch_that_concerns_the_server():
     options = {option.name: option.default for option in OPTIONS} | {"fencing": False, "fsync": "never", "keys": 3}
-    command = SYSTEM.command("n2", ADDRESSES, options)
+    members = members_at(ADDRESSES, SYSTEM.ports)
+    command = SYSTEM.start(members["n2"], members, options).command
     assert command[command.index("--peers") + 1] == "n1=10.0.0.1:7000,n2=10.0.0.2:7000"
     assert command[command.index("--fencing") + 1] == "false"
     assert command[command.index("--fsync") + 1] == "never"

@@ -55,8 +55,12 @@ def sizes(folder: Path) -> list[int]:
 
 
 def attend(*command: str) -> subprocess.Popen[bytes]:
-    words = [sys.executable, "-I", "-S", server.__file__, "attend", str(os.getpid()), *command]
-    return subprocess.Popen(words, stderr=subprocess.PIPE)
+    words = [sys.executable, "-I", "-S", server.__file__, "attend", str(os.getpid())]
+    process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    assert process.stdin is not None
+    with process.stdin:
+        process.stdin.write(server.Command(command, environment={}, user="", folder="/", search_path=[]).to_json())
+    return process
 
 
 @pytest.fixture
@@ -96,18 +100,30 @@ def test_a_kill_leaves_no_process(paused: bool, keeper: subprocess.Popen[bytes])
     server.strike(keeper.pid, signal.SIGKILL)
     assert server.state(keeper.pid) == "stopped"
     assert not any(fields and fields[0] not in server.ENDED for fields in map(server.stat, processes))
-    assert keeper.wait(120) == 0
+    assert keeper.wait(120) == 128 + signal.SIGKILL
 
 
 def test_all_processes_are_killed_when_the_first_one_exits(keeper: subprocess.Popen[bytes], tmp_path: Path) -> None:
     os.kill(int((tmp_path / "pid").read_text()), signal.SIGKILL)
-    assert keeper.wait(120) == 0
-    assert keeper.stderr is not None
-    assert keeper.stderr.read() == b"The server's first process ended, so the 2 others are killed.\n"
+    assert keeper.wait(120) == 128 + signal.SIGKILL
+    assert keeper.stdout is not None
+    assert keeper.stdout.read() == b"The server's first process ended, so the 2 others are killed.\n"
 
 
 def test_a_command_that_does_not_exist_is_named() -> None:
     with attend("/nonexistent/server") as process:
         assert process.wait(120) != 0
-        assert process.stderr is not None
-        assert b"/nonexistent/server" in process.stderr.read()
+        assert process.stdout is not None
+        assert b"/nonexistent/server" in process.stdout.read()
+
+
+def test_the_newest_of_several_installed_versions_is_found_first(tmp_path: Path) -> None:
+    for version in ("9.6", "17", "15"):
+        (tmp_path / version / "bin").mkdir(parents=True)
+        (tmp_path / version / "bin" / "serve").touch(mode=0o755)
+    search_path = [f"{tmp_path}/15/bin", f"{tmp_path}/*/bin"]
+    folders = server.extend_path("/usr/bin", search_path).split(":")
+    assert folders[:5] == [*(f"{tmp_path}/{version}/bin" for version in ("15", "17", "15", "9.6")), "/usr/bin"]
+    assert server.find_missing(["serve", f"{tmp_path}/*/bin/serve"], search_path) == ""
+    assert server.find_missing(["sh", "serve"], []) == "serve"
+    assert server.find_missing([f"{tmp_path}/*.jar"], search_path) == f"{tmp_path}/*.jar"

@@ -1,9 +1,10 @@
-"""`--server`, `--ready-command` and `--leader-command`, and the plans that use them."""
+"""`--server`, `--init-command`, `--ready-command` and `--leader-command`, and the plans that use them."""
 
 from __future__ import annotations
 
 import asyncio
 import shlex
+import socket
 import subprocess
 from pathlib import Path
 from types import SimpleNamespace
@@ -12,6 +13,7 @@ import pytest
 
 from splitbrain.harness.base.errors import SetupError, UsageError
 from splitbrain.harness.cli.planning import parse, parse_fields
+from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.products.client_programs import ProgramClient
 from splitbrain.harness.products.own_server import SYSTEM, fill_in
 from splitbrain.harness.runs.resolve import resolve
@@ -86,11 +88,55 @@ def test_a_cluster_that_is_not_ready_says_why(words, message):
 
 
 def test_a_long_wait_is_explained_once(monkeypatch, tmp_path, caplog):
-    monkeypatch.setattr("splitbrain.harness.products.own_server.SILENT_S", 0)
+    monkeypatch.setattr("splitbrain.harness.interfaces.system.SILENT_S", 0)
     monkeypatch.chdir(tmp_path)
     third_time = "echo >> {node}; test $(wc -l < {node}) = 3"
-    asyncio.run(SYSTEM.with_plan(parse_own("--ready-command", third_time).plan).wait_ready(CLUSTER, {}, 60))
+    cluster = SimpleNamespace(**vars(CLUSTER), members=members_at(ADDRESSES, {}))
+    asyncio.run(SYSTEM.with_plan(parse_own("--ready-command", third_time).plan).wait_ready(cluster, {}, 60))
     assert caplog.text.count("Not ready yet, waiting up to 60 s: n1: --ready-command failed") == 1
+
+
+@pytest.fixture
+def listening():
+    """A new cluster of two nodes whose ports are open."""
+    with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
+        addresses = {"n1": first.getsockname(), "n2": second.getsockname()}
+        yield SimpleNamespace(nodes=tuple(addresses), address=addresses.get, members=members_at(addresses, {}))
+
+
+def wait_ready(cluster, *words, timeout_s=60):
+    asyncio.run(SYSTEM.with_plan(parse_own(*words).plan).wait_ready(cluster, {}, timeout_s))
+
+
+def test_the_init_command_runs_once_before_a_leader_is_needed(listening, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for _ in range(2):  # the second time as after the faults
+        wait_ready(
+            listening, "--init-command", "echo {peers} {node} >> formed", "--leader-command", "cut -d' ' -f2 formed"
+        )
+    ports = [listening.address(node)[1] for node in listening.nodes]
+    assert Path("formed").read_text() == f"n1=127.0.0.1:{ports[0]},n2=127.0.0.1:{ports[1]} n1\n"
+
+
+def test_the_init_command_waits_for_every_port(listening, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        listening.members["n2"].ports = {"client": closed.getsockname()[1]}
+        with pytest.raises(SetupError, match=r"n2: nothing listens at 127\.0\.0\.1:"):
+            wait_ready(listening, "--init-command", "touch formed", timeout_s=0)
+    assert not Path("formed").exists()
+
+
+def test_a_failed_init_command_is_quoted(listening):
+    with pytest.raises(SetupError, match=r"^--init-command failed: no quorum / giving up$"):
+        wait_ready(listening, "--init-command", "echo no quorum; echo giving up >&2; exit 1")
+
+
+def test_the_init_command_has_a_time_limit(listening, monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.products.own_server.INIT_COMMAND_S", 0.1)
+    with pytest.raises(SetupError, match=r"^--init-command failed: no answer within 0\.1 s$"):
+        wait_ready(listening, "--init-command", "sleep 100")
 
 
 def test_servers_that_exited_are_named_in_one_line():

@@ -12,6 +12,7 @@ import pytest
 
 from splitbrain.harness.base.errors import SetupError
 from splitbrain.harness.environments.disk import RealDisk
+from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.system_under_test.leader_follower.connection import Connection, Lost
 from splitbrain.system_under_test.leader_follower.core.objects import OBJECT_BYTES_MAX
 from splitbrain.system_under_test.leader_follower.server.wal import CorruptLog
@@ -317,10 +318,11 @@ class Processes:
         return self.addresses[node]
 
     def start(self, node):
-        command = list(SYSTEM.command(node, self.addresses, PATIENT | {"fencing": True, "replication": "quorum"}))
-        assert command[:3] == ["env", "PYTHONPATH=/opt/splitbrain", "python3"]
-        command[:3] = [sys.executable, "-S", "-B"]
-        command[command.index("--data") + 1] = str(self.folder / node)
+        members = members_at(self.addresses, SYSTEM.ports)
+        members[node].data = str(self.folder / node)
+        command = SYSTEM.start(members[node], members, PATIENT | {"fencing": True, "replication": "quorum"}).command
+        assert command[:2] == ["python3", "-S"]
+        command[:2] = [sys.executable, "-S", "-B"]
         environment = {"PYTHONPATH": str(self.folder / "code"), "PATH": os.environ["PATH"]}
         with (self.folder / f"{node}.log").open("ab") as log:
             self.running[node] = subprocess.Popen(

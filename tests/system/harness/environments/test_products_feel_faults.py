@@ -12,9 +12,8 @@ import json
 import os
 import re
 import socket
-import sys
 import time
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Iterator, Mapping, Set
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from types import MappingProxyType
@@ -50,43 +49,27 @@ PORTS = MappingProxyType({"client": 7200, "peer": 7201})
 DOCKERFILE = """ARG BASE
 FROM ${BASE}
 RUN command -v python3 || (apt-get update && apt-get install --yes --no-install-recommends python3)
-COPY beating_server.py /opt/
 """
 PROCESSES = tuple(PORTS)
 """One serves each port."""
 PROGRAM = ROOT / "tests" / "support" / "beating_server.py"
-Addresses = Mapping[str, tuple[str, int]]
 
 
 class Beating(System):
     name, data, ports = "beating", "/var/lib/beating", PORTS
+    search_path = ("/usr/bin",)  # the user nobody may not reach the Python of the tests
 
     def recipe(self) -> Recipe:
-        return Recipe(DOCKERFILE, {PROGRAM.name: PROGRAM})
+        return Recipe(DOCKERFILE)
 
     def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Start:
-        addresses = {each.name: (each.host, self.port) for each in cluster.nodes}
-        return Start(
-            ["python3", *server_arguments(f"/opt/{PROGRAM.name}", node.data, node.name, addresses)], user="nobody"
-        )
-
-    def files(self) -> Mapping[str, Path]:
-        return {PROGRAM.name: PROGRAM}
-
-    def command(self, node: str, addresses: Addresses, options: Mapping[str, Any]) -> Sequence[str]:
-        return ["python3", *server_arguments(f"/opt/splitbrain/{PROGRAM.name}", "/var/lib/splitbrain", node, addresses)]
-
-    def launch(self, node: str, addresses: Addresses, options: Mapping[str, Any], data: Path) -> Sequence[str]:
-        return [sys.executable, *server_arguments(str(PROGRAM), str(data), node, addresses)]
+        others = [other.host for other in cluster.nodes if other is not node]
+        command = ["python3", f"{node.files}/{PROGRAM.name}", node.data, *map(str, PORTS.values()), *others]
+        return Start(command, files={PROGRAM.name: PROGRAM}, user="nobody")
 
     def status(self, node: Node) -> Status:
         states = [ask(node.host, port) for port in PORTS.values()]
         return Status(leads=node.name == "n1", missing="" if all(states) else "a process is silent")
-
-
-def server_arguments(program: str, data: str, node: str, addresses: Addresses) -> list[str]:
-    """The command line of a node's server, which ends with the addresses of the others."""
-    return [program, data, *map(str, PORTS.values()), *(host for name, (host, _) in addresses.items() if name != node)]
 
 
 def ask(host: str, port: int) -> dict[str, Any]:

@@ -10,10 +10,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError
+from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.network import IptablesNet, answered, parse_round_trips
 from splitbrain.harness.environments.docker.rules import Faults, rules
-from splitbrain.harness.environments.ssh.servers import ServerProcesses
+from splitbrain.harness.environments.ssh.node import SshNode
+from splitbrain.harness.environments.supervised import NodeProcesses
 from splitbrain.harness.interfaces.protocols import LinkShape
+from splitbrain.harness.products import Start, System
 from tests.support import idle_time
 from tests.support.memory_nodes import MemoryNodes
 
@@ -135,8 +138,17 @@ def test_healing_reaches_every_node_that_can_be_reached(nodes: MemoryNodes) -> N
     assert nodes.dropped == {"n1": {"10.0.0.2", "10.0.0.3"}, "n2": set(), "n3": set()}
 
 
+class Serving(System):
+    async def start(self, node, cluster, options):
+        return Start(["serve", node.name, "a b"])
+
+
+def processes_of(control: Control) -> NodeProcesses:
+    return NodeProcesses({name: SshNode(Serving(), {}, name, control, remote=None) for name in NODES})
+
+
 def test_processes_start_each_node_with_its_own_command_once(nodes: MemoryNodes) -> None:
-    processes = ServerProcesses(nodes.control(), {node: ["serve", node, "a b"] for node in NODES})
+    processes = processes_of(nodes.control())
     for node in ("n1", "n1", "n2"):
         run(processes.start(node))
     assert nodes.started == [("n1", ["serve", "n1", "a b"]), ("n2", ["serve", "n2", "a b"])]
@@ -144,7 +156,7 @@ def test_processes_start_each_node_with_its_own_command_once(nodes: MemoryNodes)
 
 
 def test_processes_pause_resume_and_kill(nodes: MemoryNodes) -> None:
-    processes = ServerProcesses(nodes.control(), {node: ["serve"] for node in NODES})
+    processes = processes_of(nodes.control())
     run(processes.start("n1"))
     seen = []
     for verb in ("pause", "resume", "kill", "resume", "pause"):
@@ -156,7 +168,7 @@ def test_processes_pause_resume_and_kill(nodes: MemoryNodes) -> None:
 def test_a_state_that_is_none_is_an_error_and_no_evidence(nodes: MemoryNodes) -> None:
     nodes.states["n1"] = "confused"
     with pytest.raises(InfrastructureError, match="n1: asked for its server's state, it said 'confused'"):
-        run(ServerProcesses(nodes.control(), {}).state("n1"))
+        run(processes_of(nodes.control()).state("n1"))
 
 
 def test_a_node_whose_container_ended_is_told_as_that(nodes: MemoryNodes) -> None:
@@ -177,7 +189,7 @@ def test_a_silent_node_whose_container_runs_is_told_as_silent(nodes: MemoryNodes
 def test_what_may_be_done_twice_survives_a_lost_connection(nodes: MemoryNodes) -> None:
     control = nodes.control()
     nodes.hiccups = {"n1", "n2"}
-    assert run(ServerProcesses(control, {}).state("n1")) == nodes.states["n1"]
+    assert run(processes_of(control).state("n1")) == nodes.states["n1"]
     assert run(IptablesNet(control).reaches("n1", "n2"))
     assert nodes.hiccups == set()
 

@@ -11,15 +11,18 @@ import pytest
 
 from splitbrain.harness.environments.docker import node
 from splitbrain.harness.environments.docker.kept_log import DROPPED, KeptLog
+from splitbrain.harness.products import Start, System
 
 
 def node_whose_servers_wrote(*logs: list[bytes]) -> node.DockerNode:
     """A node on an engine that has the log of one server after another."""
     left = list(logs)
-    api = SimpleNamespace(logs=lambda *_, **__: left.pop(0), remove_container=lambda *_, **__: None)
-    threads, product = SimpleNamespace(run=None), SimpleNamespace(ports={}, data="/data")
+    api = SimpleNamespace(
+        logs=lambda *_, **__: left.pop(0), remove_container=lambda *_, **__: None, start=lambda _: None
+    )
+    threads, product = SimpleNamespace(run=None), System()
     test: Any = SimpleNamespace(
-        client=SimpleNamespace(api=api), threads=threads, control=None, run_id="", product=product
+        client=SimpleNamespace(api=api), threads=threads, control=None, run_id="", product=product, options={}, image=""
     )
     made: Any = SimpleNamespace(node="n1", address="10.0.0.1")
     return node.DockerNode(test, made, None)
@@ -30,9 +33,10 @@ def test_the_log_of_the_last_server_is_kept_however_much_earlier_ones_wrote(
 ) -> None:
     monkeypatch.setattr(node, "KeptLog", lambda: KeptLog(most=80))
     with closing(node_whose_servers_wrote([b"chatter\n"] * 100, [b"panic: out of range\n"])) as written:
-        for written._server in ("first", "second"):
-            written._remove_server()
-        written.write_log(tmp_path)
+        monkeypatch.setattr(node, "make_server", lambda *_: "container")
+        for _ in range(2):
+            written._replace_container("server", Start(["serve"]))
+        written.write_logs(tmp_path)
     lines = (tmp_path / "server.log").read_bytes().splitlines(keepends=True)
     assert (lines[0], lines[-1]) == (DROPPED, b"panic: out of range\n")
     assert set(lines[1:-1]) == {b"chatter\n"}

@@ -307,7 +307,7 @@ class Logs:
 
     host, ports = "10.0.0.1", {"client": 7000}
 
-    def write_log(self, folder: Path) -> None:
+    def write_logs(self, folder: Path) -> None:
         (folder / "server.log").write_text("fine\n")
 
 
@@ -318,7 +318,7 @@ def test_a_node_without_logs_is_named_in_a_file(tmp_path: Path) -> None:
         return packed(("packets.pcap", b"some"))
 
     nodes = {"n1": Logs(), "n2": Logs()}
-    asyncio.run(DockerCluster(nodes, None, (None, None, None, None), read_logs).collect_logs(tmp_path))
+    asyncio.run(DockerCluster(nodes, None, None, (None, None, None, None), read_logs).collect_logs(tmp_path))
     assert (tmp_path / "n1" / "server.log").read_text() == "fine\n"
     assert (tmp_path / "n1" / "packets.pcap").read_text() == "some"
     assert (

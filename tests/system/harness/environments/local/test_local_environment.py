@@ -13,12 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError, PlanError
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments import ledger, server
 from splitbrain.harness.environments.local.environment import LocalEnvironment
+from splitbrain.harness.products import Start
 from tests.support import ROOT
 from tests.support.counting_process import NODES, Launched
-from tests.support.counting_system import CountingSystem, read_greeting, wait_for_server
+from tests.support.counting_system import read_greeting, wait_for_server
 
 RUN = """
 import asyncio, sys
@@ -27,7 +28,7 @@ from splitbrain.harness.environments.local.environment import LocalEnvironment
 from tests.support.counting_process import NODES, Launched
 async def main():
     async with LocalEnvironment().cluster(Launched(), NODES, {}, sys.argv[1]) as cluster:
-        keepers = [keeper.pid for keeper in cluster.servers.keepers.values()]
+        keepers = [keeper.pid for node in cluster.by_name.values() for keeper in node.keepers.values()]
         print(*keepers, *(pid for keeper in keepers for pid in server.descendants(keeper)), flush=True)
         await asyncio.sleep(60)
 asyncio.run(main())
@@ -104,7 +105,7 @@ def test_a_paused_server_can_be_killed(up: Up) -> None:
 
 
 def test_logs_are_collected_and_a_missing_one_is_named(up: Up, tmp_path: Path) -> None:
-    up.cluster.servers.logs["n3"].unlink()
+    up.cluster.by_name["n3"].logs["server"].unlink()
     up.do(up.cluster.collect_logs(tmp_path))
     assert (tmp_path / "n1" / "server.log").read_text() == "start 1\n"
     assert "n3 could not be read" in (tmp_path / "n3" / "missing.txt").read_text()
@@ -114,7 +115,7 @@ def test_network_faults_need_namespaces(up: Up) -> None:
     assert up.cluster.net is None
     environment = LocalEnvironment()
     environment.no_net = "not asked for"
-    assert environment.faults == {"processes"}
+    assert environment.faults == {"processes", "stops"}
 
 
 @pytest.mark.namespaces
@@ -148,7 +149,7 @@ def test_nothing_is_left_when_a_run_is_over(tmp_path: Path) -> None:
     run_id = f"test-over-{os.getpid()}"
     for up in running_cluster(LocalEnvironment(), run_id):
         assert run_id in _namespaces()
-        folder = up.cluster.servers.logs["n1"].parent
+        folder = up.cluster.by_name["n1"].logs["server"].parent
     assert run_id not in _namespaces()
     assert not folder.exists()
     assert list((tmp_path / "splitbrain").iterdir()) == []
@@ -172,15 +173,14 @@ def test_what_a_killed_harness_left_is_found_and_removed() -> None:
     assert list(ledger.remove_leftovers(run_id)) == []
 
 
-def test_a_system_that_cannot_run_as_a_process_is_refused() -> None:
-    with pytest.raises(PlanError, match="does not run as a plain process"):
-        LocalEnvironment().cluster(CountingSystem(), NODES, {}, "test-refused")
-
-
-def test_a_server_that_cannot_start_is_reported_and_nothing_is_left(tmp_path: Path) -> None:
+@pytest.mark.parametrize("declared", [True, False])
+def test_a_missing_executable_is_named_and_nothing_is_left(tmp_path: Path, declared: bool) -> None:
     class Broken(Launched):
-        def launch(self, node, addresses, options, data):
-            return ["/nonexistent/server"]
+        executables = ("sh", "no-such-server") if declared else ()
+
+        def start(self, node, cluster, options):
+            assert not declared, "nothing is started"
+            return Start(["no-such-server"])
 
     async def main():
         environment = LocalEnvironment()
@@ -188,6 +188,6 @@ def test_a_server_that_cannot_start_is_reported_and_nothing_is_left(tmp_path: Pa
         async with environment.cluster(Broken(), NODES, {}, "test-broken"):
             pass
 
-    with pytest.raises(InfrastructureError, match="n1: its server cannot be started"):
+    with pytest.raises(InfrastructureError, match=r"^counting needs `no-such-server`, which is not installed on this"):
         asyncio.run(main())
-    assert list((tmp_path / "splitbrain").iterdir()) == []
+    assert list(tmp_path.glob("splitbrain/*")) == []

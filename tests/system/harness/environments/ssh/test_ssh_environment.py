@@ -19,7 +19,8 @@ from splitbrain.harness.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.cli import main
 from splitbrain.harness.environments.ssh.environment import SshEnvironment, access_of, machines_of
 from splitbrain.harness.environments.ssh.fleet import clean_machines
-from splitbrain.harness.environments.ssh.servers import ServerProcesses
+from splitbrain.harness.environments.supervised import NodeProcesses
+from splitbrain.harness.products import Start
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support.containers import engine
 from tests.support.counting_system import SERVER, CountingSystem, read_greeting, wait_for_server
@@ -32,11 +33,8 @@ NODES = ("n1", "n2", "n3")
 class Installed(CountingSystem):
     """The counting system as files and a command."""
 
-    def files(self):
-        return {"counting/server.py": SERVER}
-
-    def command(self, node, addresses, options):
-        return ["python3", "/opt/splitbrain/counting/server.py", node]
+    def start(self, node, cluster, options):
+        return Start(["python3", "counting/server.py", node.name], files={"counting/server.py": SERVER})
 
 
 @pytest.fixture(scope="module")
@@ -177,11 +175,16 @@ def test_connections_that_are_cut_at_random_do_no_harm(machines: Machines) -> No
     assert sum(cut) >= 5
 
 
-def test_too_few_machines_or_a_system_that_cannot_be_installed_are_refused(machines: Machines) -> None:
+def test_too_few_machines_or_a_system_that_is_not_installed_are_refused(machines: Machines) -> None:
     with pytest.raises(PlanError, match="1 machines for 3 nodes"):
         with_cluster(replace(machines, options=machines.options | {"machines": "root@10.0.0.1"}), None)
-    with pytest.raises(PlanError, match="cannot be installed over SSH"):
-        with_cluster(machines, None, CountingSystem())
+    absent = Installed()
+    absent.executables = ("python3", "no-such-server")
+    with pytest.raises(
+        InfrastructureError,
+        match=r"^counting needs `no-such-server`, [^`]* on n1 [^`]*$",
+    ):
+        with_cluster(machines, None, absent)
 
 
 def test_the_command_runs_a_test_over_ssh(
@@ -219,15 +222,15 @@ def test_a_machine_that_cannot_be_reached_any_more_is_named_and_cleaned_once_it_
     # The open connection goes silent. New ones are refused, so that only one command waits for its deadline.
     to_sshd = ["INPUT", "-p", "tcp", "--dport", "22"]
     rules = [[*to_sshd, "-j", "REJECT"], [*to_sshd, "--syn", "-j", "REJECT", "--reject-with", "tcp-reset"]]
-    kill, inserted = ServerProcesses.kill, []
+    kill, inserted = NodeProcesses.kill, []
 
-    async def cut_before_first_kill(processes: ServerProcesses, node: str) -> None:
+    async def cut_before_first_kill(processes: NodeProcesses, node: str) -> None:
         while rules:
             inserted.append(rules.pop(0))
             machines.shell("n2", "iptables", "-I", *inserted[-1])
         await kill(processes, node)
 
-    monkeypatch.setattr(ServerProcesses, "kill", cut_before_first_kill)
+    monkeypatch.setattr(NodeProcesses, "kill", cut_before_first_kill)
     words = ["--time-limit", "3", "--quiet-period", "0.3", "--nemesis", "kill", "--target", "n2", "--interval", "0.5"]
     try:
         code = main(

@@ -1,0 +1,39 @@
+"""What `local` and `ssh` have in common: they have no image, and run the executables that a machine has installed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from splitbrain.harness.environments.server import Command
+from splitbrain.harness.interfaces.product_protocol import Node, Start
+from splitbrain.harness.interfaces.system import System
+
+
+def search_path_of(system: System) -> list[str]:
+    """The folders to search before PATH, with the system's version filled in."""
+    return [folder.replace("{version}", system.version) for folder in system.search_path]
+
+
+def build_command(system: System, node: Node, start: Start, words: Sequence[str]) -> Command:
+    """Describe a command that runs on `node` in the surroundings of `start`, for a keeper."""
+    return Command(
+        words=list(words),
+        environment=dict(start.environment),
+        user=start.user,
+        folder=start.working_directory or node.files,
+        search_path=search_path_of(system),
+    )
+
+
+def list_executables(starts: Iterable[Start]) -> list[str]:
+    """The executables that these starts look up on the usual PATH. Others may be made by an earlier command."""
+    names = []
+    for start in starts:
+        if "PATH" not in start.environment:
+            names += [words[0] for words in (*start.before, start.command) if "/" not in words[0]]
+    return names
+
+
+def describe_missing(system: System, executable: str, machine: str) -> str:
+    """The sentence that refuses a system on a machine that lacks one of its executables."""
+    return f"{system.name} needs `{executable}`, which is not installed on {machine}: install it there."

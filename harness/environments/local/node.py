@@ -1,0 +1,183 @@
+"""A node on this machine: a folder, and a process tree for each program.
+
+    <folder>/data/   <folder>/files/   <folder>/<program>.log
+
+Each program runs under a keeper process, as on SSH machines (`harness/environments/server.py`). It dies with the
+harness, even if the harness is killed.
+
+Limits: Linux.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import IO, Any
+
+from splitbrain.harness.base.errors import InfrastructureError, RemoteError, SetupError
+from splitbrain.harness.environments import server
+from splitbrain.harness.environments.archive import write_files
+from splitbrain.harness.environments.installed import build_command, describe_missing, list_executables, search_path_of
+from splitbrain.harness.environments.supervised import Action, Exit, Files, SupervisedNode
+from splitbrain.harness.interfaces.product_protocol import Start
+from splitbrain.harness.interfaces.protocols import ProcessState
+from splitbrain.harness.interfaces.system import System
+
+
+def require_installed(system: System, executables: Sequence[str]) -> None:
+    """Raise SetupError if this machine lacks one of the executables."""
+    if missing := server.find_missing(executables, search_path_of(system)):
+        raise SetupError(describe_missing(system, missing, "this machine"))
+
+
+class LocalNode(SupervisedNode):
+    """A node whose programs are processes of this machine.
+
+    Args:
+        folder: Where the node keeps everything; it is created.
+        prefix: The words that run a command in the node's network namespace; empty if it has none.
+
+    Attributes:
+        logs: Each program's log file.
+        keepers: The parent process of each program that was started.
+    """
+
+    def __init__(
+        self,
+        system: System,
+        options: Mapping[str, Any],
+        *,
+        name: str,
+        host: str,
+        ports: Mapping[str, int],
+        folder: Path,
+        prefix: Sequence[str],
+    ) -> None:
+        data = folder / "data"
+        files = folder / "files"
+        super().__init__(system, options, name=name, host=host, ports=ports, data=str(data), files=str(files))
+        self.logs = {program: folder / f"{program}.log" for program in system.programs}
+        self.keepers: dict[str, subprocess.Popen[bytes]] = {}
+        self._folder = folder
+        self._prefix = prefix
+        self._written: Files = {}
+        data.mkdir(parents=True)
+        files.mkdir()
+        for log in self.logs.values():
+            log.touch(mode=0o600)
+
+    def end_all(self) -> None:
+        """Kill every program and reap its keeper."""
+        for keeper in self.keepers.values():
+            _end(keeper)
+
+    async def _find_data(self) -> bool:
+        return any((self._folder / "data").iterdir())
+
+    async def _wipe(self) -> None:
+        for path in (self._folder / "data").iterdir():
+            if path.is_dir() and not path.is_symlink():
+                await asyncio.to_thread(shutil.rmtree, path)
+            else:
+                path.unlink()
+
+    async def _prepare(self, files: Files, starts: Sequence[Start]) -> None:
+        require_installed(self.system, list_executables(starts))
+        changed = {name: content for name, content in files.items() if self._written.get(name) != content}
+        try:
+            await asyncio.to_thread(write_files, changed, self._folder / "files")
+            if any(start.user for start in starts) and server.has_other_users():
+                self._let_other_users_in()
+                server.give_folder(self.data, starts[0].user)
+        except OSError as error:
+            raise InfrastructureError(f"{self.name}: its files cannot be written: {error}.") from error
+        self._written = files
+
+    async def _run_to_end(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
+        with tempfile.TemporaryFile() as file:
+            keeper = self._spawn(start, command, file)
+            try:
+                deadline_s = asyncio.get_running_loop().time() + timeout_s
+                while keeper.poll() is None and asyncio.get_running_loop().time() < deadline_s:  # noqa: ASYNC110 - polls
+                    await asyncio.sleep(server.PAUSE_S)
+                status = keeper.returncode
+            finally:
+                _end(keeper)
+            file.seek(0)
+            output = file.read().decode(errors="replace")
+        if status != 0:
+            raise RemoteError(self.name, " ".join(command), status, output)
+        return output
+
+    async def _launch(self, program: str, start: Start) -> None:
+        with self.logs[program].open("ab") as log:
+            keeper = self._spawn(start, start.command, log)
+        try:
+            while server.state(keeper.pid) == "stopped" and keeper.poll() is None:  # noqa: ASYNC110 - polls /proc
+                await asyncio.sleep(server.PAUSE_S)
+        finally:
+            self.keepers[program] = keeper  # only now, because a keeper without children counts as ended
+
+    async def _signal(self, program: str, action: Action) -> None:
+        if await self._read_state(program) == "stopped":
+            return
+        try:
+            await asyncio.to_thread(server.act, self.keepers[program].pid, action)
+        except TimeoutError as error:
+            raise InfrastructureError(f"{self.name}: {error}.") from error
+
+    async def _read_state(self, program: str) -> ProcessState:
+        keeper = self.keepers.get(program)
+        if keeper is None or keeper.poll() is not None:
+            return "stopped"
+        state = server.state(keeper.pid)
+        if state == "stopped":
+            await asyncio.to_thread(keeper.wait)  # it ends a moment after the last process of its program
+        return state
+
+    async def _find_exit(self, program: str) -> Exit | None:
+        code = self.keepers[program].poll()
+        if code is None:
+            return None
+        return Exit(code=code, log=server.read_tail(self.logs[program]))
+
+    async def _write_to_log(self, program: str, line: str) -> None:
+        try:
+            with self.logs[program].open("a") as log:
+                log.write(f"{line}\n")
+        except OSError:
+            return  # a full disk must not keep a program from being restarted
+
+    def _spawn(self, start: Start, words: Sequence[str], output: IO[bytes]) -> subprocess.Popen[bytes]:
+        """Start a keeper. It dies with the calling thread, so this must be the event loop's."""
+        keeper = [*self._prefix, sys.executable, "-I", "-S", server.__file__, "attend", str(os.getpid())]
+        with tempfile.TemporaryFile() as description:
+            description.write(build_command(self.system, self, start, words).to_json())
+            description.seek(0)
+            return subprocess.Popen(  # noqa: S603 - our own program
+                keeper, stdin=description, stdout=output, stderr=subprocess.STDOUT, start_new_session=True
+            )
+
+    def _let_other_users_in(self) -> None:
+        """Let a program that runs as another user reach its folders. The run's folder cannot be listed."""
+        self._folder.parent.chmod(0o711)
+        self._folder.chmod(0o711)
+        (self._folder / "files").chmod(0o755)
+        (self._folder / "data").chmod(0o700)
+
+
+def _end(keeper: subprocess.Popen[bytes]) -> None:
+    """Kill whatever a keeper runs, and reap it. A keeper that has only just started may not have a child yet."""
+    while keeper.poll() is None:
+        server.strike(keeper.pid, signal.SIGKILL)
+        try:
+            keeper.wait(server.PAUSE_S)
+        except subprocess.TimeoutExpired:
+            continue

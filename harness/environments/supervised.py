@@ -1,0 +1,466 @@
+"""Starts and supervises the programs of a node, in the same way on Docker, on this machine and over SSH.
+
+`SupervisedNode` decides what happens: it asks the system for its `Start`, starts the programs in order, notices when
+one exits, and restarts those that are expected to exit. Each environment has a subclass that says how.
+
+    NEW ──start──▶ RUNNING ──kill, stop──▶ DOWN ──start──▶ RUNNING
+                      └──exits by itself──▶ DOWN, or with `Start.restarts`: DUE ──▶ RUNNING
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
+from enum import Enum, auto
+from pathlib import Path
+from typing import Any, Final, Generic, Literal, Self, TypeVar
+
+from splitbrain.harness.base.calls import call
+from splitbrain.harness.base.errors import InfrastructureError, SetupError
+from splitbrain.harness.interfaces.product_protocol import SERVER, Members, Start, is_listening
+from splitbrain.harness.interfaces.protocols import Clocks, Disks, Net, Processes, ProcessState
+from splitbrain.harness.interfaces.system import System
+
+Action = Literal["kill", "stop", "pause", "resume"]
+Files = Mapping[str, str | bytes | Path]
+NodeType = TypeVar("NodeType", bound="SupervisedNode")
+BEFORE_S: Final = 300
+"""The time limit of each command in `Start.before`."""
+POLL_S: Final = 0.1
+QUICK_EXIT_S: Final = 5.0
+QUICK_EXITS_MAX: Final = 10
+"""After this many exits in a row, each within QUICK_EXIT_S of its start, a program is not started again."""
+LINES: Final = 4
+"""The number of log lines in a message."""
+LOG: Final = logging.getLogger("servers")
+
+
+@dataclass(frozen=True)
+class Exit:
+    """How a program ended.
+
+    Attributes:
+        code: Its exit status; 128 plus the number of the signal that killed it.
+        log: The end of its log.
+    """
+
+    code: int
+    log: str
+    out_of_memory: bool = False
+
+
+class Phase(Enum):
+    """What the harness expects of a program."""
+
+    NEW = auto()
+    RUNNING = auto()
+    DUE = auto()
+    DOWN = auto()
+
+
+@dataclass
+class Program:
+    """What the harness knows about one program of a node.
+
+    Attributes:
+        start: How it was last started.
+        launched_s: When, on the event loop's clock.
+        quick_exits: How often in a row it has exited soon after its start.
+        failure: Why the harness could not start it again; "" if it could.
+    """
+
+    name: str
+    phase: Phase = Phase.NEW
+    start: Start = Start(())  # noqa: RUF009 (it is frozen)
+    launched_s: float = 0.0
+    quick_exits: int = 0
+    failure: str = ""
+
+    @property
+    def title(self) -> str:
+        """Its name in a sentence."""
+        return "the server" if self.name == SERVER else f"the program {self.name}"
+
+    @property
+    def will_be_restarted(self) -> bool:
+        """Whether the harness starts it again if it has exited."""
+        return self.start.restarts and self.phase in (Phase.RUNNING, Phase.DUE)
+
+
+class SupervisedNode(ABC):
+    """Implements `Node` of `interfaces.product_protocol`.
+
+    The methods that act on programs take the name of one. Without a name, they act on all.
+
+    Attributes:
+        members: The cluster that the node belongs to; set by `start_nodes`.
+        programs: By name, in the order in which they start.
+        watch_s: The time between two looks for programs that have exited.
+    """
+
+    watch_s = 0.5
+
+    def __init__(
+        self,
+        system: System,
+        options: Mapping[str, Any],
+        *,
+        name: str,
+        host: str,
+        ports: Mapping[str, int],
+        data: str,
+        files: str,
+    ) -> None:
+        self.name = name
+        self.host = host
+        self.ports = ports
+        self.data = data
+        self.files = files
+        self.has_data = False
+        self.members = Members(())
+        self.programs = {program: Program(program) for program in system.programs}
+        self.system = system
+        self._options = options
+        self._first_start = Start(())
+        self._lock = asyncio.Lock()  # held while a program changes its phase
+
+    # ── what products and faults do ──────────────────────────────────────────────────────────────────────────────────
+
+    async def run(self, *command: str, timeout_s: float = 10.0) -> str:
+        return await self._run_to_end(self.system.programs[0], self._first_start, command, timeout_s)
+
+    async def restart(self, *, wipe: bool = False) -> None:
+        await self.kill()
+        if wipe:
+            await self._wipe()
+        await self.start()
+
+    async def start(self, program: str = "") -> None:
+        """Start the programs that do not run. They may not be serving yet when this returns.
+
+        Raises:
+            SetupError: A program is not installed, or a command that must run before it failed.
+        """
+        async with self._lock:
+            stopped = []
+            for each in self.select(program):
+                if await self._read_state(each.name) == "stopped":
+                    await self._notice_exit(each)
+                    each.quick_exits = 0
+                    stopped.append(each)
+            await self._start_programs(stopped)
+
+    async def kill(self, program: str = "") -> None:
+        """Kill every process of the programs."""
+        await self._end(program, "kill")
+
+    async def stop(self, program: str = "") -> None:
+        """Ask the programs to exit, and kill them after a few seconds."""
+        await self._end(program, "stop")
+
+    async def pause(self, program: str = "") -> None:
+        async with self._lock:
+            programs = self.select(program)
+            # A program that is between two of its lives would come back in the middle of the pause.
+            await self._restart_due([each for each in programs if each.will_be_restarted])
+            await self._signal_all(programs, "pause")
+
+    async def resume(self, program: str = "") -> None:
+        await self._signal_all(self.select(program), "resume")
+
+    async def state(self, program: str = "") -> ProcessState:
+        """Ask the operating system. A program that the harness is about to start again counts as running."""
+        states: set[ProcessState] = set()
+        for each in self.select(program):
+            state = await self._read_state(each.name)
+            states.add("running" if state == "stopped" and each.will_be_restarted else state)
+        if len(states) == 1:
+            return states.pop()
+        return "partly running" if "running" in states else "paused"
+
+    async def exited(self) -> str | None:
+        """Say which programs do not run, with their exit status and last log lines; None if all run."""
+        reasons = [await self._describe_absence(program) for program in self.programs.values()]
+        return "; ".join(filter(None, reasons)) or None
+
+    def select(self, program: str) -> list[Program]:
+        """The program of that name; all programs for ""."""
+        return [self.programs[program]] if program else list(self.programs.values())
+
+    async def watch(self) -> None:
+        """Notice exits and restart programs, until cancelled."""
+        while True:
+            await asyncio.sleep(self.watch_s)
+            with suppress(InfrastructureError):  # whoever needs an unreachable node reports it
+                for program in self.programs.values():
+                    if await self._needs_attention(program):
+                        async with self._lock:
+                            await self._restart_due([program])
+
+    # ── what an environment implements ───────────────────────────────────────────────────────────────────────────────
+
+    @abstractmethod
+    async def _find_data(self) -> bool:
+        """Whether the data folder holds anything."""
+
+    @abstractmethod
+    async def _wipe(self) -> None:
+        """Empty the data folder."""
+
+    @abstractmethod
+    async def _prepare(self, files: Files, starts: Sequence[Start]) -> None:
+        """Provide the files, and give the data folder to the user of the first of the node's `starts`.
+
+        Raises:
+            SetupError: A command of the `starts` is not installed.
+        """
+
+    @abstractmethod
+    async def _run_to_end(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
+        """Run a command in the surroundings of a program, and return its output. Raises RemoteError if it fails."""
+
+    @abstractmethod
+    async def _launch(self, program: str, start: Start) -> None:
+        """Start a program that does not run."""
+
+    @abstractmethod
+    async def _signal(self, program: str, action: Action) -> None:
+        """Act on every process of a program, and wait for the effect. Does nothing if it does not run."""
+
+    @abstractmethod
+    async def _read_state(self, program: str) -> ProcessState:
+        """Ask the operating system; "stopped" if the program was never started"""
+
+    @abstractmethod
+    async def _find_exit(self, program: str) -> Exit | None:
+        """How a program that was started has ended; None while it runs."""
+
+    @abstractmethod
+    async def _write_to_log(self, program: str, line: str) -> None:
+        """Append a line to the log of a program that has ended."""
+
+    # ── starting ─────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _start_programs(self, programs: Sequence[Program]) -> None:
+        if not programs:
+            return
+        self.has_data = await self._find_data()
+        starts = await self._ask_system()
+        files = {name: content for start in starts.values() for name, content in start.files.items()}
+        await self._prepare(files, list(starts.values()))
+        self._first_start = starts[self.system.programs[0]]
+        for program in programs:
+            start = starts[program.name]
+            await self._run_before(program, start)
+            await self._launch(program.name, start)
+            program.start = start
+            program.phase = Phase.RUNNING
+            program.launched_s = asyncio.get_running_loop().time()
+            program.failure = ""
+            if start.ready_port and program is not programs[-1]:
+                await self._wait_for_port(program)
+                if not start.restarts and await self._find_exit(program.name) is not None:
+                    return  # the others would fail for want of it, and hide the cause
+
+    async def _ask_system(self) -> dict[str, Start]:
+        """Return how each program starts now, in order."""
+        names = self.system.programs
+        answer = await call(self.system.start, self, self.members, self._options)
+        starts = {names[0]: answer} if isinstance(answer, Start) else answer
+        where = f"{type(self.system).__name__}.start"
+        if not isinstance(starts, Mapping) or set(starts) != set(names):
+            raise SetupError(f"{where} must return a Start for each name in `programs`: {', '.join(names)}.")
+        for start in starts.values():
+            if start.ready_port and start.ready_port not in self.ports:
+                raise SetupError(f"{where} waits for the port {start.ready_port!r}, which is not in `ports`.")
+        return {name: starts[name] for name in names}
+
+    async def _run_before(self, program: Program, start: Start) -> None:
+        try:
+            for command in start.before:
+                await self._run_to_end(program.name, start, command, BEFORE_S)
+        except InfrastructureError as error:
+            is_alone = all(each.phase is not Phase.RUNNING for each in self.programs.values())
+            if is_alone and not self.has_data:
+                await self._wipe()  # else the next start would take half-made files for data
+            raise SetupError(str(error)) from error
+
+    async def _wait_for_port(self, program: Program) -> None:
+        """Wait until the program listens. If it exits instead, whoever waits for the cluster reports that."""
+        port = self.ports[program.start.ready_port]
+        timeout_s = self.system.patience.start_s
+        while not await is_listening(self.host, port):
+            if await self._find_exit(program.name) is not None:
+                return
+            if asyncio.get_running_loop().time() > program.launched_s + timeout_s:
+                address = f"{self.host}:{port}"
+                raise SetupError(f"{self.name}: {program.title} did not listen at {address} after {timeout_s:g} s.")
+            await asyncio.sleep(POLL_S)
+
+    # ── ending ───────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _end(self, program: str, action: Action) -> None:
+        async with self._lock:
+            programs = [each for each in self.select(program) if each.phase is not Phase.NEW]
+            for each in programs:
+                each.phase = Phase.DOWN
+            await self._signal_all(programs, action)
+
+    async def _signal_all(self, programs: Iterable[Program], action: Action) -> None:
+        await asyncio.gather(*(self._signal(program.name, action) for program in programs))
+
+    async def _needs_attention(self, program: Program) -> bool:
+        """Look without the lock, so that a slow node delays no fault."""
+        if program.phase is Phase.RUNNING:
+            return await self._find_exit(program.name) is not None
+        return program.phase is Phase.DUE
+
+    async def _notice_exit(self, program: Program) -> None:
+        """If a program has exited by itself, record that, and decide whether it is due for a restart."""
+        if program.phase is not Phase.RUNNING:
+            return
+        ending = await self._find_exit(program.name)
+        if ending is None:
+            return
+        if asyncio.get_running_loop().time() - program.launched_s > QUICK_EXIT_S:
+            program.quick_exits = 0
+        self._count_failure(program, _describe_exit(program, ending))
+        await self._write_to_log(program.name, f"splitbrain: {program.title} exited with code {ending.code}")
+
+    def _count_failure(self, program: Program, description: str) -> None:
+        program.quick_exits += 1
+        if program.start.restarts and program.quick_exits < QUICK_EXITS_MAX:
+            program.phase = Phase.DUE
+            return
+        program.phase = Phase.DOWN
+        if self.members.formed:  # before that, the set-up fails with the same words
+            LOG.warning("%s: %s", self.name, description)
+
+    async def _restart_due(self, programs: Iterable[Program]) -> None:
+        for program in programs:
+            await self._notice_exit(program)
+            if program.phase is not Phase.DUE:
+                continue
+            try:
+                await self._start_programs([program])
+            except Exception as error:  # a product's `start` may raise anything
+                program.failure = f"{program.title} could not be started again: {error}"
+                self._count_failure(program, program.failure)
+
+    async def _describe_absence(self, program: Program) -> str:
+        if program.phase is Phase.NEW:
+            return f"{self.name}: {program.title} was never started"
+        if program.will_be_restarted:
+            return ""
+        if program.failure:
+            return f"{self.name}: {program.failure}"
+        ending = await self._find_exit(program.name)
+        return "" if ending is None else f"{self.name}: {_describe_exit(program, ending)}"
+
+
+def _describe_exit(program: Program, ending: Exit) -> str:
+    lines = [line.strip() for line in ending.log.splitlines() if line.strip()]
+    own_lines = [line for line in lines if not line.startswith("splitbrain: ")]
+    last = " / ".join(own_lines[-LINES:]) or "its log is empty"
+    why = ", out of memory" if ending.out_of_memory else ""
+    return f"{program.title} exited with code {ending.code}{why}: {last}"
+
+
+@asynccontextmanager
+async def start_nodes(nodes: Sequence[SupervisedNode]) -> AsyncIterator[Members]:
+    """Start all nodes side by side, and watch their programs until the block ends. The caller ends the programs.
+
+    Raises:
+        SetupError: A node could not be started, or a program exited while other nodes were still starting.
+    """
+    members = Members(tuple(nodes))
+    for node in nodes:
+        node.members = members
+    starting = {node: asyncio.create_task(node.start()) for node in nodes}
+    watching = [asyncio.create_task(node.watch()) for node in nodes]
+    try:
+        await _wait_until_started(starting)
+        yield members
+    finally:
+        tasks = [*starting.values(), *watching]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def _wait_until_started(starting: Mapping[SupervisedNode, asyncio.Task[None]]) -> None:
+    """A node's `start` may wait for another node for ever, so the first failure ends the wait."""
+    while True:
+        done, pending = await asyncio.wait(starting.values(), timeout=1.0, return_when=asyncio.FIRST_EXCEPTION)
+        for task in starting.values():
+            if task in done:
+                task.result()
+        if not pending:
+            return
+        for node, task in starting.items():
+            if task in done and (reason := await node.exited()):
+                raise SetupError(reason)
+
+
+class NodeProcesses:
+    """Implements `Processes`, `StopsProcesses` and `RunsPrograms` of `harness.interfaces.protocols`.
+
+    Args:
+        nodes: By name.
+        program: The only program to act on; "" for all.
+    """
+
+    def __init__(self, nodes: Mapping[str, SupervisedNode], program: str = "") -> None:
+        self._nodes = nodes
+        self._program = program
+
+    def only(self, program: str) -> Self:
+        return type(self)(self._nodes, program)
+
+    async def kill(self, node: str) -> None:
+        await self._nodes[node].kill(self._program)
+
+    async def start(self, node: str) -> None:
+        await self._nodes[node].start(self._program)
+
+    async def stop(self, node: str) -> None:
+        await self._nodes[node].stop(self._program)
+
+    async def pause(self, node: str) -> None:
+        await self._nodes[node].pause(self._program)
+
+    async def resume(self, node: str) -> None:
+        await self._nodes[node].resume(self._program)
+
+    async def state(self, node: str) -> ProcessState:
+        return await self._nodes[node].state(self._program)
+
+
+class SupervisedCluster(Generic[NodeType]):
+    """What the clusters of supervised nodes have in common. A subclass collects the logs.
+
+    Attributes:
+        by_name: The nodes.
+        members: The nodes as the system sees them.
+        faulty_port: The port that the fault `port` cuts.
+    """
+
+    def __init__(self, nodes: Mapping[str, NodeType], members: Members, net: Net | None, faulty_port: int) -> None:
+        self.nodes = tuple(nodes)
+        self.by_name = nodes
+        self.members = members
+        self.faulty_port = faulty_port
+        self.net = net
+        self.processes: Processes | None = NodeProcesses(nodes)
+        self.clocks: Clocks | None = None
+        self.disks: Disks | None = None
+
+    def address(self, node: str) -> tuple[str, int]:
+        return self.by_name[node].host, self.by_name[node].ports["client"]
+
+    async def exited(self, node: str) -> str | None:
+        return await self.by_name[node].exited()
