@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import secrets
 import stat
 from collections.abc import Iterator
@@ -117,10 +118,10 @@ class Run:
             return {}
 
     def client_failures(self) -> str:
-        """The last error that was logged about client programs; "" if there is none."""
+        """The last error that was logged about client programs or the system's file; "" if there is none."""
         text = self.read_optional("clients.log").decode(errors="replace")
-        _, marker, after = text.rpartition(" ERROR client program: ")
-        return after.partition("\n")[0] if marker else ""
+        errors = re.findall(r" ERROR (?:client program|system file): (.*)", text)
+        return errors[-1] if errors else ""
 
     def write(self, name: str, content: bytes) -> Path:
         """Write a file atomically; `name` may include folders. A link of that name is replaced, not followed.

@@ -24,6 +24,8 @@ from splitbrain.harness.base.output import one_line
 
 VARIABLE: Final = "SPLITBRAIN_SYSTEM_FILES"
 """The allowed files, one absolute path on each line."""
+MISTAKES: Final = (NameError, AttributeError, TypeError, ImportError)
+"""Errors that no fault of a cluster explains."""
 
 _loaded: dict[str, Any] = {}
 
@@ -102,11 +104,20 @@ def warn_unless_loaded(system: str) -> None:
 
 def describe_failure(error: BaseException) -> str:
     """A sentence with the line if a loaded file raised the error or called what did; "" otherwise."""
-    names = {frame.filename for frame in traceback.extract_tb(error.__traceback__)}
+    names = {frame.f_code.co_filename for frame, _line in traceback.walk_tb(error.__traceback__)}
     for system in _loaded:
         if system in names:
             return _describe_error(Path(system), error)
     return ""
+
+
+def report_mistake(error: BaseException) -> None:
+    """Log an error that the run survives, if it looks like a mistake in a loaded file and not like a fault."""
+    sentence = describe_failure(error) if isinstance(error, MISTAKES) else ""
+    if sentence:
+        import logging
+
+        logging.getLogger("system file").error("%s", sentence)
 
 
 def _execute(file: Path, source: bytes) -> ModuleType:
@@ -155,9 +166,9 @@ def _is_system(value: object) -> bool:
 def _describe_error(file: Path, error: BaseException) -> str:
     """Name the last line of the user's own code: of the file, or of a module in its folder."""
     place = str(file)
-    for frame in traceback.extract_tb(error.__traceback__):
-        if Path(frame.filename).parent == file.parent:
-            place = f"{frame.filename}, line {frame.lineno}"
+    for frame, line in traceback.walk_tb(error.__traceback__):
+        if Path(frame.f_code.co_filename).parent == file.parent:
+            place = f"{frame.f_code.co_filename}, line {line}"
     message = str(error)
     if isinstance(error, SyntaxError) and error.filename:
         place = f"{error.filename}, line {error.lineno}"

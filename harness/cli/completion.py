@@ -16,9 +16,17 @@ from typing import Final
 import shtab
 
 from splitbrain.harness import cli
+from splitbrain.harness.base import registry
 from splitbrain.harness.interfaces.arguments import Parser
 
 SHELLS: Final = ("bash", "zsh", "fish")
+NAMES: Final = {
+    "system": "systems",
+    "workload": "workloads",
+    "nemesis": "faults",
+    "on": "environments",
+}
+"""Arguments that take registered names, and the group of those."""
 EXAMPLES: Final = """examples:
   splitbrain --completion bash > ~/.local/share/bash-completion/completions/splitbrain
   splitbrain --completion zsh > ~/.zfunc/_splitbrain
@@ -52,6 +60,8 @@ def _add_commands(parent: argparse.ArgumentParser, summaries: Mapping[str, str],
         for action in own._actions:
             if action.type is Path:
                 action.complete = shtab.FILE  # type: ignore[union-attr]  # where shtab looks for it
+            if action.dest in NAMES and not action.choices:
+                action.choices = registry.names(NAMES[action.dest])
         parser = commands.add_parser(name, help=summary, parents=[own], add_help=False)
         if inner := getattr(module, "COMMANDS", None):
             _add_commands(parser, inner, {command: module.module_of(command) for command in inner})

@@ -25,6 +25,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final, Self
 
+from splitbrain.harness.base import system_files
 from splitbrain.harness.base.calls import call
 from splitbrain.harness.base.errors import PlanError, SetupError, nearest
 from splitbrain.harness.history.circumstances import Situation
@@ -231,6 +232,7 @@ class System:
             try:
                 await call(self.prepare, members, options)
             except Exception as error:  # a product's code may raise anything
+                system_files.report_mistake(error)
                 raise SetupError(f"{self.name} could not be prepared: {type(error).__name__}: {error}") from error
             members.formed = True
 
@@ -316,6 +318,7 @@ class System:
             except TimeoutError:
                 return Status(leads=False, missing="no answer")
             except Exception as error:  # a client library may raise anything when a node is down
+                system_files.report_mistake(error)
                 return Status(leads=False, missing=str(error) or type(error).__name__)
 
         statuses = await asyncio.gather(*map(ask, members.nodes))
@@ -346,6 +349,7 @@ class System:
             await self.check_servers(cluster)
             if time_limit.expired():
                 raise SetupError(f"{self.name} did not form a cluster within {timeout_s:.0f} s.") from error
+            system_files.report_mistake(error)
             raise SetupError(f"{self.name} could not form a cluster: {type(error).__name__}: {error}") from error
 
     async def _situation_from_statuses(self, cluster: Cluster) -> Situation:

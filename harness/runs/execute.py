@@ -23,7 +23,7 @@ import msgspec
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import shutdown
+from splitbrain.harness.base import shutdown, system_files
 from splitbrain.harness.base.errors import BudgetError, HistoryError, SplitbrainError
 from splitbrain.harness.environments.ledger import temporary_folder
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
@@ -166,6 +166,8 @@ def _drive(controller: Controller, processor_limit_s: float | None) -> Failure |
         failure = Failure("harness", f"The run was not over after {processor_limit_s:g} processor seconds.")
     elif isinstance(error, SplitbrainError):
         failure = Failure("infrastructure", str(error))
+    elif mistake_in_file := system_files.describe_failure(error):
+        failure = Failure("infrastructure", mistake_in_file)
     else:
         failure = Failure("harness", f"The harness itself failed: {type(error).__name__}: {error}")
     controller.run.log("failed", reason=failure.reason)

@@ -13,6 +13,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol
 
+from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Client, Nemesis
@@ -84,6 +85,7 @@ class Worker:
                 except Exception as error:  # whatever a client raises, the outcome is unknown
                     completion = op.info(f"{type(error).__name__}: {error}"[:300])
                     self._supervisor.problem(f"{op.f} raised {type(error).__name__}: {error}")
+                    system_files.report_mistake(error)
                 if not self.abandoned:
                     self._inbox = self._loop.create_future()
                     self.op = None

@@ -129,6 +129,17 @@ def test_a_mistake_in_the_file_gets_one_sentence(source: str, sentence: str, cap
     assert sentence in complaint
 
 
+@pytest.mark.parametrize(("method", "code"), [("wait_ready", 255), ("client", 2)])
+def test_a_mistake_that_shows_only_during_the_run_is_named_with_its_line(
+    method: str, code: int, capsys: Output
+) -> None:
+    Path("mine/bad.py").write_text(f"{CLASSES}    def {method}(self, *_):\n        return tpyo\n")
+    assert main(["run", "mine/bad.py", *SHORT]) == code
+    printed = " ".join(capsys.readouterr().out.split())
+    assert "line 5: NameError: name 'tpyo' is not defined." in printed
+    assert "harness itself" not in printed
+
+
 def test_init_prints_a_command_that_loads_the_file_that_it_wrote(capsys: Output) -> None:
     assert main(["init", "my-db"]) == 0
     (command,) = [line for line in capsys.readouterr().out.splitlines() if line.startswith("  splitbrain run ")]
