@@ -278,7 +278,7 @@ def _format_option(parser: Parser, option: str) -> list[str]:
 
 
 _COMMANDS: Final = {
-    "--server": "starts one node of your own server, in any language",
-    "--client": "your client program (docs/test-your-system.md)",
+    "--server": "starts a node of your own server; see `run own --help`",
+    "--client": "your client, in any language (docs/test-your-system.md)",
 }
 """What the short help says about the options for the user's own server."""

@@ -149,7 +149,7 @@ def test_servers_that_exited_are_named_in_one_line():
 
 
 def test_the_help_leads_to_these_options(capsys):
-    for words, expected in (([], "run --system own --help"), (["--system", "own"], "--leader-command")):
+    for words, expected in (([], "run own --help"), (["--system", "own"], "--leader-command")):
         with pytest.raises(SystemExit):
             parse([*words, "--help"])
         assert expected in capsys.readouterr().out
