@@ -46,7 +46,7 @@ setup: $(VENV)/.installed ## create .venv with splitbrain and the packages of re
 demo: setup ## make two simulated runs: one is valid, one finds a violation
 	@$(BIN)/splitbrain demo
 
-test: develop ## the fast tests and the doctests, on all cores: about two minutes on two
+test: $(VENV)/.testing ## the fast tests and the doctests, on all cores: about two minutes on two
 	$(PYTEST) -o testpaths=tests/fast -n auto --dist worksteal $(ARGS)
 
 # make runs a target only once, so `make test test-all` repeats no test.
@@ -92,10 +92,11 @@ torture: develop ## the tests marked torture: the same laws, on far more random 
 pictures: develop ## take the pictures of the README from the page of a real run; needs Chromium
 	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python docs/images/make.py
 
-lock: develop ## update both lock files from pyproject.toml, keeping versions if possible (LOCK=--upgrade upgrades all)
+lock: develop ## update the lock files from pyproject.toml, keeping versions if possible (LOCK=--upgrade upgrades all)
 	@$(BIN)/python -c 'import tomllib; print(*tomllib.load(open("pyproject.toml", "rb"))["build-system"]["requires"], sep="\n")' \
 		| $(COMPILE) $(LOCK) --extra products --output-file requirements.lock pyproject.toml -
 	@$(COMPILE) $(LOCK) --extra dev --constraint requirements.lock --output-file requirements-dev.lock pyproject.toml
+	@printf '%s\n' $(FOR_FAST_TESTS) | $(COMPILE) --constraint requirements-dev.lock --output-file requirements-test.lock -
 
 clean: ## remove what the targets made, .venv too; store/ with the runs stays
 	rm -rf $(VENV) build dist *.egg-info .mypy_cache .ruff_cache .import_linter_cache .pytest_cache .hypothesis
