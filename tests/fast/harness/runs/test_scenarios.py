@@ -59,3 +59,73 @@ def test_a_step_waits_for_an_acknowledgement(tmp_path, capsys):
 def test_an_unreadable_scenario_is_refused(tmp_path, capsys):
     assert main(["run", str(tmp_path / "no.txt")]) == 254
     assert "cannot be read" in capsys.readouterr().err
+
+
+def play(tmp_path, capsys, text):
+    path = tmp_path / "story.txt"
+    path.write_text(text)
+    code = main(["run", str(path), "--store", str(tmp_path / "store")])
+    printed = capsys.readouterr()
+    return code, printed.out + printed.err
+
+
+DEAD_CLUSTER = """Every node is dead, and no operation succeeds
+nodes 3
+call the leader A
+call a follower B
+call another follower C
+kill A
+kill B
+kill C
+write x=1 by alice on A
+expect nothing broken
+"""
+
+
+def test_a_scenario_in_which_nothing_succeeds_proves_nothing(tmp_path, capsys):
+    code, printed = play(tmp_path, capsys, DEAD_CLUSTER)
+    assert code == 2 and "✓" not in printed and "'write' succeeded" in printed
+    assert open_run(tmp_path / "store" / "latest").result().outcome == "untested"
+
+
+LOST_UNSEEN = """No step reads the lost write
+with replication async
+call the leader A
+cut A from all
+write x=2 by alice on A -> done
+elect
+call the leader L
+write y=1 by carol on L -> done
+kill A
+expect lost-write
+"""
+
+
+def test_a_scenario_is_healed_and_read_like_any_run_and_can_be_replayed_and_checked(tmp_path, capsys):
+    assert play(tmp_path, capsys, LOST_UNSEEN)[0] == 0
+    run = open_run(tmp_path / "store" / "latest")
+    assert [fault.stop_ns is not None for fault in run.result().faults] == [True, True]
+    assert main(["replay", str(run.path)]) == 0
+    verdict = run.file("verdict.json").read_bytes()
+    assert main(["check", str(run.path)]) == 1
+    assert run.file("verdict.json").read_bytes() == verdict
+
+
+def test_a_client_goes_on_after_an_unknown_outcome(tmp_path, capsys):
+    steps = "write x=1 by alice on A -> done\npause A\nwrite x=2 by alice on A -> unknown\nresume A\nwait 2000 ms\n"
+    text = f"Unknown\ntimeout 200 ms\ncall the leader A\n{steps}write x=3 by alice -> done\nexpect nothing broken\n"
+    code, printed = play(tmp_path, capsys, text)
+    assert code == 0, printed
+
+
+@pytest.mark.parametrize(
+    ("steps", "complaint"),
+    [
+        ("kill Z", "line 2: there is no node 'Z'"),
+        ("workload counter\nwrite x=1 by alice", "line 3: the counter workload has no operation write"),
+        ("meanwhile write x=1 by alice\nread x by alice", "alice still waits for an answer"),
+    ],
+)
+def test_a_step_that_cannot_be_played_is_refused_with_its_line(tmp_path, capsys, steps, complaint):
+    code, printed = play(tmp_path, capsys, f"Wrong\n{steps}\nexpect nothing broken\n")
+    assert code == 254 and complaint in printed

@@ -114,3 +114,58 @@ def test_the_command_simulates_with_one_order_of_sets(tmp_path):
         environment = {**os.environ, "PYTHONHASHSEED": seed}
         shown.add(subprocess.run(command, env=environment, capture_output=True, text=True, check=True).stdout)
     assert len(shown) == 1 and "['run', '--seed', '5']" in shown.pop()
+
+
+PROVES_NOTHING = """
+from splitbrain import simulate
+
+SMALL = {"nodes": 3, "rate": 50.0, "seeds": 1, "first_seed": 11}
+
+@simulate(on="docker", nemesis=(), time_limit_s=2.0, **SMALL)
+def test_on_docker_without_an_engine(judged):
+    assert not judged.anomalies()
+
+@simulate(nemesis=("partition",), target="leader", time_limit_s=15.0, checkers=("linearizability",),
+          check_budget_s=0.001, options={"replication": "async", "values": 3}, **SMALL)
+def test_nothing_was_decided(judged):
+    assert not judged.anomalies()
+
+@simulate(nemesis=("kill",), target="none", time_limit_s=2.0, **SMALL)
+def test_no_fault_was_injected(judged):
+    assert not judged.anomalies()
+"""
+
+
+def test_a_run_that_proves_nothing_does_not_pass_whatever_the_test_asserts(tmp_path, monkeypatch):
+    monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")
+    (tmp_path / "test_it.py").write_text(PROVES_NOTHING)
+    output = run_pytest(tmp_path, ".")
+    assert "2 failed, 1 error" in output and "passed" not in output
+    assert "Docker" in output and "\ninconclusive: " in output and "\nuntested: " in output
+
+
+STUCK = """
+from splitbrain import simulate
+from splitbrain.harness.runs import cost, processor_limit
+from splitbrain.system_under_test.leader_follower.client import StoreClient
+
+async def spin(client, op):
+    while True:
+        pass
+
+StoreClient.invoke = spin
+processor_limit.GRACE_S = cost.TIMES_MAX = 0.2
+
+@simulate(nodes=3, time_limit_s=0.5, quiet_s=0.1, seeds=1)
+def test_it(judged):
+    judged.assert_valid()
+"""
+
+
+def test_code_that_never_awaits_ends_the_process_and_is_named(tmp_path):
+    (tmp_path / "test_it.py").write_text(STUCK)
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "."]
+    environment = {**os.environ, "TMPDIR": str(tmp_path), "XDG_STATE_HOME": str(tmp_path)}  # it cannot clean up
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=300)
+    assert done.returncode == 255
+    assert "stuck in code that never awaits" in done.stderr and "in spin" in done.stderr

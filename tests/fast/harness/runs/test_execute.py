@@ -1,0 +1,120 @@
+"""`resolve`, `execute` and `keep` as a Python program uses them."""
+
+import os
+import pickle
+import signal
+
+import pytest
+
+from splitbrain import Observer, Plan, execute, keep, resolve, run_plan
+from splitbrain.harness.archive import index
+from splitbrain.harness.base.errors import PlanError, SetupError
+from splitbrain.harness.cli import main, planning
+from splitbrain.harness.runs.finished import RunInterrupted
+from splitbrain.system_under_test.leader_follower.system import LeaderFollower
+
+SHORT = {"nodes": 3, "nemesis": [], "rate": 100, "time_limit_s": 0.5, "quiet_s": 0.1, "seed": 1}
+
+
+def test_fields_that_are_not_set_get_the_defaults_of_the_system_wherever_the_plan_comes_from(tmp_path, capsys):
+    plan = resolve({"system": "etcd-watch", "seed": 1}).plan
+    assert (plan.on, plan.nodes, plan.workload) == ("docker", 3, "watch")
+    assert resolve(plan).plan == plan
+
+    file = tmp_path / "plan.toml"
+    file.write_text('system = "etcd-watch"\nseed = 1\n')
+    assert planning.parse([str(file)])[1].plan == planning.parse(["etcd-watch", "--seed", "1"])[1].plan == plan
+
+
+def test_a_field_that_is_set_to_the_usual_default_stays_so():
+    assert resolve({"system": "etcd", "nodes": Plan().nodes}).plan.nodes == Plan().nodes
+    with pytest.raises(PlanError, match="etcd cannot run in the simulation"):
+        resolve({"system": "etcd", "on": "sim"})
+
+
+@pytest.mark.parametrize(
+    ("fields", "complaint"),
+    [
+        ({"nods": 3}, "There is no field 'nods'. Did you mean 'nodes'"),
+        ({"nodes": "3"}, "'nodes' must be int, not str"),
+        ({"rate": float("nan")}, "rate must be above zero"),
+        ({"quiet_s": -1}, "quiet_s must not be below zero"),
+        ({"nemesis": ["partion"]}, "no fault 'partion'"),
+        ({"options": {"replication": "asink"}}, "cannot be 'asink'"),
+        ({"checkers": ["bank"]}, "cannot judge the model"),
+        ({"world": {"schedular": "pct"}}, "has no 'schedular'"),
+    ],
+)
+def test_python_refuses_what_the_command_refuses(fields, complaint):
+    with pytest.raises(PlanError, match=complaint):
+        run_plan(fields)
+
+
+class NeverReady(LeaderFollower):
+    async def wait_ready(self, cluster, options, timeout_s):
+        raise SetupError("No node leads.")
+
+
+def test_a_valid_run_passes():
+    run_plan(SHORT).assert_valid()
+
+
+@pytest.mark.parametrize(
+    ("fields", "system", "message"),
+    [
+        ({"options": {"bug": "cas-outside-log", "keys": 1}, "rate": 1500}, None, "violation: (?s:.*)\n[a-z-]+: p"),
+        ({"nemesis": ["kill"], "target": "none"}, None, "untested: (?s:.*)No kill was injected"),
+        ({"check_budget_s": 1e-9}, None, "inconclusive: "),
+        ({}, NeverReady(), "infrastructure: (?s:.*)No node leads"),
+    ],
+)
+def test_any_other_run_fails_with_its_reason(fields, system, message):
+    finished = run_plan(SHORT | fields, system=system)
+    with pytest.raises(AssertionError, match=message):
+        finished.assert_valid()
+    if finished.result.outcome == "untested":
+        finished.assert_valid(or_untested=True)
+    else:
+        with pytest.raises(AssertionError):
+            finished.assert_valid(or_untested=True)
+
+
+class Recording(Observer):
+    def __init__(self):
+        self.seen = []
+
+    def on_phase(self, name):
+        self.seen.append(name)
+
+    def on_cluster(self, cluster):
+        self.seen.append(cluster.nodes)
+
+
+def test_observers_follow_a_run_without_changing_it(tmp_path):
+    observers = [Recording(), Recording()]
+    finished = execute(resolve(SHORT), tmp_path, observers)
+    assert observers[0].seen[:4] == ["provision", "set up", ("n1", "n2", "n3"), "main"]
+    assert observers[0].seen[-1] == "judge" and observers[1].seen == observers[0].seen
+    assert finished.digest == run_plan(SHORT).digest
+
+
+def test_ctrl_c_reaches_the_caller_with_the_judged_run(tmp_path):
+    class Impatient(Observer):
+        def on_event(self, op):
+            if op.index == 40:
+                os.kill(os.getpid(), signal.SIGINT)
+
+    with pytest.raises(RunInterrupted) as caught:
+        execute(resolve(SHORT), tmp_path, [Impatient()])
+    with pytest.raises(AssertionError, match=r"^interrupted: "):
+        caught.value.finished.assert_valid()
+    assert type(pickle.loads(pickle.dumps(caught.value))) is KeyboardInterrupt  # noqa: S301 - our own bytes
+
+
+def test_a_run_from_a_scratch_folder_is_kept_like_one_of_the_command(tmp_path):
+    kept = keep(execute(resolve(SHORT), tmp_path / "scratch"), tmp_path / "python")
+    assert main(["run", str(kept.run.file("plan.json")), "--store", str(tmp_path / "command"), "--json"]) == 0
+    other = tmp_path / "command" / "latest"
+    assert {path.name for path in kept.run.path.iterdir()} == {path.name for path in other.iterdir()}
+    assert kept.run.file("verdict.json").read_bytes() == (other / "verdict.json").read_bytes()
+    assert [record.run for record in index.read(tmp_path / "python")] == [kept.record.run]

@@ -1,0 +1,206 @@
+"""A plan gives the same history and outcome through `run`, `nightly`, `replay` and Python, whichever field is varied."""
+
+import json
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+
+from splitbrain import Plan, resolve, run_plan
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base import registry
+from splitbrain.harness.cli import main
+from splitbrain.harness.history.files import digest_of
+from splitbrain.harness.plan.plan import merge_fields
+
+BASE = {
+    "nodes": 3,
+    "concurrency": 4,
+    "rate": 100.0,
+    "time_limit_s": 1.5,
+    "quiet_s": 0.2,
+    "seed": 11,
+    "nemesis": ["partition"],
+    "target": "leader",
+    "interval_s": 0.2,
+    "duration_s": 0.4,
+    "options": {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300},
+}
+WEAK = {"options": {"replication": "async"}}
+TWO_KINDS = {"nemesis": ["partition", "pause"]}
+
+
+class Variation(NamedTuple):
+    """Another value of a field, and the changes of BASE without which it would not matter."""
+
+    value: Any
+    context: dict[str, Any] = {}  # noqa: RUF012 - never changed
+
+
+VARIATIONS = {
+    "system": Variation("deaf"),
+    "workload": Variation("counter"),
+    "on": Variation("other-sim"),
+    "nodes": Variation(5),
+    "concurrency": Variation(2),
+    "rate": Variation(40.0),
+    "time_limit_s": Variation(1.0),
+    "op_timeout_s": Variation(0.1),
+    "seed": Variation(12),
+    "nemesis": Variation(["kill"]),
+    "target": Variation("followers"),
+    "partition": Variation("one-way"),
+    "interval_s": Variation(0.1),
+    "duration_s": Variation(0.2),
+    "combine": Variation(True, TWO_KINDS),
+    "quiet_s": Variation(0.5),
+    "options": Variation({"read": "follower"}),
+    "check_budget_s": Variation(1e-9),
+    "checkers": Variation(["statistics"]),
+    "faults": Variation([{"kind": "kill", "at_s": 0.3, "duration_s": 0.2, "target": "n2"}]),
+    "operations": Variation(
+        [{"at_s": 0.1, "f": "write", "key": "x", "value": 1}, {"f": "read", "key": "x", "phase": "final"}]
+    ),
+    "stop_on_violation": Variation(True, WEAK),
+    "thresholds": Variation({"success_share_min": 1.0}),
+    "world": Variation({"scheduler": "random"}),
+}
+
+PLUG_IN = '''
+from dataclasses import replace
+
+from splitbrain.harness.environments.builtin import simulated
+from splitbrain.harness.environments.simulation.environment import SimEnvironment
+from splitbrain.system_under_test.leader_follower.system import LeaderFollower
+
+
+class Deaf(LeaderFollower):
+    """Its clients all begin at the last node."""
+
+    name = "deaf"
+
+    def client(self, cluster, home, options, seed):
+        return super().client(cluster, cluster.nodes[-1], options, seed)
+
+
+class OtherSimulation(SimEnvironment):
+    def __init__(self, seed):
+        super().__init__(seed + 1)
+
+
+SYSTEM = Deaf()
+ENVIRONMENT = replace(simulated, implementation="varied_plug_in:OtherSimulation")
+'''
+ENTRY_POINTS = """
+[splitbrain.systems]
+deaf = varied_plug_in:SYSTEM
+[splitbrain.environments]
+other-sim = varied_plug_in:ENVIRONMENT
+"""
+
+
+def vary(field: str) -> tuple[dict[str, Any], dict[str, Any]]:
+    """The fields of a plan without and with the variation."""
+    plain = merge_fields(BASE, VARIATIONS[field].context)
+    return plain, merge_fields(plain, {field: VARIATIONS[field].value})
+
+
+def to_toml(value: Any) -> str:
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{name} = {to_toml(part)}" for name, part in value.items()) + "}"
+    if isinstance(value, list):
+        return "[" + ", ".join(map(to_toml, value)) + "]"
+    return json.dumps(value)
+
+
+@pytest.fixture(scope="module")
+def plug_in(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Install a second simulated system and environment, for this process and its workers."""
+    folder = tmp_path_factory.mktemp("plug-in")
+    (folder / "varied_plug_in.py").write_text(PLUG_IN)
+    metadata = folder / "varied-1.dist-info"
+    metadata.mkdir()
+    (metadata / "METADATA").write_text("Metadata-Version: 2.1\nName: varied\nVersion: 1\n")
+    (metadata / "entry_points.txt").write_text(ENTRY_POINTS)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.syspath_prepend(folder)
+        patch.setenv("PYTHONPATH", str(folder), prepend=os.pathsep)
+        registry._entries.cache_clear()
+        yield
+    registry._entries.cache_clear()
+
+
+@pytest.fixture(scope="module")
+def night(plug_in: None, tmp_path_factory: pytest.TempPathFactory) -> list[Run]:
+    """The runs of one night, with a configuration for each variation."""
+    folder = tmp_path_factory.mktemp("night")
+    file = folder / "night.toml"
+    file.write_text(f"configurations = {to_toml([vary(field)[1] for field in VARIATIONS])}\n")
+    main(["nightly", str(file), "--store", str(folder / "store"), "--jobs", "2"])
+    return [Run(path) for path in {plan.parent.resolve() for plan in folder.glob("store/*/*/plan.json")}]
+
+
+def observe_stored(run: Run) -> tuple[str, str]:
+    return digest_of(run.history_path), run.result().outcome
+
+
+def test_every_field_of_a_plan_is_varied() -> None:
+    assert sorted(VARIATIONS) == sorted(Plan.__struct_fields__)
+
+
+@pytest.mark.parametrize("field", VARIATIONS)
+def test_a_field_changes_the_run_in_the_same_way_whoever_starts_it(
+    field: str, night: list[Run], tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    plain, varied = vary(field)
+    in_python = run_plan(varied)
+    expected = (in_python.history_digest, in_python.result.outcome)
+    assert in_python.result.outcome not in ("infrastructure", "harness"), in_python.result.reason
+    without = run_plan(plain)
+    assert (without.history_digest, without.result.outcome) != expected, "the variation does not matter"
+
+    file = tmp_path / "plan.toml"
+    file.write_text("".join(f"{name} = {to_toml(value)}\n" for name, value in varied.items()))
+    assert main(["run", str(file), "--store", str(tmp_path / "store"), "--json"]) == in_python.result.exit_code
+    stored = Run((tmp_path / "store" / "latest").resolve())
+    assert stored.plan() == resolve(varied).plan
+    assert observe_stored(stored) == expected
+
+    [of_night] = [run for run in night if run.plan() == stored.plan()]
+    assert observe_stored(of_night) == expected
+
+    capsys.readouterr()
+    assert main(["replay", str(stored.path), "--json"]) == 0
+    replayed = json.loads(capsys.readouterr().out)
+    assert (replayed["digests"]["history"]["again"], replayed["outcome"]) == (expected[0][:32], expected[1])
+
+
+STOP_ON_VIOLATION = """
+seed = 11
+nodes = 3
+time_limit_s = 15.0
+rate = 50.0
+nemesis = ["partition"]
+target = "leader"
+stop_on_violation = true
+options = { replication = "async" }
+"""
+
+
+def test_a_run_that_stops_at_a_violation_is_the_same_in_a_replay_and_at_night(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    file = tmp_path / "stop-on-violation.toml"
+    file.write_text(STOP_ON_VIOLATION)
+    assert main(["run", str(file), "--store", str(tmp_path / "day")]) == 1
+    by_day = Run((tmp_path / "day" / "latest").resolve())
+    assert by_day.result().truncated.startswith("The run was stopped")
+
+    capsys.readouterr()
+    assert main(["replay", str(by_day.path)]) == 0
+    assert capsys.readouterr().out.startswith("violation: the same run again")
+
+    main(["nightly", str(file), "--store", str(tmp_path / "night")])
+    assert observe_stored(Run((tmp_path / "night" / "latest").resolve())) == observe_stored(by_day)
