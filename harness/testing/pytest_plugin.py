@@ -5,7 +5,8 @@
 The test receives the finished run as the fixture `judged`. If the test fails and the run has a violation, the run is
 shrunk, and the report shows the anomaly, the story and the command that repeats this seed.
 
-A run that failed, proves nothing or is inconclusive fails the test before its body is called.
+The body of the test sees only valid runs and violations. A run that failed or is inconclusive fails the test. An
+untested one is skipped if other seeds can make up for it; if all seeds of a test are skipped, the session fails.
 
 Limits: only simulated runs are shrunk, and only by what the checkers see.
 """
@@ -13,6 +14,7 @@ Limits: only simulated runs are shrunk, and only by what the checkers see.
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import sys
 from pathlib import Path
@@ -31,12 +33,40 @@ if TYPE_CHECKING:
 SEEDS_DEFAULT: Final = 20
 SHRINK_BUDGET_S: Final = 30.0
 RUNNING_MODULES: Final = ("splitbrain.harness.testing.", "splitbrain.harness.runs.execute")
+OUTCOME: Final = "splitbrain_outcome"
+"""The attribute of a test's report that has the outcome of its run. Pytest-xdist passes it on."""
 TERMINAL: Final = pytest.StashKey[int]()
 """A copy of standard error that pytest does not capture."""
 
 
+class UntestedTests:
+    """Fails the session if all seeds of a test were untested. Otherwise pytest would exit with 0."""
+
+    def __init__(self) -> None:
+        self._all_skipped: dict[str, bool] = {}
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        """Note how one seed ended."""
+        if hasattr(report, OUTCOME):
+            test = re.sub(r"seed--?\d+", "seed-*", report.nodeid)
+            is_untested = report.skipped and getattr(report, OUTCOME) == "untested"
+            self._all_skipped[test] = self._all_skipped.get(test, True) and is_untested
+
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        """Change the exit status."""
+        if any(self._all_skipped.values()) and session.exitstatus == pytest.ExitCode.OK:
+            session.exitstatus = pytest.ExitCode.TESTS_FAILED
+
+    def pytest_terminal_summary(self, terminalreporter: Any) -> None:
+        """Say why."""
+        for test, all_skipped in self._all_skipped.items():
+            if all_skipped:
+                terminalreporter.line(f"FAILED {test} - every seed was untested; -rs shows why.", red=True)
+
+
 def pytest_configure(config: pytest.Config) -> None:
-    """Copy standard error now, while it is not captured."""
+    """Watch for tests that prove nothing, and copy standard error now, while it is not captured."""
+    config.pluginmanager.register(UntestedTests())
     config.stash[TERMINAL] = descriptor = os.dup(2)
     config.add_cleanup(lambda: os.close(descriptor))
 
@@ -56,11 +86,16 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         return
     if "judged" not in metafunc.fixturenames:
         raise pytest.UsageError(f"{metafunc.function.__name__}: a test under @simulate takes `judged`.")
-    only_seed = metafunc.config.getoption("--splitbrain-seed")
-    seed_count = metafunc.config.getoption("--splitbrain-seeds")
-    count = seed_count or simulation.seeds or SEEDS_DEFAULT
-    seeds = [only_seed] if only_seed is not None else list(range(simulation.first_seed, simulation.first_seed + count))
+    seeds = _choose_seeds(metafunc.config, simulation)
     metafunc.parametrize("judged", seeds, indirect=True, ids=[f"seed-{seed}" for seed in seeds])
+
+
+def _choose_seeds(config: pytest.Config, simulation: Simulation) -> list[int]:
+    only_seed = config.getoption("--splitbrain-seed")
+    if only_seed is not None:
+        return [only_seed]
+    count = config.getoption("--splitbrain-seeds") or simulation.seeds or SEEDS_DEFAULT
+    return list(range(simulation.first_seed, simulation.first_seed + count))
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
@@ -121,7 +156,7 @@ def judged(request: pytest.FixtureRequest) -> FinishedRun:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> None:
-    """Fail a test whose run is neither valid nor a violation, whatever the test would assert about it."""
+    """Don't call a test whose run is neither valid nor a violation: whatever it asserts, it must not pass."""
     finished = _find_run(pyfuncitem)
     if finished is None or finished.result.outcome == "violation":
         return
@@ -131,6 +166,10 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> None:
         message = str(error)
     else:
         return
+    # Among many seeds, some draw faults that test nothing. That is no fault of the system, unless it served nobody.
+    has_other_seeds = len(_choose_seeds(pyfuncitem.config, getattr(pyfuncitem.function, MARK))) > 1
+    if finished.result.outcome == "untested" and finished.result.counts.ok and has_other_seeds:
+        pytest.skip(message)
     pytest.fail(message, pytrace=False)
 
 
@@ -140,6 +179,8 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     outcome = yield
     failed = call.when == "call" and call.excinfo is not None and not call.excinfo.errisinstance(pytest.skip.Exception)
     finished = _find_run(item)
+    if finished is not None and call.when == "call":
+        setattr(outcome.get_result(), OUTCOME, finished.result.outcome)
     if finished is None or not failed:
         return
 

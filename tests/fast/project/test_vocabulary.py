@@ -24,8 +24,7 @@ INSTEAD = {
 """Old words, and what to write for them."""
 OLD = re.compile(r"(?<![\w-])(?:" + "|".join(f"({words})" for words in INSTEAD) + r")(?![\w-])", re.IGNORECASE)
 KEPT = {
-    ("harness/runs/scenarios.py", "as_told"),  # a field of `splitbrain run SCENARIO.txt --json`
-    ("harness/cli/scenario.py", "as_told"),
+    ("harness/cli/scenario.py", "as_told"),  # a field of `splitbrain run SCENARIO.txt --json`
     ("docs/scenarios.md", "as_told"),
 }
 

@@ -108,7 +108,7 @@ def test_ctrl_c_reaches_the_caller_with_the_judged_run(tmp_path):
         execute(resolve(SHORT), tmp_path, [Impatient()])
     with pytest.raises(AssertionError, match=r"^interrupted: "):
         caught.value.finished.assert_valid()
-    assert type(pickle.loads(pickle.dumps(caught.value))) is KeyboardInterrupt  # noqa: S301 - our own bytes
+    assert type(pickle.loads(pickle.dumps(caught.value))) is KeyboardInterrupt
 
 
 def test_a_run_from_a_scratch_folder_is_kept_like_one_of_the_command(tmp_path):

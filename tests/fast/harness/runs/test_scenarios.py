@@ -58,7 +58,7 @@ def test_a_step_waits_for_an_acknowledgement(tmp_path, capsys):
 
 def test_an_unreadable_scenario_is_refused(tmp_path, capsys):
     assert main(["run", str(tmp_path / "no.txt")]) == 254
-    assert "cannot be read" in capsys.readouterr().err
+    assert "There is no file" in capsys.readouterr().err
 
 
 def play(tmp_path, capsys, text):

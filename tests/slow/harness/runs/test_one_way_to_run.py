@@ -1,4 +1,4 @@
-"""A plan gives the same history and outcome through `run`, `nightly`, `replay` and Python, whichever field is varied."""
+"""A plan gives the same history and outcome through `run`, `nightly`, `replay` and Python, whatever its fields."""
 
 import json
 import os

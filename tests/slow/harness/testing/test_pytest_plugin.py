@@ -64,7 +64,7 @@ def test_a_simulated_test_that_takes_no_run_is_refused(tmp_path):
 ORDERED = """
 from splitbrain.harness.testing import simulate
 
-@simulate(nodes=3, time_limit_s=0.1, quiet_s=0.1, seeds=2)
+@simulate(nodes=3, nemesis=(), time_limit_s=0.5, quiet_s=0.1, seeds=2)
 def test_it(judged):
     raise AssertionError("order " + "-".join({f"n{number}" for number in range(12)}))
 """
@@ -142,6 +142,24 @@ def test_a_run_that_proves_nothing_does_not_pass_whatever_the_test_asserts(tmp_p
     output = run_pytest(tmp_path, ".")
     assert "2 failed, 1 error" in output and "passed" not in output
     assert "Docker" in output and "\ninconclusive: " in output and "\nuntested: " in output
+
+
+ALL_UNTESTED = """
+from splitbrain import simulate
+
+@simulate(nodes=3, nemesis=("kill",), target="none", rate=50.0, time_limit_s=1.0, seeds=2)
+def test_it(judged):
+    pass
+"""
+
+
+@pytest.mark.parametrize("options", [(), ("-n", "2")])
+def test_untested_seeds_are_skipped_but_not_all_of_them(tmp_path, options):
+    (tmp_path / "test_it.py").write_text(ALL_UNTESTED)
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *options, "."]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=300)
+    assert done.returncode == 1
+    assert "2 skipped" in done.stdout and "test_it[seed-*] - every seed was untested" in done.stdout
 
 
 STUCK = """
