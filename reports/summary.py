@@ -31,7 +31,7 @@ _WORST_FIRST: Final[dict[Answer, int]] = {"invalid": 0, "unknown": 1, "valid": 2
 
 
 @dataclass(frozen=True)
-class Finding:
+class NumberedAnomaly:
     """An anomaly with the checker that found it; `number` counts from 1 over the whole run."""
 
     number: int
@@ -49,14 +49,14 @@ def worst_first(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
     return sorted(verdicts, key=lambda verdict: _WORST_FIRST[verdict.answer])
 
 
-def findings(result: Result) -> list[Finding]:
+def findings(result: Result) -> list[NumberedAnomaly]:
     """Every stored anomaly: the worst of each checker, the second of each, and so on, so that none hides another.
 
     A composed verdict without anomalies of its own contributes those of its parts.
     """
     columns = [list(_anomalies(verdict)) for verdict in worst_first(result.verdicts)]
     pairs = [pair for row in zip_longest(*columns) for pair in row if pair is not None]
-    return [Finding(number, verdict, anomaly) for number, (verdict, anomaly) in enumerate(pairs, 1)]
+    return [NumberedAnomaly(number, verdict, anomaly) for number, (verdict, anomaly) in enumerate(pairs, 1)]
 
 
 def _anomalies(verdict: Verdict) -> Iterator[tuple[Verdict, Anomaly]]:

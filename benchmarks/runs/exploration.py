@@ -1,15 +1,17 @@
-"""Measure how many runs per second `explore` checks, and how long it takes to shrink a failure.
+"""Measure how many runs per second `hunt` checks, and how long it takes to shrink a failure.
 
     python benchmarks/runs/exploration.py
 
 The rates by wall time are only meaningful on an idle machine.
 """
 
+import tempfile
 import time
+from pathlib import Path
 
-from splitbrain.harness.campaigns.executors import executor
-from splitbrain.harness.campaigns.explore.templates import feasible
-from splitbrain.harness.campaigns.explore.trial import Task
+from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.explore.campaign import Hunt, HuntOptions
+from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.shrinker import choose_anomalies, shrink_run
 from splitbrain.harness.testing import run_plan
@@ -28,13 +30,14 @@ PLAN = {
 
 def time_exploring(jobs):
     """Explore RUNS seeds in `jobs` processes. Return the wall seconds and the processor seconds."""
-    arms = feasible(KINDS)
-    tasks = [Task(resolve({**PLAN, "seed": seed}).plan, KINDS, arms[seed % len(arms)]) for seed in range(RUNS)]
-    with executor("", jobs) as execute:
-        list(execute(tasks[:jobs]))  # start the worker processes
+    plan = resolve({**PLAN, "nemesis": KINDS}).plan
+    with open_workers(jobs, None, [plan]) as workers, tempfile.TemporaryDirectory() as store:
+        # The first hunt starts the worker processes.
+        run_campaign(Hunt(plan, HuntOptions(seeds=range(jobs), keeps_runs=False)), workers, Path(store))
+        hunt = Hunt(plan, HuntOptions(seeds=range(RUNS), keeps_runs=False))
         began = time.perf_counter()
-        findings = list(execute(tasks))
-        return time.perf_counter() - began, sum(finding.processor_ns for finding in findings) / 1e9
+        run_campaign(hunt, workers, Path(store))
+        return time.perf_counter() - began, hunt.processor_ns / 1e9
 
 
 def time_shrinking():

@@ -52,7 +52,7 @@ STRENGTHS: Final = {
 }
 
 
-class Finding(NamedTuple):
+class StepAnomaly(NamedTuple):
     """An anomaly that a few steps show. The last of `steps` is the reader's."""
 
     rule: str
@@ -102,7 +102,7 @@ class Facts:
 
     table: Table
     initial: Any = None
-    findings: list[Finding] = field(default_factory=list)
+    findings: list[StepAnomaly] = field(default_factory=list)
     counts: dict[str, int] = field(default_factory=dict)
     why_not: str = ""
     repeats: bool = False
@@ -172,7 +172,7 @@ class Facts:
         differs = begins != codes[concat_ranges(offset[long], size[long])]
         whole = np.setdiff1d(long, np.repeat(long, size[long])[differs])
         short = np.setdiff1d(steps, whole)
-        self._report("lost-start", len(short), (Finding("lost-start", (int(step),)) for step in short))
+        self._report("lost-start", len(short), (StepAnomaly("lost-start", (int(step),)) for step in short))
         since, length = table.step_from.copy(), table.step_len.copy()
         since[whole] += size[whole]
         length[whole] -= size[whole]
@@ -281,7 +281,7 @@ class Facts:
         places = np.minimum(np.searchsorted(self._sorted_codes, codes), len(self._sorted_codes) - 1)
         return np.where(known & (self._sorted_codes[places] == codes), self._sorted_steps[places], -1)
 
-    def _report(self, rule: str, number: int, findings: Iterator[Finding]) -> None:
+    def _report(self, rule: str, number: int, findings: Iterator[StepAnomaly]) -> None:
         """Count the findings of a rule, and keep up to FOUND_MAX."""
         if number:
             self.counts[rule] = self.counts.get(rule, 0) + number
@@ -302,7 +302,7 @@ class Facts:
         steps = np.flatnonzero((table.step_f == READ) & of_list)
         odd = steps[(table.step_len[steps] < 0) & (table.step_value[steps] != NULL)]
         self._report(
-            "garbage-read", len(odd), (Finding("garbage-read", (int(s),), self._get_value(int(s))) for s in odd)
+            "garbage-read", len(odd), (StepAnomaly("garbage-read", (int(s),), self._get_value(int(s))) for s in odd)
         )
         steps = steps[table.step_len[steps] >= 0]
         steps, base, torn = self._strip_own_appends(steps)
@@ -345,7 +345,9 @@ class Facts:
         left, right = together[:-1], together[1:]
         again = right[(writes[right] >= 0) & (writes[left] == writes[right]) & (readers[left] == readers[right])]
         shown = ((int(readers[i]), table.value(int(values[i]))) for i in again.tolist())
-        self._report("duplicate-elements", len(again), (Finding("duplicate-elements", (step,), v) for step, v in shown))
+        self._report(
+            "duplicate-elements", len(again), (StepAnomaly("duplicate-elements", (step,), v) for step, v in shown)
+        )
 
     def _get_value(self, step: int) -> Any:
         return self.table.value(int(self.table.step_value[step]))
@@ -363,7 +365,7 @@ class Facts:
         differs = np.repeat(mixed, count)[shown != writes]
         good[differs] = False
         bad = steps[~good]
-        self._report("internal", len(bad), (Finding("internal", (int(step),)) for step in bad))
+        self._report("internal", len(bad), (StepAnomaly("internal", (int(step),)) for step in bad))
         return steps[good], base[good], bad
 
     def _find_diverging(self, steps: Ints, base: Ints, starts: Ints, flat: Ints) -> NDArray[np.bool_]:
@@ -384,9 +386,9 @@ class Facts:
             first = last
         return diverges
 
-    def _pair_with_longest(self, wrong: Ints, longest: Ints) -> Iterator[Finding]:
+    def _pair_with_longest(self, wrong: Ints, longest: Ints) -> Iterator[StepAnomaly]:
         for step in wrong.tolist():
-            yield Finding("incompatible-order", (int(longest[self.table.step_key[step]]), step))
+            yield StepAnomaly("incompatible-order", (int(longest[self.table.step_key[step]]), step))
 
     def _check_diverging(self, wrong: Ints) -> None:
         """Check the elements of diverging reads, and mark their writers as observed."""
@@ -402,10 +404,10 @@ class Facts:
         """Report the values that nobody wrote, or only a failed transaction."""
         none = np.flatnonzero(writes < 0)
         shown = ((int(readers[i]), self.table.value(int(values[i]))) for i in none.tolist())
-        self._report("garbage-read", len(none), (Finding("garbage-read", (step,), value) for step, value in shown))
+        self._report("garbage-read", len(none), (StepAnomaly("garbage-read", (step,), value) for step, value in shown))
         failed = np.flatnonzero((writes >= 0) & (self.status[writes] == FAIL))
         pairs = ((int(writes[i]), int(readers[i])) for i in failed.tolist())
-        self._report("G1a", len(failed), (Finding("G1a", pair) for pair in pairs))
+        self._report("G1a", len(failed), (StepAnomaly("G1a", pair) for pair in pairs))
 
     def _find_versions(self, writes: Ints, keys: NDArray[np.int32], flat: Ints, longest: Ints) -> tuple[Ints, Ints]:
         """Return the step that appended each element of the longest lists, and the positions of duplicates.
@@ -418,7 +420,7 @@ class Facts:
         if failed.any():
             at = np.flatnonzero(failed[:-1] & (writes[1:] >= 0) & ~failed[1:] & (keys[1:] == keys[:-1]))
             findings = (
-                Finding("dirty-update", (int(writes[i]), int(writes[i + 1]), int(longest[keys[i]]))) for i in at
+                StepAnomaly("dirty-update", (int(writes[i]), int(writes[i + 1]), int(longest[keys[i]]))) for i in at
             )
             self._report("dirty-update", len(at), findings)
         places = np.full(len(self.status) + 1, -1)
@@ -458,7 +460,7 @@ class Facts:
             & (self.place[later] < UNSEEN)
         )
         pairs = ((int(earlier[i]), int(later[i])) for i in back.tolist())
-        self._report("write-order", len(back), (Finding("write-order", pair) for pair in pairs))
+        self._report("write-order", len(back), (StepAnomaly("write-order", pair) for pair in pairs))
 
     def _check_list_reads(self, steps: Ints, keys: NDArray[np.int32], depth: Ints) -> Ints:
         """Report future, intermediate and non-repeatable reads of lists. Return the future reads."""
@@ -466,7 +468,7 @@ class Facts:
         first_own = np.full(len(self.group_starts), UNSEEN)
         np.minimum.at(first_own, self.group[self.grouped_changes], self.place[self.grouped_changes])
         future = first_own[group] < depth
-        self._report("future-read", int(future.sum()), (Finding("future-read", (int(s),)) for s in steps[future]))
+        self._report("future-read", int(future.sum()), (StepAnomaly("future-read", (int(s),)) for s in steps[future]))
         version = np.where(depth > 0, self.order[self.starts[keys] + depth - 1] if len(self.order) else -1, -1)
         self._check_intermediate(steps, version)
         self._check_repeatable(steps, depth)
@@ -482,7 +484,7 @@ class Facts:
         halfway[real] &= self.table.step_txn[version[real]] != self.table.step_txn[steps[real]]
         halfway[real] &= self.status[version[real]] != FAIL
         at = np.flatnonzero(halfway)
-        self._report("G1b", len(at), (Finding("G1b", (int(version[i]), int(steps[i]))) for i in at.tolist()))
+        self._report("G1b", len(at), (StepAnomaly("G1b", (int(version[i]), int(steps[i]))) for i in at.tolist()))
 
     def _check_repeatable(self, steps: Ints, versions: Ints) -> None:
         """Report transactions that read two versions of a key."""
@@ -495,7 +497,7 @@ class Facts:
             _, first = np.unique(self.table.step_txn[steps[later[at[is_phantom]]]], return_index=True)
             at = np.concatenate([at[is_phantom][first], at[~is_phantom]])
         pairs = ((int(steps[earlier[i]]), int(steps[later[i]])) for i in at.tolist())
-        self._report("non-repeatable-read", len(at), (Finding("non-repeatable-read", pair) for pair in pairs))
+        self._report("non-repeatable-read", len(at), (StepAnomaly("non-repeatable-read", pair) for pair in pairs))
 
     # ── registers ────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -507,7 +509,7 @@ class Facts:
         internal = steps[own]
         last = self.grouped_changes[self.own_from[self.group[internal]] + self.own_before[internal] - 1]
         bad = internal[table.step_value[last] != table.step_value[internal]]
-        self._report("internal", len(bad), (Finding("internal", (int(step),)) for step in bad))
+        self._report("internal", len(bad), (StepAnomaly("internal", (int(step),)) for step in bad))
         steps = steps[~own]
         values = table.step_value[steps]
         writes = self.writers(table.step_key[steps], values)
@@ -518,15 +520,15 @@ class Facts:
         self._check_repeatable(steps, values)
         bad = np.flatnonzero(~start & (writes < 0))
         shown = ((int(steps[i]), table.value(int(values[i]))) for i in bad.tolist())
-        self._report("garbage-read", len(bad), (Finding("garbage-read", (step,), value) for step, value in shown))
+        self._report("garbage-read", len(bad), (StepAnomaly("garbage-read", (step,), value) for step, value in shown))
         good = start | (writes >= 0)
         steps, writes = steps[good], writes[good]
         self.observed[writes[writes >= 0]] = True
         failed = np.flatnonzero((writes >= 0) & (self.status[writes] == FAIL))
         pairs = ((int(writes[i]), int(steps[i])) for i in failed.tolist())
-        self._report("G1a", len(failed), (Finding("G1a", pair) for pair in pairs))
+        self._report("G1a", len(failed), (StepAnomaly("G1a", pair) for pair in pairs))
         future = np.flatnonzero((writes >= 0) & (table.step_txn[writes] == table.step_txn[steps]))
-        self._report("future-read", len(future), (Finding("future-read", (int(steps[i]),)) for i in future))
+        self._report("future-read", len(future), (StepAnomaly("future-read", (int(steps[i]),)) for i in future))
         self._check_intermediate(steps, writes)
         fine = np.ones(len(steps), bool)
         fine[failed] = False
@@ -542,7 +544,7 @@ class Facts:
                 steps = np.arange(*np.searchsorted(table.step_txn, np.array([txn, txn + 1], np.int32)))
                 steps, key = steps[table.places(steps) == place], min(strays)
                 step = next(step for step in steps.tolist() if table.keys[table.step_key[step]] == key)
-                findings.append(Finding("stray-row", (step,), rows[key]))
+                findings.append(StepAnomaly("stray-row", (step,), rows[key]))
         self._report("stray-row", len(findings), iter(findings))
 
     # ── updates that were lost ───────────────────────────────────────────────────────────────────────────────────────
@@ -558,7 +560,7 @@ class Facts:
         left, right = order[:-1], order[1:]
         at = np.flatnonzero((code[left] == code[right]) & (group[left] != group[right]))
         pairs = ((int(step[left[i]]), int(step[right[i]])) for i in at.tolist())
-        self._report("lost-update", len(at), (Finding("lost-update", pair) for pair in pairs))
+        self._report("lost-update", len(at), (StepAnomaly("lost-update", pair) for pair in pairs))
 
     def _find_unseen(self) -> None:
         """Keep one step for each transaction and key with appends that nobody read."""

@@ -16,7 +16,7 @@ import msgspec
 
 from splitbrain.checkers.transactions.cycles import RT, SO, WORDS, Cycle, Link
 from splitbrain.checkers.transactions.dependencies import RW, WR, WW
-from splitbrain.checkers.transactions.facts import Facts, Finding
+from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
 from splitbrain.checkers.transactions.scans import get_initial
 from splitbrain.checkers.transactions.solver import Proof
 from splitbrain.checkers.transactions.table import APPEND, READ
@@ -92,7 +92,7 @@ class Words:
 
     # ── single reads ─────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def finding(self, finding: Finding, guarantee: str) -> Anomaly:
+    def finding(self, finding: StepAnomaly, guarantee: str) -> Anomaly:
         """Build the anomaly for a finding of `Facts`."""
         last = finding.steps[-1]
         rows = [self._row(step) for step in finding.steps]
@@ -120,7 +120,7 @@ class Words:
         )
         return maybe_retried(anomaly) if finding.rule == "duplicate-elements" else anomaly
 
-    def _explain_finding(self, finding: Finding, rows: list[int]) -> str:
+    def _explain_finding(self, finding: StepAnomaly, rows: list[int]) -> str:
         first = finding.steps[0]
         earlier = f"{self.process_of(rows[0])} (event {self._index(rows[0])})"
         rule = finding.rule

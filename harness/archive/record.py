@@ -130,7 +130,12 @@ def name_faults(kinds: Iterable[str]) -> str:
     return " + ".join(sorted(kinds)) or NO_FAULT
 
 
-def name_night(began: datetime, combinations: Container[tuple[str, str]], earlier: Iterable[Record]) -> str:
+def name_night(
+    began: datetime,
+    combinations: Container[tuple[str, str]],
+    earlier: Iterable[Record],
+    seeds: Container[tuple[tuple[str, str], int | None]] | None = None,
+) -> str:
     """Name the night of a batch: "2026-12-18", or "2026-12-18T143005" if it repeats a batch of that date.
 
     Batches that test different things share a night. Names sort by time.
@@ -139,11 +144,13 @@ def name_night(began: datetime, combinations: Container[tuple[str, str]], earlie
         began: When the batch began, in UTC.
         combinations: What it tests.
         earlier: The runs that the store has.
+        seeds: For a shard: its combinations with their seeds. It repeats a batch only if it repeats one of these.
     """
     day = began.date().isoformat()
     batches = [record for record in earlier if record.night.startswith(day)]
     current = max((record.night for record in batches), default=day)
-    repeats = any(record.night == current and record.combination in combinations for record in batches)
+    similar = [record for record in batches if record.night == current and record.combination in combinations]
+    repeats = any(seeds is None or (record.combination, record.seed) in seeds for record in similar)
     return f"{day}T{began:%H%M%S}" if repeats else current
 
 

@@ -44,9 +44,15 @@ MISSING_LOG: Final = "missing.txt"
 
 @dataclass(frozen=True)
 class Run:
-    """One run directory."""
+    """One run directory.
+
+    Attributes:
+        path: Where it is.
+        destination: Where it will be kept, if a worker makes it elsewhere. Its reports name that path in commands.
+    """
 
     path: Path
+    destination: Path | None = None
 
     @property
     def run_id(self) -> str:
@@ -201,25 +207,28 @@ class Run:
             raise UsageError(f"{file}: is broken: {error}.") from error
 
 
-def create_run(store: Path, plan: Plan) -> Run:
+def create_run(store: Path, plan: Plan, run_id: str = "") -> Run:
     """Make a fresh run directory for a plan, with its plan.json, and point the `latest` links at it.
+
+    Args:
+        run_id: Its name, if a worker has chosen one already.
 
     Raises:
         StoreError: naming the directory and the reason.
     """
-    run = create_folder(store, f"{short_name(plan.system)}-{plan.workload}")
+    run = create_folder(store, f"{short_name(plan.system)}-{plan.workload}", run_id)
     run.write("plan.json", plan.to_json())
     _update_link(run, store / "latest", Path(run.path.parent.name) / run.run_id)
     return run
 
 
-def create_folder(store: Path, family: str) -> Run:
+def create_folder(store: Path, family: str, run_id: str = "") -> Run:
     """Make a fresh directory `store/<family>/<utc time>-<id>`, and point its family's `latest` at it.
 
     Raises:
         StoreError: naming the directory and the reason.
     """
-    name = f"{clock.utc_now():%Y%m%dT%H%M%S}-{secrets.token_hex(3)}"
+    name = run_id or f"{clock.utc_now():%Y%m%dT%H%M%S}-{secrets.token_hex(3)}"
     run = Run(store / family / name)
     try:
         run.path.mkdir(parents=True)

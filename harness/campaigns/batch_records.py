@@ -1,4 +1,4 @@
-"""Adds the results of `explore`, `matrix` and `bugs` to the index of a store. One record sums up many runs."""
+"""Makes the records of `hunt`, `run --matrix` and `demo bugs` for the index. One record sums up many runs."""
 
 from __future__ import annotations
 
@@ -8,37 +8,34 @@ from typing import TYPE_CHECKING, Any
 from splitbrain.harness.archive.record import DECIDED, Configuration, Found, Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
+from splitbrain.harness.campaigns.cases import find_versions
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import overview, pages
-from splitbrain.harness.runs.records import add_to_index, configuration_of, is_promised
-from splitbrain.harness.runs.resolve import find_system
+from splitbrain.harness.runs.records import configuration_of, is_promised
 
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.matrix.table import Table
     from splitbrain.reports.terminal.bugs import BugsReport
 
 
-def remember_exploration(folder: Run, plan: Plan, report: Mapping[str, Any]) -> None:
-    """Add the runs of `splitbrain hunt`.
+def exploration_record(folder: Run, plan: Plan, report: Mapping[str, Any]) -> Record:
+    """The record of `splitbrain hunt`.
 
     Args:
         folder: Its directory in the store.
         plan: What was explored.
         report: The content of `explore.json`.
     """
-    from splitbrain.reports.story.kinds import kind_of
-
     findings = [
         Found(
             group["anomaly"],
-            kind_of(group["anomaly"], group["guarantee"]).headline,
+            group["headline"],
             group["sentence"],
             is_promised(plan, plan.nemesis, (group["guarantee"],)),
             group["runs"],
         )
         for group in report["groups"]
     ]
-    record = _record(
+    return _record(
         folder,
         plan.system,
         kind="explore",
@@ -49,15 +46,10 @@ def remember_exploration(folder: Run, plan: Plan, report: Mapping[str, Any]) -> 
         decided=report["decided"],
         page="explore.json",
     )
-    _add_batch(folder, [record])
 
 
-def remember_matrix(folder: Run, table: Table) -> None:
-    """Add the rows of `splitbrain run --matrix`, each of which is a configuration under faults."""
-    _add_batch(folder, list(_matrix_records(folder, table)))
-
-
-def _matrix_records(folder: Run, table: Table) -> Iterator[Record]:
+def matrix_records(folder: Run, table: Table) -> Iterator[Record]:
+    """A record for each row of the table, which is a configuration under faults."""
     from splitbrain.reports.story.kinds import kind_of
 
     for number, row in enumerate(table.rows):
@@ -81,8 +73,8 @@ def _matrix_records(folder: Run, table: Table) -> Iterator[Record]:
         )
 
 
-def remember_bugs(folder: Run, report: BugsReport) -> None:
-    """Add the searches of `splitbrain demo bugs`. Missed bugs and false alarms count as findings."""
+def bug_records(folder: Run, report: BugsReport) -> list[Record]:
+    """The records of `splitbrain demo bugs`. Missed bugs and false alarms count as findings."""
     missed = "A planted bug was not found"
     records = [
         _record(
@@ -111,12 +103,7 @@ def remember_bugs(folder: Run, report: BugsReport) -> None:
                 page="bugs.md",
             )
         )
-    _add_batch(folder, records)
-
-
-def _add_batch(folder: Run, records: Sequence[Record]) -> None:
-    if add_to_index(folder, records):
-        overview.refresh(folder.path.parent.parent, after_batch=True)
+    return records
 
 
 def _record(folder: Run, system: str, *, findings: Sequence[Found], decided: int, **fields: Any) -> Record:
@@ -129,6 +116,6 @@ def _record(folder: Run, system: str, *, findings: Sequence[Found], decided: int
         headline=headline,
         findings=tuple(findings),
         decided=decided,
-        versions=pages.current_versions(find_system(system)),
+        versions=find_versions(system),
         **fields,
     )

@@ -1,68 +1,144 @@
-"""Where the runs of an exploration are made: in this process, in worker processes, or on a Dask cluster."""
+"""Where the cases of a campaign run: on this machine, or on a Dask cluster. Both are a `concurrent.futures.Executor`.
+
+with open_workers(jobs=4, address=None, plans=[plan]) as workers:
+    run_campaign(campaign, workers, store)
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+import os
+import secrets
+import sys
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Executor, ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
 from importlib import import_module
-from itertools import chain
+from pathlib import Path
 from typing import Any, Final
 
-import msgspec
+from splitbrain.harness.base.errors import InfrastructureError, UsageError, how_to_install
+from splitbrain.harness.campaigns import supervisor
+from splitbrain.harness.campaigns.cases import Case, CaseResult
+from splitbrain.harness.campaigns.options import DASK
+from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.plan import Plan
 
-from splitbrain.harness.base.errors import UsageError, how_to_install
-from splitbrain.harness.base.workers import workers
-from splitbrain.harness.campaigns.dask_worker import explore_encoded
-from splitbrain.harness.campaigns.explore.trial import Finding, Task, explore_some, explore_whole
+DISMISS_S: Final = 30.0
 
-TASKS_AT_ONCE: Final = 4
-DASK: Final = "distributed"
-"""An optional dependency."""
 
-Executor = Callable[[Sequence[Task]], Iterator[Finding]]
-"""Makes runs; their findings come in the order of the tasks."""
+@dataclass(frozen=True)
+class Workers:
+    """An executor, and what the runner must know about it.
+
+    Attributes:
+        executor: Runs `make`.
+        make: Makes a case, given the store that its run is meant for.
+        count: How many cases can run at once. It is asked again and again, since a cluster can grow.
+        dismiss: Ends the running cases. No other case starts afterwards.
+        cases_each: How many cases to have under way for each of these. With two, the next is there when one ends.
+        shares_store: Whether the workers are on this machine, and may write into the store.
+    """
+
+    executor: Executor
+    make: Callable[[Case[Any], Path], CaseResult[Any]]
+    count: Callable[[], int]
+    dismiss: Callable[[], None]
+    cases_each: int = 1
+    shares_store: bool = False
 
 
 @contextmanager
-def executor(address: str, jobs: int) -> Iterator[Executor]:
-    """Open an executor, and shut it down when the context ends.
+def open_workers(jobs: int | None, address: str | None, plans: Iterable[Plan]) -> Iterator[Workers]:
+    """Open what --jobs and --executor ask for. No worker process is left afterwards.
 
     Args:
-        address: dask://HOST:PORT for a Dask cluster whose workers have this package installed; "" for this machine.
-        jobs: How many processes, on this machine.
+        jobs: The most runs at once; None for the default.
+        address: dask://HOST:PORT for a Dask cluster whose workers have this package installed; None for this machine.
+        plans: A plan for each environment that will be used.
 
     Raises:
-        UsageError: The address is wrong, or Dask is not installed or doesn't answer.
+        UsageError: Dask is not installed or doesn't answer, or the runs cannot be made at the same time.
     """
-    if address:
-        with _connect(address) as client:
-            yield lambda tasks: _explore_on_dask(client, tasks)
-    elif jobs == 1:
-        yield lambda tasks: chain.from_iterable(map(explore_whole, tasks))
+    kinds = {plan.on: environment_traits(plan.on) for plan in plans}
+    for name, kind in kinds.items():
+        if kind.is_remote or kind.attaches:
+            if jobs not in (None, 1):
+                raise UsageError(f"Runs on {name} share their nodes, so only one can run at a time: leave out --jobs.")
+            jobs = 1
+    if address is None:
+        is_simulated = all(kind.is_simulated for kind in kinds.values())
+        opened = _open_local(jobs or (_count_cores() if is_simulated else 1))
     else:
-        with workers(jobs) as pool:
-            yield lambda tasks: chain.from_iterable(pool.map(explore_some, _split_into_batches(tasks)))
+        opened = _open_dask(address.removeprefix(DASK), jobs)
+    with opened as workers:
+        try:
+            yield workers
+        finally:
+            workers.dismiss()
 
 
-def _split_into_batches(tasks: Sequence[Task]) -> list[list[Task]]:
-    return [list(tasks[first : first + TASKS_AT_ONCE]) for first in range(0, len(tasks), TASKS_AT_ONCE)]
+def _count_cores() -> int:
+    if sys.platform == "linux":
+        return len(os.sched_getaffinity(0))
+    return os.cpu_count() or 1
 
 
-def _explore_on_dask(client: Any, tasks: Sequence[Task]) -> Iterator[Finding]:
-    data = [msgspec.msgpack.encode(batch) for batch in _split_into_batches(tasks)]
-    for future in client.map(explore_encoded, data, pure=False):
-        yield from msgspec.msgpack.decode(future.result(), type=list[Finding])
+@contextmanager
+def _open_local(jobs: int) -> Iterator[Workers]:
+    crew_id = secrets.token_hex(8)
+    with ThreadPoolExecutor(jobs, thread_name_prefix="supervisor") as executor:
+        yield Workers(
+            executor=executor,
+            make=partial(supervisor.make_case, crew_id, True),
+            count=lambda: jobs,
+            dismiss=partial(supervisor.dismiss, crew_id),
+            shares_store=True,
+        )
 
 
-def _connect(address: str) -> Any:
-    if not address.startswith("dask://"):
-        raise UsageError(f"--executor must be dask://HOST:PORT, not {address!r}.")
+@contextmanager
+def _open_dask(scheduler: str, jobs: int | None) -> Iterator[Workers]:
+    crew_id = secrets.token_hex(8)
+
+    def count() -> int:
+        try:
+            threads: int = sum(client.nthreads().values())
+        except Exception as error:  # Dask has several errors for this
+            raise InfrastructureError(f"The Dask scheduler at {scheduler} no longer answers: {error}.") from error
+        return min(threads, jobs or threads)
+
+    def dismiss() -> None:
+        # A worker that cannot be reached ends its processes when they are idle.
+        with suppress(Exception):
+            client.run(_dismiss_in_thread, crew_id, on_error="ignore", callback_timeout=DISMISS_S)
+
+    with _connect(scheduler) as client:
+        if not client.nthreads():
+            sys.stderr.write(f"The Dask cluster at {scheduler} has no worker yet. The runs wait for one.\n")
+        yield Workers(
+            executor=client.get_executor(pure=False),
+            make=partial(supervisor.make_case, crew_id, False),
+            count=count,
+            dismiss=dismiss,
+            cases_each=1 if jobs else 2,  # --jobs is a limit: runs may share their nodes
+        )
+
+
+async def _dismiss_in_thread(crew_id: str) -> None:
+    """Dask calls this on the event loop of each of its workers, which must not wait."""
+    import asyncio
+
+    await asyncio.to_thread(supervisor.dismiss, crew_id)
+
+
+def _connect(scheduler: str) -> Any:
     try:
-        distributed: Any = import_module(DASK)
+        distributed: Any = import_module("distributed")
     except ImportError as error:
         raise UsageError(f"--executor dask:// needs Dask: {how_to_install('dask')}.") from error
-    scheduler = address.removeprefix("dask://")
     try:
-        return distributed.Client(f"tcp://{scheduler}", timeout="10s")
-    except (OSError, TimeoutError) as error:
+        return distributed.Client(f"tcp://{scheduler}", timeout="10s", set_as_default=False)
+    except (OSError, ValueError) as error:
         raise UsageError(f"--executor: no Dask scheduler answers at {scheduler}: {error}.") from error

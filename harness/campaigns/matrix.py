@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
-import os
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
-from pathlib import Path
-from typing import Any, Final
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, ClassVar, Final
 
 import msgspec
 
+from splitbrain.harness.archive.record import Record
+from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock, registry
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.campaigns import trials
+from splitbrain.harness.base.system_files import short_name
+from splitbrain.harness.campaigns.batch_records import matrix_records
+from splitbrain.harness.campaigns.cases import FAILED, Case, CaseResult, Expect, Workbench
+from splitbrain.harness.campaigns.options import WHOLE, Shard
+from splitbrain.harness.campaigns.runner import Campaign, identify
+from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.faults.catalogue import system_faults, usable_faults
+from splitbrain.harness.history.verdict import answers_by_guarantee, flat
 from splitbrain.harness.interfaces.environment_kind import find_environment
 from splitbrain.harness.interfaces.matrix import (
     Cell,
@@ -27,10 +33,14 @@ from splitbrain.harness.interfaces.matrix import (
     named_cells,
     row_of,
 )
+from splitbrain.harness.interfaces.matrix.figures import measure
 from splitbrain.harness.interfaces.options import named_apart
 from splitbrain.harness.interfaces.protocols import Simulated, Tunable
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.runs.command import repeat_command
+from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.runs.suites import judged_guarantees
 
 ROWS: Final = ("all", "named", "pairs")
@@ -64,7 +74,7 @@ class TableOptions:
         runs: The number of runs for each row; None for the default.
         seed: The seed of each row's first run.
         time_limit: Seconds of each run; None for the row's own limit.
-        jobs: The number of worker processes; None for the default.
+        shard: Which share of the rows.
     """
 
     system: str
@@ -74,11 +84,66 @@ class TableOptions:
     runs: int | None = None
     seed: int = 1
     time_limit: float | None = None
-    jobs: int | None = None
+    shard: Shard = WHOLE
 
 
-class MatrixRunner:
+@dataclass(frozen=True, kw_only=True)
+class MatrixCase(Case[RunReport]):
+    """One run of a row. It is kept only if it broke a promise or failed.
+
+    Attributes:
+        row: The row's place in the table, from 0.
+        judged: The row's guarantees.
+        promised: Those that must hold.
+    """
+
+    row: int
+    judged: tuple[str, ...]
+    promised: tuple[str, ...]
+
+    is_always_kept: ClassVar[bool] = False
+
+    def make(self, bench: Workbench) -> CaseResult[RunReport]:
+        finished = bench.execute(resolve(self.plan))
+        report = _report_run(finished)
+        is_broken = any(report.answers.get(guarantee) == "invalid" for guarantee in self.promised)
+        has_failed = report.outcome in FAILED
+        result = bench.conclude(finished, report, is_worth_keeping=is_broken or has_failed)
+        # The table judges each guarantee by itself, so a run can decide some although it is untested as a whole.
+        has_answer = report.tested and not has_failed and "valid" in map(report.answers.get, self.judged)
+        return replace(result, is_surprising=is_broken, is_decided=result.is_decided or has_answer)
+
+
+def _report_run(finished: FinishedRun) -> RunReport:
+    from splitbrain.checkers.coverage import Coverage
+    from splitbrain.checkers.protocol import Budget
+
+    plan = finished.plan
+    result = finished.result
+    history = finished.history
+    sentences: dict[str, str] = {}
+    for verdict in flat(result.verdicts):
+        if verdict.answer == "invalid":
+            sentence = verdict.anomalies[0].sentence if verdict.anomalies else verdict.summary
+            sentences |= dict.fromkeys(verdict.guarantees, sentence)
+    coverage = Coverage(faults=plan.nemesis, nodes=plan.nodes)
+    return RunReport(
+        seed=plan.seed,
+        outcome=result.outcome,
+        tested=history is not None and coverage.check(history, Budget(60.0)).answer == "valid",
+        reason=result.reason,
+        answers=answers_by_guarantee(result.verdicts),
+        sentences=sentences,
+        repeat=result.repeat,
+        figures=None if history is None else measure(history, result),
+    )
+
+
+class MatrixCampaign(Campaign):
     """Runs the rows of one system's table of promises, for `splitbrain run --matrix`.
+
+    Attributes:
+        table: The promises; after the campaign, with what its runs showed.
 
     Raises:
         UsageError: The system makes no promises, or no row fits the options.
@@ -88,7 +153,8 @@ class MatrixRunner:
         system = registry.load("systems", options.system)
         if system.promises is None:
             raise UsageError(f"The system {options.system!r} does not say what it promises.")
-        self.options, self.command = options, command
+        self.options = options
+        self.command = command
         self.on = options.on or (Plan().on if isinstance(system, Simulated) else system.on)
         environment_kind = find_environment(self.on)
         environment = environment_kind(options.seed, None)
@@ -97,49 +163,62 @@ class MatrixRunner:
         offered = environment.faults | system_faults(system)
         kinds = {name for name, kind in usable_faults().items() if kind.needs <= offered and name not in lacking}
         self.promises: Promises = Narrowed.to(system.promises, system.options, kinds)
-        self.cells = [cell for cell in self._cells() if options.only in _searchable(cell)]
-        if not self.cells:
+        cells = [cell for cell in self._cells() if options.only in _searchable(cell)]
+        if not cells:
             raise UsageError(f"No row of the table contains {options.only!r}; add --dry to list them.")
+        self.cells = options.shard.select(cells)  # whole rows, since a row is judged by all its runs
+        self.runs_each = options.runs or (SIMULATED_RUNS if self.is_simulated else 1)
+        self.size = len(self.cells) * self.runs_each
+        self.shard = options.shard
+        self.identity = identify(replace(options, shard=WHOLE))
+        self.family = f"matrix-{short_name(options.system)}"
+        self.table = self._table([row_of(cell, ()) for cell in self.cells])
+        self._reports: dict[int, list[RunReport]] = {}
+        self._remaining = self._list_cases()
+        self._began_ns = clock.monotonic_ns()
 
-    def predicted(self) -> Table:
-        """The table without any run."""
-        return self._table([row_of(cell, ()) for cell in self.cells])
+    def next_case(self) -> MatrixCase | None:
+        return next(self._remaining, None)
 
-    @property
-    def runs_each(self) -> int:
-        """How many runs each row has."""
-        return self.options.runs or (SIMULATED_RUNS if self.is_simulated else 1)
+    def add(self, case: MatrixCase, result: CaseResult[RunReport]) -> None:
+        report = result.facts or RunReport(
+            seed=case.plan.seed,
+            outcome=result.outcome,
+            tested=False,
+            reason=result.reason,
+            repeat=repeat_command(case.plan),
+        )
+        if result.run is not None:
+            report = msgspec.structs.replace(report, kept=str(result.run.path))
+        self._reports.setdefault(case.row, []).append(report)
 
-    def run(self, folder: Path, on_run: Callable[[], None]) -> Table:
-        """Run every row.
+    def conclude(self, folder: Run, result: CampaignResult) -> Sequence[Record]:
+        from splitbrain.reports.html.matrix_page import render_matrix_page
 
-        Args:
-            folder: Where runs are kept that broke a promise or failed.
-            on_run: Called after each run.
-        """
-        runs = self.runs_each
-        jobs = self.options.jobs or (os.cpu_count() or 1 if self.is_simulated else 1)
-        todo = [
-            trials.Trial(
-                plan_of(cell, self.options, self.on, number),
-                tuple(guarantee for guarantee, promise in cell.promises.items() if promise.holds),
-                folder,
-            )
-            for cell in self.cells
-            for number in range(runs)
-        ]
-        began_ns = clock.monotonic_ns()
-        reports: dict[int, RunReport] = {}
-        for index, report in trials.run_trials(todo, jobs):
-            reports[index] = report
-            on_run()
-        # The runs of one row are neighbours: with 4 runs each, those of row 2 are 8, 9, 10 and 11.
-        rows = [
-            row_of(cell, [reports[index * runs + number] for number in range(runs)])
-            for index, cell in enumerate(self.cells)
-        ]
-        seconds = (clock.monotonic_ns() - began_ns) / 1e9
-        return msgspec.structs.replace(self._table(rows), seconds=seconds, jobs=jobs, runs=len(todo))
+        rows = []
+        for row, reports in sorted(self._reports.items()):  # after Ctrl-C, some rows have no run
+            rows.append(row_of(self.cells[row], sorted(reports, key=lambda report: report.seed)))
+        self.table = msgspec.structs.replace(
+            self._table(rows),
+            seconds=(clock.monotonic_ns() - self._began_ns) / 1e9,
+            jobs=result.workers,
+            runs=result.total.runs,
+        )
+        folder.write("matrix.json", msgspec.json.format(msgspec.json.encode(self.table), indent=1))
+        folder.write("matrix.html", render_matrix_page(self.table).encode())
+        return list(matrix_records(folder, self.table))
+
+    def _list_cases(self) -> Iterator[MatrixCase]:
+        for row, cell in enumerate(self.cells):
+            for number in range(self.runs_each):
+                yield MatrixCase(
+                    name=_searchable(cell),
+                    plan=plan_of(cell, self.options, self.on, number),
+                    expect=Expect.MAY_BREAK,
+                    row=row,
+                    judged=tuple(cell.promises),
+                    promised=tuple(guarantee for guarantee, promise in cell.promises.items() if promise.holds),
+                )
 
     def _cells(self) -> list[Cell]:
         """Select the rows. On Docker, "all" means only the named rows that are marked as suitable for it."""

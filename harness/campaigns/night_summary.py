@@ -13,9 +13,9 @@ from pathlib import Path
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.marks import read_marks
 from splitbrain.harness.archive.pruning import parse_limit
-from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run, default_store
 from splitbrain.harness.archive.triage import triage
+from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.runs import overview, records
 
 
@@ -35,7 +35,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--annotate", choices=("github", "gitlab"), help="also report findings to this CI service")
 
 
-def finish_night(night: str, made: Sequence[Record], given: argparse.Namespace) -> int:
+def finish_night(night: str, made: Sequence[Run], given: argparse.Namespace) -> int:
     """Write `store/nights/` and the page of all runs, and print the findings; returns the exit code.
 
     Args:
@@ -50,7 +50,7 @@ def finish_night(night: str, made: Sequence[Record], given: argparse.Namespace) 
 
     store: Path = given.store
     if given.keep:
-        overview.prune(store, given.keep, given.known, [Run(store / record.run) for record in made])
+        overview.prune(store, given.keep, given.known, made)
     triaged = triage(index.read(store), read_marks(given.known), night)
     examples = {finding.example.run for finding in triaged.of("new")}
     stories = {run: story for run in examples if (story := records.read_story(Run(store / run)))}
@@ -65,7 +65,10 @@ def finish_night(night: str, made: Sequence[Record], given: argparse.Namespace) 
         folder.write(f"latest.{suffix}", content)  # a copy, since artefacts of CI services lose links
     overview.write_overview(store, given.known)
 
-    sys.stdout.write(f"{summary.headline}\n{summary.lead}\n\n")
+    sys.stdout.write(f"{summary.headline}\n{summary.lead}\n")
+    failed = sum(combination.failed for combination in summary.combinations())
+    decided = sum(record.decided for record in summary.records)
+    sys.stdout.write(f"{describe_rate(failed, max(failed, decided))}\n\n")
     for finding in triaged.findings:
         sys.stdout.write(f"  {finding.state:<9} {inert(finding.headline)}: {how_often(finding)}\n")
         sys.stdout.write(f"            {describe_place(finding)}\n")

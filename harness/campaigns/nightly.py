@@ -12,27 +12,26 @@ A plan file describes a night, too: one configuration, one run.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
-from concurrent.futures import as_completed
+from collections.abc import Sequence
 from datetime import date
 from pathlib import Path
 from typing import Annotated, Any, Final
 
 import msgspec
 
-from splitbrain.harness.archive.record import Record
-from splitbrain.harness.base.errors import PlanError, UsageError
-from splitbrain.harness.base.workers import workers
-from splitbrain.harness.cli import planning
+from splitbrain.harness.archive import index
+from splitbrain.harness.archive.record import name_faults, name_night
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base import clock
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
+from splitbrain.harness.campaigns.options import WHOLE, Shard
+from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.plan import Plan, read_plan
-from splitbrain.harness.runs import keep
-from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs import records
 
 SEEDS_A_NIGHT: Final = 1000
 """The seeds of two nights are this far apart."""
-_ONLY_FOR_ONE_RUN: Final = ("plan", "dry", "twice", "json", "base_image")
-"""Arguments of `splitbrain run` that a night cannot honour."""
 
 
 def first_seed(day: date) -> int:
@@ -68,63 +67,72 @@ def read_night(path: Path) -> Night:
     return Night((fields,))
 
 
-def plans_of(night: Night, words: Sequence[str], seed: int) -> list[Plan]:
-    """Every run of a night, with all options filled in.
+def list_configurations(night: Night, seed: int) -> list[dict[str, Any]]:
+    """The fields of each configuration under each set of faults.
 
     Args:
-        night: The parsed file of configurations.
-        words: Further options of `splitbrain run`, for all of them.
-        seed: The first seed, unless the plan or `words` sets one.
+        night: The parsed file.
+        seed: The first seed, unless a configuration sets one.
 
     Raises:
-        PlanError, UsageError: A configuration cannot run.
+        PlanError: A field is wrong.
     """
-    plans = []
+    configurations = []
     for own in night.configurations:
         if not all(isinstance(part.get("options", {}), dict) for part in (night.plan, own)):
             raise PlanError('The options of a configuration must be a table, such as { replication = "quorum" }.')
         options = {**night.plan.get("options", {}), **own.get("options", {})}
-        fields = {**night.plan, **own, "options": options}
-        for faults in night.faults if night.faults and "nemesis" not in own else (None,):
-            chosen = fields if faults is None else {**fields, "nemesis": faults}
-            try:
-                base = msgspec.convert(chosen, Plan)
-            except msgspec.ValidationError as error:
-                raise PlanError(f"A configuration of this night is invalid: {error}.") from error
-            plan = _apply_arguments(words, {**chosen, "seed": base.seed or seed})
-            plans += [msgspec.structs.replace(plan, seed=plan.seed + number) for number in range(night.runs)]
-    return plans
+        fields = {"seed": seed, **night.plan, **own, "options": options}
+        if night.faults and "nemesis" not in own:
+            configurations += [{**fields, "nemesis": faults} for faults in night.faults]
+        else:
+            configurations.append(fields)
+    for fields in configurations:
+        try:
+            msgspec.convert(fields, Plan)
+        except msgspec.ValidationError as error:
+            raise PlanError(f"A configuration of this night is invalid: {error}.") from error
+    return configurations
 
 
-def _apply_arguments(words: Sequence[str], base: dict[str, Any]) -> Plan:
-    """Complete a plan. Mistakes are refused now, not hours into the night."""
-    given, parts = planning.parse(words, base)
-    for name in _ONLY_FOR_ONE_RUN:
-        if getattr(given, name):
-            what = "a second file" if name == "plan" else f"--{name.replace('_', '-')}"
-            raise UsageError(f"splitbrain nightly does not take {what}.")
-    return parts.plan
+class NightCampaign(Campaign):
+    """One shard of a night: each plan with `runs` seeds, counted from its own.
 
-
-def run_night(plans: Sequence[Plan], store: Path, night: str, jobs: int) -> Iterator[Record | None]:
-    """Run them all into a store; yields the record of each as it ends, None where the index could not be written.
-
-    Args:
-        plans: One for each run.
-        store: The folder of run directories.
-        night: The date that the runs belong to.
-        jobs: How many run at the same time, each in a process of its own.
+    Attributes:
+        kept: The runs that were made, which --keep must not remove.
     """
-    if jobs == 1:
-        yield from (run_plan(plan, store, night) for plan in plans)
-        return
-    with workers(min(jobs, len(plans))) as pool:
-        for future in as_completed([pool.submit(run_plan, plan, store, night) for plan in plans]):
-            yield future.result()
 
+    def __init__(self, plans: Sequence[Plan], runs: int, shard: Shard, store: Path) -> None:
+        self.kept: list[Run] = []
+        self._plans = plans
+        self._combinations = [(records.configuration_of(plan).key, name_faults(plan.nemesis)) for plan in plans]
+        self._runs = runs
+        self._positions = shard.select(range(len(plans) * runs))
+        self._remaining = iter(self._positions)
+        self.size = len(self._positions)
+        self.shard = shard
+        self.identity = identify(plans, runs)
+        self.night = self._name_night(store)
 
-def run_plan(plan: Plan, store: Path, night: str) -> Record | None:
-    """Run and judge a `plan`, write its reports, and add it to the index of `store` under the date `night`."""
-    test = resolve(plan)
-    finished = execute(test, keep.begin_run(test, store), record="messages")
-    return keep.keep(finished, store, night=night).record
+    def next_case(self) -> Case[None] | None:
+        position = next(self._remaining, None)
+        if position is None:
+            return None
+        combination, seed = self._identify(position)
+        plan = msgspec.structs.replace(self._plans[position // self._runs], seed=seed)
+        # Whether a violation counts depends on promises, marks and earlier nights. The summary decides that.
+        return Case(name=", ".join(combination), plan=plan, expect=Expect.MAY_BREAK)
+
+    def add(self, _case: Case[None], result: CaseResult[None]) -> None:
+        if result.run is not None:
+            self.kept.append(result.run)
+
+    def _identify(self, position: int) -> tuple[tuple[str, str], int]:
+        """The combination and the seed of a run. With 3 runs each, position 7 is the second run of the third plan."""
+        plan, number = divmod(position, self._runs)
+        return self._combinations[plan], self._plans[plan].seed + number
+
+    def _name_night(self, store: Path) -> str:
+        # Shards may share a store. They test the same combinations with other seeds, which repeats nothing.
+        seeds = None if self.shard == WHOLE else {self._identify(position) for position in self._positions}
+        return name_night(clock.utc_now(), set(self._combinations), index.read(store), seeds)

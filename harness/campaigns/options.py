@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import argparse
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, TypeVar
 
 from splitbrain.harness.interfaces import arguments
 
+T = TypeVar("T")
 DASK: Final = "dask://"
 
 
@@ -16,7 +18,7 @@ DASK: Final = "dask://"
 class Shard:
     """One of `count` shares of a campaign. `number` counts from 1.
 
-    >>> [position for position in range(10) if Shard(2, 4).owns(position)]
+    >>> list(Shard(2, 4).select(range(10)))
     [1, 5, 9]
     """
 
@@ -26,9 +28,9 @@ class Shard:
     def __str__(self) -> str:
         return f"{self.number}/{self.count}"
 
-    def owns(self, position: int) -> bool:
-        """Whether the item at this position (0 = first) belongs to this shard. Items are dealt out like cards."""
-        return position % self.count == self.number - 1
+    def select(self, items: Sequence[T]) -> Sequence[T]:
+        """Return this shard's items. They are dealt out like cards, so neighbours go to different shards."""
+        return items[self.number - 1 :: self.count]
 
 
 WHOLE: Final = Shard(1, 1)

@@ -3,39 +3,39 @@
 A search makes short simulated runs with one seed after another, until one shows a violation or the limit is reached.
 How many runs it took is what is measured. Without a bug, the same runs must show nothing.
 
-    bugs = load()
-    bugs.search("no-fencing", first_seed=1, limit=40)      # (2, Shown("violation", ...))
-
 Limits: simulation only. The runs are short, so they don't show what takes minutes to go wrong.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import Future
-from dataclasses import dataclass
-from typing import Any, Final, Protocol, runtime_checkable
+from collections import Counter, deque
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, ClassVar, Final, Protocol, runtime_checkable
 
 import msgspec
 
+from splitbrain.harness.archive.record import Record
+from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import UsageError, nearest
-from splitbrain.harness.base.workers import workers
-from splitbrain.harness.campaigns.executors import Executor
-from splitbrain.harness.campaigns.explore.campaign import Exploration
+from splitbrain.harness.campaigns.batch_records import bug_records
+from splitbrain.harness.campaigns.cases import FAILED, Case, CaseResult, Expect, Workbench
+from splitbrain.harness.campaigns.options import WHOLE, Shard
+from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.statistics import upper_bound
+from splitbrain.harness.campaigns.tally import CampaignResult
+from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import flat
 from splitbrain.harness.plan import Plan, Thresholds
-from splitbrain.harness.runs.command import repeat_command
+from splitbrain.harness.runs.execute import execute_in_scratch
+from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.harness.runs.simulated import Judged, run_judged
-from splitbrain.reports.terminal.bugs import BugRow, BugsReport, CorrectRow, Witness
+from splitbrain.reports.terminal.bugs import BugRow, BugsReport, CorrectRow, Witness, render_bugs_markdown
 
 CHECK_BUDGET_S: Final = 20.0
 SEEDS_APART: Final = 1000
 """Distance between the first seeds of two searches for the same bug, and so the most runs of one search."""
-SEEDS_AT_ONCE: Final = 5
 ALARMS_KEPT: Final = 20
 
 
@@ -53,36 +53,6 @@ class PlantsBugs(Protocol):
     bug_settings: Mapping[str, Any]
 
 
-class Shown(msgspec.Struct, frozen=True):
-    """What one run showed: its outcome, the checkers that found a violation, and the smallest witness."""
-
-    outcome: str
-    witness: Witness
-    checkers: tuple[str, ...] = ()
-
-
-class Explored(msgspec.Struct, frozen=True):
-    """One exploration.
-
-    Attributes:
-        bug: The planted bug; "" for the correct system.
-        setting: The name of the setting that was explored.
-        runs, failures: How many were made, and how many of them failed.
-        seeds: How many seeds it took to the first failure; None if none failed.
-        anomaly, template: Of the first failure.
-        processor_s: Processor time of all runs.
-    """
-
-    bug: str
-    setting: str
-    runs: int
-    failures: int
-    seeds: int | None
-    anomaly: str
-    template: str
-    processor_s: float
-
-
 def load(system: str = Plan().system) -> PlantedBugs:
     """The planted bugs of a system.
 
@@ -97,7 +67,7 @@ def load(system: str = Plan().system) -> PlantedBugs:
 
 @dataclass(frozen=True)
 class PlantedBugs:
-    """The planted bugs of one system; see `PlantsBugs`. Its methods can be called in worker processes."""
+    """The planted bugs of one system; see `PlantsBugs`."""
 
     system: str
     bugs: Mapping[str, Any]
@@ -127,20 +97,17 @@ class PlantedBugs:
             seed: The seed of the run.
         """
         chosen = self.settings[setting]
-        options = resolve({"system": self.system, "workload": chosen.workload}).plan.options
         fields = {name: getattr(chosen, name) for name in Plan.__struct_fields__ if hasattr(chosen, name)}
         fields |= {
             "system": self.system,
             "world": dict(chosen.world),
             "thresholds": Thresholds(recovery_s_max=chosen.recovery_s_max),
-            "options": options | dict(chosen.options) | {"bug": bug},
+            "options": dict(chosen.options) | {"bug": bug},
         }
-        return Plan(**fields, seed=seed, check_budget_s=CHECK_BUDGET_S)
+        return resolve(Plan(**fields, seed=seed, check_budget_s=CHECK_BUDGET_S)).plan
 
-    # ── by settings that are aimed at the bug ────────────────────────────────────────────────────────────────────────
-
-    def first_failure(self, bug: str, first_seed: int, limit: int) -> tuple[int, Judged | None]:
-        """Run one seed after another until a bug shows.
+    def first_failure(self, bug: str, first_seed: int, limit: int) -> tuple[int, FinishedRun | None]:
+        """Run one seed after another in this process until a bug shows, for `splitbrain shrink --bugs`.
 
         Args:
             bug: The bug to plant.
@@ -151,132 +118,200 @@ class PlantedBugs:
             The number of runs, and the failing run if there was one.
         """
         for number in range(limit):
-            judged = run_judged(self.plan(self.bugs[bug].setting, bug, first_seed + number))
-            if judged.result is not None and judged.result.outcome == "violation":
-                return number + 1, judged
+            finished = execute_in_scratch(resolve(self.plan(self.bugs[bug].setting, bug, first_seed + number)))
+            if finished.result.outcome == "violation":
+                return number + 1, finished
         return limit, None
 
-    def search(self, bug: str, first_seed: int, limit: int) -> tuple[int, Shown | None]:
-        """Call `first_failure` with `bug`, `first_seed` and `limit`, and reduce its result to plain data."""
-        runs, judged = self.first_failure(bug, first_seed, limit)
-        return runs, None if judged is None else _summarize(judged)
 
-    def run_correct(self, setting: str, seeds: Sequence[int]) -> list[Shown]:
-        """What runs without a bug show in a setting."""
-        return [_summarize(run_judged(self.plan(setting, "", seed))) for seed in seeds]
+@dataclass(frozen=True)
+class Violation:
+    """The checkers that found a violation in a run, and the smallest witness."""
 
-    def search_all(
-        self, names: Sequence[str], *, searches: int, limit: int, correct: int, seed: int, jobs: int
-    ) -> Iterator[BugRow | CorrectRow]:
-        """Search for each bug, then run the correct system in the same settings.
-
-        Args:
-            names: The bugs.
-            searches: The number of searches for each bug.
-            limit: The maximum number of runs in one search.
-            correct: How many runs of the correct system.
-            seed: The first seed.
-            jobs: How many worker processes. The results don't depend on it.
-        """
-        settings = self.settings_of(names)
-        with workers(jobs) as pool:
-            seeds = [seed + SEEDS_APART * number for number in range(searches)]
-            searching = {name: [pool.submit(self.search, name, first, limit) for first in seeds] for name in names}
-            clean: dict[str, list[Future[list[Shown]]]] = {setting: [] for setting in settings if correct > 0}
-            for number, setting in enumerate(clean):  # the runs are shared out evenly
-                share = correct // len(settings) + (number < correct % len(settings))
-                for first in range(seed, seed + share, SEEDS_AT_ONCE):
-                    part = range(first, min(first + SEEDS_AT_ONCE, seed + share))
-                    clean[setting].append(pool.submit(self.run_correct, setting, part))
-            for name in names:
-                yield self._bug_row(name, [future.result() for future in searching[name]], limit)
-            for setting, futures in clean.items():
-                yield self._correct_row(setting, [shown for future in futures for shown in future.result()])
-
-    def _bug_row(self, name: str, searches: Sequence[tuple[int, Shown | None]], limit: int) -> BugRow:
-        bug = self.bugs[name]
-        successes = [(runs, shown) for runs, shown in searches if shown is not None]
-        witnesses = (shown.witness for _, shown in successes)
-        return BugRow(
-            name=name,
-            safeguard=bug.safeguard,
-            made_by=bug.made_by,
-            workload=self.settings[bug.setting].workload,
-            setting=bug.setting,
-            runs=tuple(runs for runs, _ in successes),
-            given_up=len(searches) - len(successes),
-            limit=limit,
-            checkers=dict(Counter(checker for _, shown in successes for checker in shown.checkers)),
-            witness=min(witnesses, key=lambda witness: (witness.operations, len(witness.sentence)), default=None),
-        )
-
-    def _correct_row(self, setting: str, runs: Sequence[Shown]) -> CorrectRow:
-        return CorrectRow(
-            setting=setting,
-            workload=self.settings[setting].workload,
-            outcomes=dict(Counter(shown.outcome for shown in runs)),
-            alarms=tuple(shown.witness for shown in runs if shown.outcome == "violation")[:ALARMS_KEPT],
-        )
-
-    # ── by exploration ───────────────────────────────────────────────────────────────────────────────────────────────
-
-    def explore(
-        self, names: Sequence[str], seeds: tuple[int, int], execute: Executor, **options: Any
-    ) -> Iterator[Explored]:
-        """Explore for each bug until it shows, then explore the correct system in the same settings.
-
-        A setting only gives workload, options and kinds of faults here; templates decide when faults happen, and where.
-
-        Args:
-            names: The bugs.
-            seeds: The first and the last seed.
-            execute: Makes the runs.
-            options: Further fields of `Exploration`.
-        """
-        correct = [("", setting) for setting in self.settings_of(names)]
-        for bug, setting in [*((name, self.bugs[name].setting) for name in names), *correct]:
-            plan = self.plan(setting, bug, seeds[0])
-            exploration = Exploration(plan, seeds, first_only=bool(bug), **options)
-            exploration.explore(execute)
-            first = min(exploration.failures, key=lambda finding: finding.plan.seed, default=None)
-            yield Explored(
-                bug,
-                setting,
-                exploration.runs,
-                len(exploration.failures),
-                None if first is None else first.plan.seed - seeds[0] + 1,
-                "" if first is None else first.anomalies[0].name,
-                "" if first is None else first.template,
-                round(exploration.processor_ns / 1e9, 1),
-            )
+    checkers: tuple[str, ...]
+    witness: Witness
 
 
-def report_of(rows: Sequence[BugRow | CorrectRow], searches: int, seed: int) -> BugsReport:
-    """Build the report, with an upper bound on the rate of false alarms.
+@dataclass(frozen=True, kw_only=True)
+class BugCase(Case[Violation]):
+    """One run of a search for a bug, or of the correct system.
 
-    Args:
-        rows: Everything that `search_all` yielded.
+    Attributes:
+        name: The bug, or for the correct system the setting.
+        number: Which run of its search it is (1 = first).
+    """
+
+    number: int = 1
+
+    is_always_kept: ClassVar[bool] = False
+
+    def make(self, bench: Workbench) -> CaseResult[Violation]:
+        finished = bench.execute(resolve(self.plan), is_search=True)
+        outcome = finished.result.outcome
+        violation = _describe_violation(finished.result) if outcome == "violation" else None
+        is_alarming = self.expect is Expect.HOLDS and outcome in ("violation", *FAILED)
+        return bench.conclude(finished, violation, is_worth_keeping=is_alarming)
+
+
+def _describe_violation(result: Result) -> Violation:
+    broken = [verdict for verdict in flat(result.verdicts) if verdict.answer == "invalid"]
+    witnesses = []
+    for verdict in broken:
+        for anomaly in verdict.anomalies:
+            witnesses.append(Witness(verdict.checker, anomaly.sentence, len(anomaly.ops), result.repeat))
+    smallest = min(witnesses, key=lambda witness: (witness.operations, len(witness.sentence), witness.checker))
+    return Violation(tuple(verdict.checker for verdict in broken if not verdict.parts), smallest)
+
+
+@dataclass(frozen=True, kw_only=True)
+class SearchOptions:
+    """The options of `splitbrain demo bugs`.
+
+    Attributes:
         searches: The number of searches for each bug.
+        limit: The maximum number of runs in one search.
+        correct: How many runs of the correct system, shared out evenly among the settings of the bugs.
         seed: The first seed.
     """
 
-    bugs = tuple(row for row in rows if isinstance(row, BugRow))
-    correct = tuple(row for row in rows if isinstance(row, CorrectRow))
-    report = BugsReport(bugs=bugs, correct=correct, searches=searches, seed=seed)
-    return msgspec.structs.replace(report, bound=upper_bound(0, report.clean))
+    searches: int
+    limit: int
+    correct: int
+    seed: int
 
 
-def _summarize(judged: Judged) -> Shown:
-    result = judged.result
-    if result is None:
-        return Shown("harness", Witness("", judged.failure, 0, repeat_command(judged.plan)))
-    if result.outcome != "violation":
-        return Shown(result.outcome, Witness("", result.reason, 0, result.repeat))
-    broken = [verdict for verdict in flat(result.verdicts) if verdict.answer == "invalid"]
-    witnesses = [
-        Witness(verdict.checker, anomaly.sentence, len(anomaly.ops), result.repeat)
-        for verdict in broken
-        for anomaly in verdict.anomalies
-    ]
-    smallest = min(witnesses, key=lambda witness: (witness.operations, len(witness.sentence), witness.checker))
-    return Shown("violation", smallest, tuple(verdict.checker for verdict in broken if not verdict.parts))
+@dataclass
+class _Searches:
+    """The searches for one bug that have ended. `found` has the runs that each took and its violation, by seed."""
+
+    found: dict[int, tuple[int, Violation]] = field(default_factory=dict)
+    given_up: int = 0
+
+
+class BugsCampaign(Campaign):
+    """Searches for each bug, then runs the correct system in the same settings. Shards share out bugs and settings.
+
+    A search has one run under way at a time, and many searches run at once. So no result depends on their order.
+
+    Attributes:
+        report: The results, after the campaign. A bug whose searches did not all end is left out.
+    """
+
+    family = "bugs"
+
+    def __init__(
+        self,
+        bugs: PlantedBugs,
+        names: Sequence[str],
+        options: SearchOptions,
+        on_bug: Callable[[BugRow], None],
+        shard: Shard = WHOLE,
+    ) -> None:
+        self.shard = shard
+        self.identity = identify(bugs.system, names, options)
+        self.report = BugsReport(bugs=(), correct=(), searches=options.searches, seed=options.seed)
+        self._bugs = bugs
+        self._options = options
+        self._on_bug = on_bug
+        self._searches = {name: _Searches() for name in shard.select(names)}
+        self._correct_runs = dict(shard.select(_share_out(options.correct, bugs.settings_of(names))))
+        if not self._searches and not self._correct_runs:
+            self.size = 0
+        self._rows: list[BugRow] = []
+        self._alarms: dict[str, dict[int, Witness]] = {setting: {} for setting in self._correct_runs}
+        self._kept = 0
+        self._continued: deque[BugCase] = deque()
+        self._remaining = self._list_first_cases()
+
+    def next_case(self) -> BugCase | None:
+        return self._continued.popleft() if self._continued else next(self._remaining, None)
+
+    def wants_run(self, _case: BugCase, _result: CaseResult[Violation]) -> bool:
+        self._kept += 1
+        return self._kept <= ALARMS_KEPT
+
+    def add(self, case: BugCase, result: CaseResult[Violation]) -> None:
+        if case.expect is Expect.HOLDS:
+            if result.facts is not None:
+                self._alarms[case.name][case.plan.seed] = result.facts.witness
+            return
+        searches = self._searches[case.name]
+        if result.facts is not None:
+            searches.found[case.plan.seed] = (case.number, result.facts)
+        elif case.number == self._options.limit:
+            searches.given_up += 1
+        else:
+            plan = msgspec.structs.replace(case.plan, seed=case.plan.seed + 1)
+            self._continued.append(BugCase(name=case.name, plan=plan, expect=Expect.SHOWS, number=case.number + 1))
+        # Bugs are shown in their usual order, each as soon as it and all before it are done.
+        for name in list(self._searches)[len(self._rows) :]:
+            if not self._is_done(name):
+                break
+            self._add_row(name)
+
+    def conclude(self, folder: Run, result: CampaignResult) -> Sequence[Record]:
+        for name in list(self._searches)[len(self._rows) :]:
+            if self._is_done(name):
+                self._add_row(name)
+        correct = []
+        for setting, alarms in self._alarms.items():
+            if (tally := result.configurations.get((setting, Expect.HOLDS))) is not None:
+                row = CorrectRow(
+                    setting=setting,
+                    workload=self._bugs.settings[setting].workload,
+                    outcomes=dict(sorted(tally.outcomes.items())),
+                    alarms=tuple(alarms[seed] for seed in sorted(alarms)[:ALARMS_KEPT]),
+                )
+                correct.append(row)
+        report = msgspec.structs.replace(self.report, bugs=tuple(self._rows), correct=tuple(correct))
+        violations = sum(len(alarms) for alarms in self._alarms.values())
+        self.report = msgspec.structs.replace(report, bound=upper_bound(violations, violations + report.clean))
+        folder.write("bugs.json", msgspec.json.format(msgspec.json.encode(self.report), indent=1))
+        folder.write("bugs.md", render_bugs_markdown(self.report).encode())
+        return bug_records(folder, self.report)
+
+    def _list_first_cases(self) -> Iterator[BugCase]:
+        """The first run of each search, and then all runs of the correct system."""
+        for name in self._searches:
+            for search in range(self._options.searches):
+                plan = self._bugs.plan(self._bugs.bugs[name].setting, name, self._options.seed + SEEDS_APART * search)
+                yield BugCase(name=name, plan=plan, expect=Expect.SHOWS)
+        for setting, runs in self._correct_runs.items():
+            first = self._bugs.plan(setting, "", self._options.seed)
+            for number in range(runs):
+                yield BugCase(name=setting, plan=msgspec.structs.replace(first, seed=first.seed + number))
+
+    def _is_done(self, name: str) -> bool:
+        searches = self._searches[name]
+        return len(searches.found) + searches.given_up == self._options.searches
+
+    def _add_row(self, name: str) -> None:
+        bug = self._bugs.bugs[name]
+        searches = self._searches[name]
+        found = [searches.found[seed] for seed in sorted(searches.found)]
+        witnesses = [violation.witness for _, violation in found]
+        row = BugRow(
+            name=name,
+            safeguard=bug.safeguard,
+            made_by=bug.made_by,
+            workload=self._bugs.settings[bug.setting].workload,
+            setting=bug.setting,
+            runs=tuple(runs for runs, _ in found),
+            given_up=searches.given_up,
+            limit=self._options.limit,
+            checkers=dict(Counter(checker for _, violation in found for checker in violation.checkers)),
+            witness=min(witnesses, key=lambda witness: (witness.operations, len(witness.sentence)), default=None),
+        )
+        self._rows.append(row)
+        self._on_bug(row)
+
+
+def _share_out(runs: int, settings: Sequence[str]) -> list[tuple[str, int]]:
+    """Give each setting its number of runs, and leave out those without any.
+
+    >>> _share_out(7, "abc"), _share_out(1, "abc")
+    ([('a', 3), ('b', 2), ('c', 2)], [('a', 1)])
+    """
+    each, rest = divmod(runs, len(settings))
+    shares = [(setting, each + (number < rest)) for number, setting in enumerate(settings)]
+    return [(setting, share) for setting, share in shares if share > 0]

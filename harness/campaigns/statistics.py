@@ -14,6 +14,8 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
+from splitbrain.reports.intervals import share_below
+
 ALPHA = 1 - 0.95
 """The probability that a bound is wrong."""
 
@@ -31,6 +33,24 @@ def interval(failures: int, runs: int) -> tuple[float, float]:
     low = 0.0 if failures == 0 else _find_root(lambda p: tail - (1 - _binomial_cdf(failures - 1, runs, p)))
     high = 1.0 if failures == runs else _find_root(lambda p: _binomial_cdf(failures, runs, p) - tail)
     return low, high
+
+
+def describe_rate(failures: int, decided: int) -> str:
+    """Say in a sentence how many of the decided runs failed, and what that means for all such runs.
+
+    >>> describe_rate(0, 1000)
+    'No failure in 1000 decided runs: with 95 % confidence fewer than 0.30% of such runs fail.'
+    >>> describe_rate(3, 100)
+    '3 of 100 decided runs failed: with 95 % confidence between 0.6% and 8.5% of such runs fail.'
+    """
+    if not decided:
+        return "No run was decided, so nothing is known."
+    runs = f"{decided} decided {'run' if decided == 1 else 'runs'}"
+    if not failures:
+        below = share_below(upper_bound(0, decided))
+        return f"No failure in {runs}: with 95 % confidence fewer than {below} of such runs fail."
+    low, high = interval(failures, decided)
+    return f"{failures} of {runs} failed: with 95 % confidence between {low:.1%} and {high:.1%} of such runs fail."
 
 
 def _binomial_cdf(failures: int, runs: int, p: float) -> float:

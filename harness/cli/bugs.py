@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import sys
 from collections.abc import Sequence
 from typing import Final
 
-import msgspec
-
-from splitbrain.harness.archive.store import create_folder, default_store
+from splitbrain.harness.archive.store import default_store
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.campaigns import batch_records, planted_bugs
+from splitbrain.harness.campaigns import planted_bugs
+from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
+from splitbrain.harness.campaigns.runner import run_campaign
+from splitbrain.harness.campaigns.tally import most_urgent
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
@@ -33,14 +34,14 @@ def build_parser() -> Parser:
     add("--limit", type=arguments.count, default=60, help="largest number of runs in one search (default: 60)")
     add("--correct", type=int, default=2000, help="number of runs of the correct store (default: 2000)")
     add("--seed", type=int, default=1, help="the first seed (default: 1)")
-    add("--jobs", type=arguments.jobs, default=os.cpu_count() or 1, help="number of worker processes")
+    add_campaign_options(parser)
     arguments.add_store(parser)
     arguments.add_json(parser)
     return parser
 
 
 def main(argv: Sequence[str]) -> int:
-    """Search; returns 0 if every bug was found and the correct store showed none, else 1."""
+    """Search; returns 0 if every bug was found and the correct store showed none, else 1, 2 or 255."""
     given = build_parser().parse_args(argv)
     if given.limit > planted_bugs.SEEDS_APART:
         raise UsageError(f"--limit can be at most {planted_bugs.SEEDS_APART}, not {given.limit}.")
@@ -50,28 +51,29 @@ def main(argv: Sequence[str]) -> int:
         for name in names:
             sys.stdout.write(f"{name}\n    {bugs.bugs[name].safeguard}\n    {bugs.bugs[name].made_by}\n")
         return 0
-    from splitbrain.reports.terminal.bugs import BugRow, bug_lines, correct_lines, render_bugs_markdown
+    from splitbrain.reports.terminal.bugs import BugRow, bug_lines, correct_lines
 
     out = sys.stderr if given.json else sys.stdout
     width = max(60, min(120, shutil.get_terminal_size((100, 24)).columns))
-    numbers = {name: getattr(given, name) for name in ("searches", "limit", "correct", "seed", "jobs")}
-    rows = []
-    for row in bugs.search_all(names, **numbers):
-        rows.append(row)
-        if isinstance(row, BugRow):
-            out.writelines(f"{line}\n" for line in bug_lines(row, width))
-            out.flush()
-    report = planted_bugs.report_of(rows, given.searches, given.seed)
+
+    def print_bug(row: BugRow) -> None:
+        out.writelines(f"{line}\n" for line in bug_lines(row, width))
+        out.flush()
+
+    options = planted_bugs.SearchOptions(
+        searches=given.searches, limit=given.limit, correct=given.correct, seed=given.seed
+    )
+    campaign = planted_bugs.BugsCampaign(bugs, names, options, print_bug, given.shard or WHOLE)
+    with open_workers(given.jobs, given.executor, [Plan()]) as workers:
+        result = run_campaign(campaign, workers, given.store or default_store())
+    assert result.folder is not None
+    report = campaign.report
     out.writelines(f"{line}\n" for line in correct_lines(report, width))
-    run = create_folder(given.store or default_store(), "bugs")
-    run.write("bugs.json", msgspec.json.format(msgspec.json.encode(report), indent=1))
-    run.write("bugs.md", render_bugs_markdown(report).encode())
-    batch_records.remember_bugs(run, report)
     if given.json:
         arguments.print_json(report)
     else:
-        sys.stdout.write(f"{run.path / 'bugs.json'}\n")
-    return report.exit_code
+        sys.stdout.write(f"{result.folder.path / 'bugs.json'}\n")
+    return result.finish(most_urgent(result.exit_code, report.exit_code))
 
 
 _EXAMPLES: Final = """examples:

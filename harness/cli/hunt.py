@@ -6,24 +6,29 @@ import argparse
 import re
 import sys
 from collections.abc import Sequence
-from pathlib import Path
-from typing import Any, Final
+from dataclasses import asdict, dataclass, replace
+from typing import Final
 
-import msgspec
-
-from splitbrain.harness.archive.store import Run, create_folder, create_run, default_store
+from splitbrain.harness.archive.store import default_store
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.base.output import Table
-from splitbrain.harness.campaigns import batch_records, planted_bugs
-from splitbrain.harness.campaigns.executors import executor
-from splitbrain.harness.campaigns.explore.campaign import Exploration
+from splitbrain.harness.campaigns import planted_bugs
+from splitbrain.harness.campaigns.cases import CaseResult
+from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.explore.campaign import Hunt, HuntOptions
+from splitbrain.harness.campaigns.explore.trial import Explored
+from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
+from splitbrain.harness.campaigns.runner import run_campaign
+from splitbrain.harness.campaigns.statistics import describe_rate
+from splitbrain.harness.campaigns.tally import CampaignResult, most_urgent
 from splitbrain.harness.cli import planning
+from splitbrain.harness.history.verdict import EXIT_CODES
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.interfaces.environment_kind import find_environment
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.testing import run_plan
 
+RUNS_FOR_A_BUG: Final = 32
+"""With --bugs: the fewest runs for a bug, so that the table can say how many of them show it."""
 DEFAULT_KINDS: Final = ("partition", "kill", "pause")
 
 
@@ -37,18 +42,10 @@ def build_parser() -> Parser:
         epilog=_EXAMPLES,
     )
     parser.add_argument(
-        "--seeds", type=_parse_seeds, default=(0, 199), metavar="A..B", help="range of seeds (default: 0..199)"
+        "--seeds", type=_parse_seeds, default=range(200), metavar="A..B", help="range of seeds (default: 0..199)"
     )
-    parser.add_argument("--jobs", "-j", type=arguments.jobs, default=1, help="number of worker processes (default: 1)")
+    add_campaign_options(parser)
     parser.add_argument("--budget", type=arguments.seconds, help="start no more runs after this time: 90s, 10m, 2h")
-    parser.add_argument("--executor", default="", help="dask://HOST:PORT: make the runs on a Dask cluster")
-    parser.add_argument(
-        "--branch",
-        type=arguments.count,
-        default=0,
-        metavar="N",
-        help="when a run reaches a new state, continue it in N different ways",
-    )
     parser.add_argument(
         "--single-faults",
         action="store_true",
@@ -67,85 +64,141 @@ def build_parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Explore; returns 1 if a run failed, 255 if equal runs differed, 2 if none was valid, else 0.
+    """Hunt; returns 255 if a run was odd, else 1 if one failed, 2 if none was decided, else 0.
 
     After Ctrl-C it reports the runs so far.
     """
     given, rest = build_parser().parse_known_args(argv)
+    options = HuntOptions(
+        seeds=given.seeds,
+        budget_s=given.budget,
+        stop_from=1 if given.first else None,
+        single_faults=given.single_faults,
+        shard=given.shard or WHOLE,
+    )
     if given.bugs is not None:
-        return _explore_bugs(given, rest)
-    typed, parts = planning.parse(rest, {"nemesis": DEFAULT_KINDS})
-    planning.hint_at_time_limit(typed, parts.plan)
-    if not find_environment(parts.plan.on).is_simulated:
-        raise UsageError("splitbrain hunt works in the simulation only: use --on sim.")
+        if rest:
+            raise UsageError(f"splitbrain hunt --bugs decides the plan itself: leave out {rest[0]!r}.")
+        return _hunt_bugs(given, options)
+    plan = _parse_plan(rest, is_seed_needed=given.single_faults and given.shard is not None)
     from splitbrain.reports.terminal.exploration import Grid, summary_lines
 
     grid = Grid(sys.stderr if given.json else sys.stdout)
-    folder = create_folder(given.store or default_store(), "explore")
-    exploration = Exploration(parts.plan, given.seeds, given.branch, given.budget, given.first, given.single_faults)
-    interrupted = False
-    try:
-        with executor(given.executor, given.jobs) as execute:
-            exploration.explore(execute, grid.add, grid.rate)
-        kept = exploration.keep_failures(folder.path / "runs", _keep_run)
-    except KeyboardInterrupt:  # running all failures again takes long, so keep their plans only
-        interrupted = True
-        kept = exploration.keep_failures(folder.path / "runs", create_run)
+
+    def draw_run(result: CaseResult[Explored], seconds: float) -> None:
+        explored = result.facts or Explored()
+        grid.add(result.outcome, next(iter(explored.anomalies), None), differs=bool(explored.differs))
+        grid.rate(seconds)
+
+    hunt = Hunt(plan, options, draw_run)
+    with open_workers(given.jobs, given.executor, [plan]) as workers:
+        result = run_campaign(hunt, workers, given.store or default_store())
+    assert result.folder is not None
     grid.end()
-    report = exploration.report(kept)
-    folder.write("explore.json", msgspec.json.format(msgspec.json.encode(report), indent=1))
-    batch_records.remember_exploration(folder, parts.plan, report)
     if given.json:
-        arguments.print_json(report)
-    else:
-        sys.stdout.writelines(f"{line}\n" for line in summary_lines(report))
-        sys.stdout.write(f"\n  results   {folder.path / 'explore.json'}\n")
-    if interrupted:
-        raise KeyboardInterrupt
-    return exploration.exit_code
+        arguments.print_json(hunt.report)
+    elif result.total.runs:
+        sys.stdout.writelines(f"{line}\n" for line in summary_lines(hunt.report, result.total.describe_rate()))
+        sys.stdout.write(f"\n  results   {result.folder.path / 'explore.json'}\n")
+    # If equal runs differ, no failure can be trusted.
+    return result.finish(EXIT_CODES["harness"] if hunt.odd_runs else None)
 
 
-def _keep_run(store: Path, plan: Plan) -> Run:
-    return run_plan(plan, store=store).run
+def _parse_plan(words: Sequence[str], *, is_seed_needed: bool) -> Plan:
+    # The shards of --single-faults divide the faults of one run, so they must not each draw a seed.
+    base = {"nemesis": DEFAULT_KINDS, "seed": 1} if is_seed_needed else {"nemesis": DEFAULT_KINDS}
+    typed, test = planning.parse(words, base)
+    planning.hint_at_time_limit(typed, test.plan)
+    if not test.environment.is_simulated:
+        raise UsageError("splitbrain hunt works in the simulation only: use --on sim.")
+    for name in ("dry", "twice", "keep", "runs", "matrix"):
+        if getattr(typed, name):
+            raise UsageError(f"splitbrain hunt does not take --{name}.")
+    return test.plan
 
 
-def _explore_bugs(given: Any, rest: Sequence[str]) -> int:
-    """Print how soon each planted bug was found; returns 0 if each was, and nothing else, else 1."""
-    if rest:
-        raise UsageError(f"splitbrain hunt --bugs decides the plan itself: leave out {rest[0]!r}.")
+@dataclass(frozen=True, kw_only=True)
+class _BugHunt:
+    """One row of --bugs.
+
+    Attributes:
+        bug: The planted bug; "" for the correct system.
+        setting: The name of the setting that was explored.
+        runs, decided, failures: How many were made, how many of them are evidence, and how many failed.
+        seeds: How many seeds it took to the first failure; None if none failed.
+        anomaly, template: Of the first failure.
+        processor_s: Processor time of all runs.
+    """
+
+    bug: str
+    setting: str
+    runs: int
+    decided: int
+    failures: int
+    seeds: int | None
+    anomaly: str
+    template: str
+    processor_s: float
+
+
+def _hunt_bugs(given: argparse.Namespace, options: HuntOptions) -> int:
+    """Hunt each planted bug, then the correct system in the same settings; returns 1 unless only the bugs fail.
+
+    A setting only gives workload, options and kinds of faults here; templates decide when faults happen, and where.
+    """
     bugs = planted_bugs.load()
     names = bugs.choose(given.bugs)
-    table = Table(
-        ("bug", "setting", "seeds to find it", "anomaly", "template", "failed", "processor seconds"), quiet=given.json
-    )
+    targets = [(name, bugs.bugs[name].setting) for name in names]
+    targets += [("", setting) for setting in bugs.settings_of(names)]
+    columns = ("bug", "setting", "seeds to find it", "anomaly", "template", "failed", "processor seconds")
+    table = Table(columns, quiet=given.json)
     rows = []
-    with executor(given.executor, given.jobs) as execute:
-        for row in bugs.explore(names, given.seeds, execute, budget_s=given.budget, branches=given.branch):
+    exit_code = 0
+    result = CampaignResult()
+    with open_workers(given.jobs, given.executor, [Plan()]) as workers:
+        for bug, setting in options.shard.select(targets):
+            stop_from = (options.stop_from or RUNS_FOR_A_BUG) if bug else None
+            own_options = replace(options, stop_from=stop_from, keeps_runs=False, shard=WHOLE)
+            hunt = Hunt(bugs.plan(setting, bug, options.seeds[0]), own_options)
+            result = run_campaign(hunt, workers, given.store or default_store())
+            if not result.is_complete:
+                break
+            row = _sum_up(bug, setting, hunt, result, options.seeds)
             rows.append(row)
-            missed = f"not in {row.runs}" if row.bug else "–"
-            seeds = missed if row.seeds is None else str(row.seeds)
-            failed = f"{row.failures} of {row.runs}"
-            name = f"`{row.bug}`" if row.bug else "none"
-            table.add(name, row.setting, seeds, row.anomaly, row.template, failed, row.processor_s)
+            exit_code = most_urgent(exit_code, int(row.seeds is None) if bug else result.exit_code)
+            name = f"`{bug}`" if bug else "none"
+            seeds = row.seeds or (f"not in {row.runs}" if bug else "–")
+            table.add(name, setting, seeds, row.anomaly, row.template, f"{row.failures} of {row.runs}", row.processor_s)
+    correct = [row for row in rows if not row.bug]
     if given.json:
-        arguments.print_json(rows)
-    else:
-        from splitbrain.harness.campaigns.statistics import upper_bound
-        from splitbrain.reports.intervals import share_below
-
-        correct = [row for row in rows if not row.bug]
-        runs, alarms = sum(row.runs for row in correct), sum(row.failures for row in correct)
-        below = share_below(upper_bound(alarms, runs))
-        sys.stdout.write(f"\n{alarms} of {runs} runs without a bug failed: with 95 % confidence below {below}.\n")
-    return 0 if all((row.seeds is not None) == bool(row.bug) for row in rows) else 1
+        arguments.print_json([asdict(row) for row in rows])
+    elif correct:
+        rate = describe_rate(sum(row.failures for row in correct), sum(row.decided for row in correct))
+        sys.stdout.write(f"\nWithout a bug: {rate}\n")
+    return result.finish(exit_code)
 
 
-def _parse_seeds(text: str) -> tuple[int, int]:
+def _sum_up(bug: str, setting: str, hunt: Hunt, result: CampaignResult, seeds: range) -> _BugHunt:
+    first = next(iter(hunt.groups.values()), None)
+    return _BugHunt(
+        bug=bug,
+        setting=setting,
+        runs=result.total.runs,
+        decided=result.total.decided,
+        failures=result.total.surprises,
+        seeds=first.first_seed - seeds[0] + 1 if first else None,
+        anomaly=first.anomaly if first else "",
+        template=first.template if first else "",
+        processor_s=round(hunt.processor_ns / 1e9, 1),
+    )
+
+
+def _parse_seeds(text: str) -> range:
     """Parse an inclusive range A..B, or a number N, which means 0..N-1."""
-    if (match := re.fullmatch(r"(\d+)\.\.(\d+)", text)) is not None and int(match[1]) <= int(match[2]):
-        return int(match[1]), int(match[2])
-    if text.isdecimal() and int(text) > 0:
-        return 0, int(text) - 1
+    if (match := re.fullmatch(r"(\d{1,18})\.\.(\d{1,18})", text)) is not None and int(match[1]) <= int(match[2]):
+        return range(int(match[1]), int(match[2]) + 1)
+    if re.fullmatch(r"\d{1,18}", text) and int(text) > 0:
+        return range(int(text))
     raise argparse.ArgumentTypeError(f"must be A..B or a number of seeds, not {text!r}")
 
 

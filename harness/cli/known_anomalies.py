@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import argparse
+import shlex
 import sys
 from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
 from splitbrain.harness.archive.store import default_store
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError
 from splitbrain.harness.base.output import one_line
+from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.known_anomalies.campaign import AnomaliesCampaign
 from splitbrain.harness.campaigns.known_anomalies.document import render_document
 from splitbrain.harness.campaigns.known_anomalies.entries import select_entries
 from splitbrain.harness.campaigns.known_anomalies.results import (
@@ -20,8 +25,14 @@ from splitbrain.harness.campaigns.known_anomalies.results import (
     summarize,
     write_trials,
 )
+from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
+from splitbrain.harness.campaigns.runner import identify, run_campaign
+from splitbrain.harness.campaigns.tally import CampaignResult
+from splitbrain.harness.cli import planning
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.resolve import require_available
 
 EPILOG: Final = """examples:
   splitbrain demo anomalies --list
@@ -46,6 +57,7 @@ def build_parser() -> Parser:
     mode("--fresh", action="store_true", help="first discard the stored results of these anomalies")
     mode("--list", action="store_true", dest="listed", help="show the anomalies and stored results, and run nothing")
     mode("--markdown", action="store_true", help="the same as a document, with sources and commands")
+    add_campaign_options(parser)
     arguments.add_store(parser)
     return parser
 
@@ -53,43 +65,71 @@ def build_parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """Make the runs that are missing, and print all results. `EPILOG` lists the exit codes."""
     given = build_parser().parse_args(argv)
-    store, entries = given.store or default_store(), select_entries(given.names)
-    if given.fresh:  # all at once, so that a later call resumes without old results
-        for entry in entries:
-            with locked(store, entry):
-                write_trials(store, Results(entry))
-    all_results = [Results(entry, given.controls, read_trials(store, entry)) for entry in entries]
-    if given.markdown:
-        sys.stdout.write(render_document(all_results))
+    store = given.store or default_store()
+    entries = (given.shard or WHOLE).select(select_entries(given.names))
+    if given.markdown or given.listed:
+        all_results = [Results(entry, given.controls, read_trials(store, entry)) for entry in entries]
+        if given.markdown:
+            sys.stdout.write(render_document(all_results))
+            return 0
+        for results in all_results:
+            _print_results(results, store)
+        _print(summarize(all_results))
         return 0
-    for results in all_results:
-        entry = results.entry
-        _print(f"{entry.name}: {entry.title} ({entry.product} {entry.version})")
-        try:
-            if not given.listed:
-                _complete(results, store)
-        except InfrastructureError as error:  # the next product may well run
-            _print(f"  failed   {error}")
-        _print_results(results, store)
+
+    with ExitStack() as locks:
+        all_results = []
+        for entry in entries:  # always in the same order, so two commands cannot wait for each other
+            if not given.fresh:
+                read_trials(store, entry)  # a store that cannot be read is better explained by this than by its lock
+            locks.enter_context(locked(store, entry))
+            if given.fresh:
+                write_trials(store, Results(entry))
+            all_results.append(Results(entry, given.controls, read_trials(store, entry)))
+        result = _complete(all_results, store, given)
     _print(summarize(all_results))
-    return 0 if given.listed else _exit_code(all_results)
+    return result.finish(_exit_code(all_results))
 
 
-def _complete(results: Results, store: Path) -> None:
-    """Make the missing runs of one anomaly, and store each at once."""
-    from splitbrain.harness.campaigns.known_anomalies.running import run_trial
+def _complete(all_results: Sequence[Results], store: Path, given: argparse.Namespace) -> CampaignResult:
+    """Make the missing runs, and print each anomaly as soon as it needs no other."""
+    plans: dict[str, Plan] = {}
+    unfinished = []
+    for results in all_results:
+        if results.next_run() is None:
+            _print_results(results, store)
+            continue
+        try:
+            for command in (results.entry.run, results.entry.control):
+                plans[command] = plan_command(command, is_run_here=given.executor is None)
+            unfinished.append(results)
+        except SplitbrainError as error:  # the next product may well run
+            _print_results(results, store, str(error))
+    campaign = AnomaliesCampaign(
+        unfinished, plans, store, lambda results, failure: _print_results(results, store, failure)
+    )
+    campaign.shard = given.shard or WHOLE
+    campaign.identity = identify(sorted(given.names), given.controls)
+    if not all_results:
+        campaign.size = 0
+    with open_workers(given.jobs, given.executor, plans.values()) as workers:
+        return run_campaign(campaign, workers, store)
 
-    with locked(store, results.entry):
-        results.trials = read_trials(store, results.entry)  # another process may have added some
-        while next_run := results.next_run():
-            run_arguments, seed = next_run
-            sys.stderr.write(f"  running  splitbrain run {run_arguments} --seed {seed}\n")
-            results.trials.append(run_trial(run_arguments, seed, store))
-            write_trials(store, results)
+
+def plan_command(command: str, *, is_run_here: bool) -> Plan:
+    """The plan of some arguments of `splitbrain run`. If it is to run on this machine, that must be possible now."""
+    _, test = planning.parse(shlex.split(command))
+    if is_run_here:
+        require_available(test)
+    return test.plan
 
 
-def _print_results(results: Results, store: Path) -> None:
+def _print_results(results: Results, store: Path, failure: str = "") -> None:
     """Print what the attempts and the control showed, each with the directory of its last run."""
+    entry = results.entry
+    _print(f"{entry.name}: {entry.title} ({entry.product} {entry.version})")
+    if failure:
+        _print(f"  failed   {failure}")
     for label, description, trials in (
         ("anomaly", results.describe_attempts(), results.attempts),
         ("control", results.describe_controls(), results.controls),

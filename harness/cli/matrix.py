@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
-import dataclasses
 import shlex
+import sys
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.archive.store import create_folder, default_store
-from splitbrain.harness.campaigns import batch_records
-from splitbrain.harness.campaigns.matrix import ROWS, MatrixRunner, TableOptions
+from splitbrain.harness.archive.store import default_store
+from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.matrix import ROWS, MatrixCampaign, TableOptions
+from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
+from splitbrain.harness.campaigns.runner import run_campaign
+from splitbrain.harness.campaigns.tally import most_urgent
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import all_environments
+from splitbrain.harness.interfaces.matrix import Table
+from splitbrain.harness.plan import Plan
 
 
 def build_parser() -> Parser:
@@ -38,7 +44,7 @@ def build_parser() -> Parser:
         type=arguments.seconds,
         help="length of each run (default: 6 s for most, 30 s for slow products)",
     )
-    add("--jobs", "-j", type=arguments.jobs, help="number of worker processes (default: one per core; 1 on docker)")
+    add_campaign_options(parser)
     add("--dry", action="store_true", help="print the rows and the promises, and run nothing")
     arguments.add_store(parser)
     arguments.add_json(parser)
@@ -49,35 +55,47 @@ def main(argv: Sequence[str]) -> int:
     """Run the table; returns 1 if a promise was broken."""
     parser = build_parser()
     given = parser.parse_args(argv)
-    values = {field.name: getattr(given, field.name) for field in dataclasses.fields(TableOptions)}
-    runner = MatrixRunner(TableOptions(**values | {"on": given.on or ""}), _command(parser, given))
+    options = TableOptions(
+        system=given.system,
+        on=given.on or "",
+        rows=given.rows,
+        only=given.only,
+        runs=given.runs,
+        seed=given.seed,
+        time_limit=given.time_limit,
+        shard=given.shard or WHOLE,
+    )
+    campaign = MatrixCampaign(options, _command(parser, given))
     if given.dry:
-        table, path = runner.predicted(), None
-    else:
-        from splitbrain.reports.html.matrix_page import render_matrix_page
-        from splitbrain.reports.terminal.matrix import Progress
+        _print_table(campaign.table, None, 0, as_json=given.json)
+        return 0
+    with open_workers(given.jobs, given.executor, [Plan(on=campaign.on)]) as workers:
+        result = run_campaign(campaign, workers, given.store or default_store())
+    assert result.folder is not None
+    exit_code = most_urgent(result.exit_code, campaign.table.exit_code)
+    if given.json or result.total.runs:
+        _print_table(campaign.table, result.folder.path, exit_code, as_json=given.json)
+    if result.total.runs and not given.json:
+        total = result.total
+        sys.stdout.write(f"\nRuns: {total.format_outcomes()}. A run fails only if it breaks a promise.\n")
+        sys.stdout.write(f"{total.describe_rate()}\n")
+    return result.finish(exit_code)
 
-        folder = create_folder(given.store or default_store(), f"matrix-{given.system}")
-        with Progress(len(runner.cells) * runner.runs_each, quiet=given.json) as progress:
-            table, path = runner.run(folder.path / "runs", progress.advance), folder.path
-        folder.write("matrix.json", msgspec.json.format(msgspec.json.encode(table), indent=1))
-        folder.write("matrix.html", render_matrix_page(table).encode())
-        batch_records.remember_matrix(folder, table)
-    exit_code = 0 if given.dry else table.exit_code
-    if given.json:
-        facts = {"counts": table.counts(), "exit_code": exit_code, "path": str(path) if path else None}
+
+def _print_table(table: Table, folder: Path | None, exit_code: int, *, as_json: bool) -> None:
+    if as_json:
+        facts = {"counts": table.counts(), "exit_code": exit_code, "path": str(folder) if folder else None}
         arguments.print_json(msgspec.to_builtins(table) | facts)
-    else:
-        from splitbrain.reports.terminal.matrix import print_table
+        return
+    from splitbrain.reports.terminal.matrix import print_table
 
-        print_table(table, path)
-    return exit_code
+    print_table(table, folder)
 
 
 def _command(parser: Parser, given: Any) -> str:
     """The command with all options that are not at their defaults."""
     words = ["splitbrain", "run", given.system, "--matrix"]
-    for name in ("on", "rows", "only", "runs", "seed", "time_limit"):
+    for name in ("on", "rows", "only", "runs", "seed", "time_limit", "shard"):
         if (value := getattr(given, name)) != parser.get_default(name):
             words += [arguments.flag(name), f"{value:g}" if isinstance(value, float) else str(value)]
     return shlex.join(words)

@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any, Final
 
-from splitbrain.harness.archive import index
 from splitbrain.harness.archive.marks import KNOWN, find_marks, read_marks
-from splitbrain.harness.archive.record import Record, name_faults, name_night
-from splitbrain.harness.base import clock
+from splitbrain.harness.base import clock, system_files
+from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.campaigns import night_summary, nightly
-from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.runs import records
-from splitbrain.harness.runs.progress import progress
+from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
+from splitbrain.harness.campaigns.runner import run_campaign
+from splitbrain.harness.cli import planning
+from splitbrain.harness.cli.subject import allow_system_file
+from splitbrain.harness.interfaces.arguments import Parser, flag
+from splitbrain.harness.runs.resolve import enter_namespace, resolve, select
+
+_ONLY_FOR_RUN: Final = ("plan", "dry", "twice", "json", "base_image", "runs", "matrix")
+"""Arguments of `splitbrain run` that a night cannot honour."""
 
 
 def build_parser() -> Parser:
@@ -27,7 +31,7 @@ def build_parser() -> Parser:
         epilog="example:\n  splitbrain nightly examples/nightly.toml --jobs 4 --fail-on new\n",
     )
     parser.add_argument("file", type=Path, help="the night's description, or a plan (TOML)")
-    parser.add_argument("--jobs", "-j", type=arguments.jobs, help="runs at once (default: the cores; 1 on docker)")
+    add_campaign_options(parser)
     parser.add_argument("--known", type=Path, metavar="FILE", help=f"marks (default: {KNOWN} beside FILE, else here)")
     night_summary.add_options(parser)
     return parser
@@ -38,16 +42,42 @@ def main(argv: Sequence[str]) -> int:
     given, rest = build_parser().parse_known_args(argv)
     given.known = given.known or find_marks(given.file)
     read_marks(given.known)  # refuse a broken file now, not after hours of runs
-    began = clock.utc_now()
-    plans = nightly.plans_of(nightly.read_night(given.file), rest, nightly.first_seed(began.date()))
-    combinations = {(records.configuration_of(plan).key, name_faults(plan.nemesis)) for plan in plans}
-    night = name_night(began, combinations, index.read(given.store))
-    all_simulated = all(environment_traits(plan.on).is_simulated for plan in plans)
-    jobs = given.jobs or (os.cpu_count() or 1 if all_simulated else 1)
-    made: list[Record] = []
-    with progress(f"{len(plans)} runs") as show:
-        for number, record in enumerate(nightly.run_night(plans, given.store, night, jobs), 1):
-            made += [record] if record else []
-            show(f"{number} of {len(plans)} runs are done")
-    code = night_summary.finish_night(night, made, given)
-    return code or (2 if len(made) < len(plans) else 0)  # a run that the index lacks is in no summary
+    night = nightly.read_night(given.file)
+    configurations = parse_configurations(night, given.file.parent, rest, nightly.first_seed(clock.utc_now().date()))
+    environments = {select(fields).plan.on for fields in configurations}
+    if len(environments) == 1 and given.executor is None:
+        enter_namespace(*environments)
+    plans = [resolve(fields).plan for fields in configurations]  # mistakes are refused now, not hours into the night
+
+    campaign = nightly.NightCampaign(plans, night.runs, given.shard or WHOLE, given.store)
+    with open_workers(given.jobs, given.executor, plans) as workers:
+        result = run_campaign(campaign, workers, given.store)
+    if not result.total.runs or result.error is not None:
+        return result.finish()
+    code = night_summary.finish_night(campaign.night, campaign.kept, given)
+    return result.finish(code or (2 if result.unindexed else 0))  # a run that the index lacks is in no summary
+
+
+def parse_configurations(night: nightly.Night, folder: Path, words: Sequence[str], seed: int) -> list[dict[str, Any]]:
+    """The fields of each configuration under each set of faults, for `resolve`.
+
+    Args:
+        night: The parsed file.
+        folder: Where that file is. A system's file is named from there.
+        words: Further options of `splitbrain run`, for all configurations.
+        seed: The first seed, unless a configuration or `words` sets one.
+
+    Raises:
+        PlanError, UsageError: A field or an option is wrong.
+    """
+    configurations = []
+    for fields in nightly.list_configurations(night, seed):
+        if system_files.is_file(fields.get("system", "")):
+            fields["system"] = allow_system_file(folder / fields["system"])
+        given, completed = planning.parse_fields(words, fields)
+        for name in _ONLY_FOR_RUN:
+            if getattr(given, name):
+                what = "a second file" if name == "plan" else flag(name)
+                raise UsageError(f"splitbrain nightly does not take {what}.")
+        configurations.append(completed)
+    return configurations

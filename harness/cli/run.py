@@ -38,7 +38,8 @@ def main(argv: Sequence[str]) -> int:
         return _run_scenarios(subject)
 
     given, fields = planning.parse_fields(argv)
-    enter_namespace(select(fields).plan.on)
+    if given.executor is None:  # a namespace has no route to a scheduler; each worker enters its own
+        enter_namespace(select(fields).plan.on)
     test = resolve(fields, base_image=given.base_image)
     _check_combination(given, test)
     planning.hint_at_time_limit(given, test.plan)

@@ -9,14 +9,19 @@ from pathlib import Path
 from typing import Any, Final
 
 from splitbrain.harness.archive.store import default_store
+from splitbrain.harness.campaigns.cases import CaseResult, Expect
+from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
+from splitbrain.harness.campaigns.runner import run_campaign
+from splitbrain.harness.campaigns.scenarios import ScenarioCase, ScenariosCampaign
+from splitbrain.harness.campaigns.tally import most_urgent
+from splitbrain.harness.history.verdict import EXIT_CODES
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.execute import execute
-from splitbrain.harness.runs.keep import begin_run, keep
-from splitbrain.harness.runs.resolve import require_available
+from splitbrain.harness.runs.resolve import enter_namespace, require_available
 from splitbrain.harness.runs.scenario.language import read_scenario
-from splitbrain.harness.runs.scenario_runs import compare_with_scenario, resolve_scenario
+from splitbrain.harness.runs.scenario_runs import Played, resolve_scenario
 
 
 def build_parser() -> Parser:
@@ -29,6 +34,8 @@ def build_parser() -> Parser:
     parser.add_argument("files", nargs="+", type=Path, help="scenario files")
     parser.add_argument("--on", default="sim", help="where nodes run: sim or docker (default: sim)")
     parser.add_argument("--system", default=Plan().system, help="system under test (default: %(default)s)")
+    parser.add_argument("--dry", action="store_true", help="print the plans, and run nothing")
+    add_campaign_options(parser)
     arguments.add_store(parser)
     arguments.add_json(parser)
     return parser
@@ -37,31 +44,71 @@ def build_parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """Play them all; returns 0 if everything happened as written, 1 after a surprise, 2 if a run proves nothing."""
     given = build_parser().parse_args(argv)
-    store = given.store or default_store()
-    tests = [resolve_scenario(read_scenario(path), given.system, given.on) for path in given.files]
-    require_available(tests[0])
-    results: list[dict[str, Any]] = []
-    for path, test in zip(given.files, tests, strict=True):
-        assert test.scenario is not None
-        finished = execute(test, begin_run(test, store), record="messages")
-        folder = keep(finished, store).run.path
-        played = compare_with_scenario(finished)
-        facts = {"file": str(path), "title": test.scenario.title, "as_told": played.exit_code == 0, "run": str(folder)}
-        results.append(facts | asdict(played))
-        if given.json:
-            continue
-        sign = {0: "✓", 1: "✗"}.get(played.exit_code, "?")
-        lines = [f"{sign} {test.scenario.title}", *played.steps]
-        lines += [f"  So: {sentence}" for sentence in played.sentences]
-        lines += [f"  ✗ {surprise}" for surprise in played.surprises]
-        if played.reason:
-            lines.append(f"  ? {played.verdict}: {played.reason}")
-        sys.stdout.write("\n".join([*lines, f"  run  {folder}", "\n"]))
-        sys.stdout.flush()
+    if given.executor is None:
+        enter_namespace(given.on)
+    cases = []
+    for path in given.files:
+        scenario = read_scenario(path)
+        test = resolve_scenario(scenario, given.system, given.on)
+        if given.dry:
+            sys.stdout.write(test.plan.to_json().decode() + "\n")
+        cases.append(ScenarioCase(name=str(path), plan=test.plan, expect=Expect.MAY_BREAK, scenario=scenario))
+    if given.executor is None:
+        require_available(test)
+    if given.dry:
+        return 0
+
+    descriptions: list[dict[str, Any]] = []
+
+    def on_played(case: ScenarioCase, result: CaseResult[Played]) -> None:
+        assert result.run is not None, "every run is kept"
+        played = result.facts or _unplayed(result)
+        description = {
+            "file": case.name,
+            "title": case.scenario.title,
+            "as_told": played.exit_code == 0,
+            "run": str(result.run.path),
+        }
+        descriptions.append(description | asdict(played))
+        if not given.json:
+            _print_played(case.scenario.title, played, result.run.path)
+
+    campaign = ScenariosCampaign(cases, given.shard or WHOLE, on_played)
+    with open_workers(given.jobs, given.executor, [test.plan]) as workers:
+        result = run_campaign(campaign, workers, given.store or default_store())
     if given.json:
-        arguments.print_json(results)
-    codes: set[int] = {result["exit_code"] for result in results}
-    return 1 if 1 in codes else max(codes)
+        arguments.print_json(descriptions)
+    elif result.total.runs > 1:
+        as_told = sum(description["as_told"] for description in descriptions)
+        sys.stdout.write(f"{as_told} of {result.total.runs} scenarios went as written.\n")
+    # A run that failed after the expected violation has the outcome "violation", but did not reach its end.
+    has_failed = any(description["exit_code"] == EXIT_CODES["harness"] for description in descriptions)
+    return result.finish(most_urgent(result.exit_code, EXIT_CODES["harness"] if has_failed else 0))
+
+
+def _unplayed(result: CaseResult[Played]) -> Played:
+    """Stands for a scenario whose worker hung or died."""
+    return Played(
+        exit_code=EXIT_CODES[result.outcome],
+        steps=(),
+        surprises=(),
+        outcomes=(),
+        verdict=result.outcome,
+        reason=result.reason,
+        anomalies=(),
+        sentences=(),
+    )
+
+
+def _print_played(title: str, played: Played, folder: Path) -> None:
+    sign = {0: "✓", 1: "✗"}.get(played.exit_code, "?")
+    lines = [f"{sign} {title}", *played.steps]
+    lines += [f"  So: {sentence}" for sentence in played.sentences]
+    lines += [f"  ✗ {surprise}" for surprise in played.surprises]
+    if played.reason:
+        lines.append(f"  ? {played.verdict}: {played.reason}")
+    sys.stdout.write("\n".join([*lines, f"  run  {folder}", "\n"]))
+    sys.stdout.flush()
 
 
 _EXAMPLES: Final = """examples:

@@ -113,17 +113,6 @@ class Recorder:
                 f"{self._path}: the history cannot be written: {error.strerror}. What was written is readable."
             ) from error
 
-    def continue_in(self, path: Path, header: Header) -> None:
-        """Copy the history so far to a new file with a new header, and continue there.
-
-        A forked process calls this, and leaves the old file and its unwritten lines to its parent.
-        """
-        assert self._file is not None, "the recorder is closed"
-        self._file.close()
-        self._path, self._file = path, path.open("xb", buffering=0)
-        self._lines = [msgspec.json.encode(header), *map(self._encode, self.events)]
-        self.flush()
-
     def close(self) -> None:
         """Write what is left and make it durable; idempotent.
 

@@ -38,7 +38,6 @@ class Streams:
     def __init__(self, seed: int) -> None:
         self.seed = seed
         self._streams: dict[str, Random] = {}
-        self._salt = ""
         self._now_ns: Callable[[], int] | None = None
         self._remembered: Memory | None = None
 
@@ -76,14 +75,8 @@ class Streams:
             return InTurnRandom(seed, self._now_ns)
         return MomentRandom(seed, self._now_ns, self._remembered.get(name, {}))
 
-    def reseed(self, salt: str) -> None:
-        """Switch all streams to new seeds, to explore a different continuation of the same run."""
-        self._salt = f"/{salt}"
-        for name, stream in self._streams.items():
-            stream.seed(self._seed_of(name))
-
     def _seed_of(self, name: str) -> int:
-        digest = hashlib.sha256(f"{self.seed}{self._salt}/{name}".encode()).digest()
+        digest = hashlib.sha256(f"{self.seed}/{name}".encode()).digest()
         return int.from_bytes(digest[:8], "big")
 
 

@@ -158,7 +158,8 @@ def _list_checkers_of_levels() -> dict[str, Checker]:
 def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[tuple[str, str]]:
     """Yield the suggested next commands as (label, command)."""
     here = Path.cwd()
-    path = shlex.quote(str(run.path.relative_to(here) if run.path.is_relative_to(here) else run.path))
+    place = run.destination or run.path
+    path = shlex.quote(str(place.relative_to(here) if place.is_relative_to(here) else place))
     if result.repeat:
         yield "The same run", result.repeat
     if environment_traits(result.plan.get("on")).is_simulated:

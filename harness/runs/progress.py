@@ -6,12 +6,13 @@ write nothing there.
 
 from __future__ import annotations
 
+import shutil
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from splitbrain.harness.base import clock
+from splitbrain.harness.base import clock, output
 
 PLAIN_S: Final = 5.0
 """Seconds between two plain lines, and before the first."""
@@ -46,3 +47,32 @@ class PlainLines:
         if now_ns - self._last_ns >= PLAIN_S * 1e9:
             self._last_ns = now_ns
             sys.stderr.write(f"{(now_ns - self._started_ns) / 1e9:6.0f} s  {text}\n")
+
+
+class StatusLine:
+    """Progress for a command that also prints results: it calls `clear` first, and the next `show` draws again."""
+
+    def __init__(self) -> None:
+        self._started_ns = clock.monotonic_ns()
+        self._plain = None if sys.stderr.isatty() else PlainLines()
+        self._shown = ""
+
+    def show(self, text: str) -> None:
+        """Replace the line. In a log file, write a plain line every few seconds."""
+        if self._plain is not None:
+            self._plain(text)
+            return
+        line = output.one_line(f"{(clock.monotonic_ns() - self._started_ns) / 1e9:4.0f} s  {text}")
+        self._draw(line[: shutil.get_terminal_size().columns - 1])  # a line that wraps cannot be replaced
+
+    def clear(self) -> None:
+        """Remove the line from the terminal."""
+        self._draw("")
+
+    def _draw(self, line: str) -> None:
+        if line == self._shown:
+            return
+        stream = sys.stderr.styled if isinstance(sys.stderr, output.Output) else sys.stderr
+        stream.write(f"\r{'':<{len(self._shown)}}\r{line}")
+        stream.flush()
+        self._shown = line

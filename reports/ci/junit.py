@@ -20,7 +20,7 @@ from xml.etree import ElementTree
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Verdict
 from splitbrain.reports.story import Story
-from splitbrain.reports.summary import Finding, anomaly_count, fault_summary, findings, outcomes, summary_of
+from splitbrain.reports.summary import NumberedAnomaly, anomaly_count, fault_summary, findings, outcomes, summary_of
 from splitbrain.reports.terminal.coverage import FIGURES, circumstance_of, coverage_lines, figures_of
 from splitbrain.reports.terminal.report import story_text
 from splitbrain.reports.text import count_text, inert, name_text
@@ -115,7 +115,7 @@ def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdi
         ElementTree.SubElement(case, "system-out").text = summary
 
 
-def _describe_finding(finding: Finding) -> str:
+def _describe_finding(finding: NumberedAnomaly) -> str:
     anomaly = finding.anomaly
     sentence = inert(anomaly.sentence, 2000)
     return f"key {name_text(anomaly.key)}: {sentence}" if anomaly.key is not None else sentence

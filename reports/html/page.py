@@ -38,7 +38,7 @@ from splitbrain.reports.story.structure import Group, LogLine, Moment
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
-    Finding,
+    NumberedAnomaly,
     fault_name,
     fault_summary,
     findings,
@@ -229,13 +229,13 @@ def _format_moments(moments: Sequence[Moment]) -> list[dict[str, Any]]:
     ]
 
 
-def _find_story_finding(candidates: Sequence[Finding], story: Story) -> Finding | None:
+def _find_story_finding(candidates: Sequence[NumberedAnomaly], story: Story) -> NumberedAnomaly | None:
     """Return the checker's finding that the story is about, if there is one."""
     shown = {operation.index for operation in story.operations}
     return next((finding for finding in candidates if shown and shown <= set(finding.anomaly.ops)), None)
 
 
-def _list_cycles(all_findings: Sequence[Finding], history: History) -> dict[str, list[tuple[int, str]]]:
+def _list_cycles(all_findings: Sequence[NumberedAnomaly], history: History) -> dict[str, list[tuple[int, str]]]:
     """List the page's dependency cycles as (finding number, description), by strongly connected component."""
     cycles: dict[str, list[tuple[int, str]]] = {}
     for finding in all_findings[:ANOMALIES_MAX]:
@@ -259,7 +259,7 @@ def _list_cycles(all_findings: Sequence[Finding], history: History) -> dict[str,
 # ── findings, levels, faults, checkers ───────────────────────────────────────────────────────────────────────────────
 
 
-def _describe_group(group: Group, all_findings: Sequence[Finding], content: Content) -> dict[str, Any]:
+def _describe_group(group: Group, all_findings: Sequence[NumberedAnomaly], content: Content) -> dict[str, Any]:
     """One kind of anomaly, with a few examples."""
     own = [item for item in all_findings if item.anomaly.name == group.name and item.verdict.checker == group.checker]
     names = [name_text(key, 24) for key in group.keys[:4]]
@@ -359,7 +359,7 @@ def _format_setting(value: Any) -> str:
 # ── what the script gets ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _build_script_data(content: Content, all_findings: Sequence[Finding]) -> tuple[dict[str, Any], str]:
+def _build_script_data(content: Content, all_findings: Sequence[NumberedAnomaly]) -> tuple[dict[str, Any], str]:
     """What the timeline needs: plain facts, and the packed columns."""
     history, story, result = content.history, content.story, content.result
     assert history is not None
@@ -388,7 +388,7 @@ def _build_script_data(content: Content, all_findings: Sequence[Finding]) -> tup
     return data, blobs.text
 
 
-def list_examples(story: Story, all_findings: Sequence[Finding]) -> list[dict[str, Any]]:
+def list_examples(story: Story, all_findings: Sequence[NumberedAnomaly]) -> list[dict[str, Any]]:
     """The anomalies that a reader steps through, the one of the story first."""
     shown = [operation.index for operation in story.operations]
     anomalies: list[dict[str, Any]] = [

@@ -8,25 +8,12 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, Protocol, TextIO
-
-from splitbrain.reports.intervals import share_below
+from typing import Any, Final, TextIO
 
 COLUMNS: Final = 64
 LETTERS: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 SIGNS: Final = {"valid": "·", "inconclusive": "?", "untested": "?", "harness": "!", "infrastructure": "!"}
 WIDTH: Final = 100
-
-
-class Finding(Protocol):
-    """What the grid needs of a run: its outcome, how it differed from an equal run, and its anomalies."""
-
-    @property
-    def outcome(self) -> str: ...
-    @property
-    def differs(self) -> str: ...
-    @property
-    def anomalies(self) -> Any: ...
 
 
 class Grid:
@@ -37,18 +24,18 @@ class Grid:
         self._column = 0
         self._letters: dict[tuple[str, str], str] = {}
 
-    def add(self, finding: Finding) -> None:
-        """Print the character of one run."""
-        self._out.write(self._sign(finding))
+    def add(self, outcome: str, anomaly: tuple[str, str] | None, *, differs: bool) -> None:
+        """Print the character of one run. `anomaly` is the guarantee and the name of its first anomaly."""
+        self._out.write("≠" if differs else self._sign(outcome, anomaly))
         self._column += 1
         if self._column % COLUMNS == 0:
             self._out.write(f"  {self._column}\n")
         self._out.flush()
 
-    def rate(self, runs: int, seconds: float) -> None:
+    def rate(self, seconds: float) -> None:
         """Print the speed, if a line of the grid has just ended."""
         if self._column % COLUMNS == 0 and seconds > 0:
-            self._out.write(f"{'':>{COLUMNS}}  {runs / seconds:.1f} runs/s\n")
+            self._out.write(f"{'':>{COLUMNS}}  {self._column / seconds:.1f} runs/s\n")
 
     def end(self) -> None:
         """Complete the last line, and say what the letters mean."""
@@ -57,33 +44,21 @@ class Grid:
         for (guarantee, name), letter in self._letters.items():
             self._out.write(f"  {letter}  {name} ({guarantee})\n")
 
-    def _sign(self, finding: Finding) -> str:
-        if finding.differs:
-            return "≠"
-        if finding.outcome != "violation":
-            return SIGNS.get(finding.outcome, "!")
-        first = finding.anomalies[0]
-        key = (first.guarantee, first.name)
-        return self._letters.setdefault(key, LETTERS[min(len(self._letters), len(LETTERS) - 1)])
+    def _sign(self, outcome: str, anomaly: tuple[str, str] | None) -> str:
+        if outcome != "violation" or anomaly is None:
+            return SIGNS.get(outcome, "!")
+        return self._letters.setdefault(anomaly, LETTERS[min(len(self._letters), len(LETTERS) - 1)])
 
 
-def summary_lines(report: Mapping[str, Any]) -> Iterator[str]:
-    """Summarize an exploration from the content of explore.json."""
-    runs, failures, decided = report["runs"], report["failures"], report["decided"]
+def summary_lines(report: Mapping[str, Any], rate: str) -> Iterator[str]:
+    """Summarize an exploration from the content of explore.json. `rate` says how often such runs fail."""
+    runs = report["runs"]
     speed = runs / report["processor_seconds"] if report["processor_seconds"] else 0.0
     outcomes = ", ".join(f"{count} {outcome}" for outcome, count in report["outcomes"].items())
     yield ""
     yield f"{runs} runs in {report['seconds']:.1f} s ({speed:.1f} per processor second): {outcomes}"
-    if failures == 0 and decided:
-        below = share_below(report["failure_rate_below"])
-        yield f"No failure in {decided}: with 95 % confidence fewer than {below} of such runs fail."
-    elif decided:
-        low, high = report["failure_rate_interval"]
-        share = f"{failures / decided:.1%} of {decided} failed"
-        yield f"{share}; with 95 % confidence the share is between {low:.1%} and {high:.1%}."
-    if report.get("branches"):
-        yield f"{report['branches_failed']} of {report['branches']} branches failed; the share above leaves them out."
-    yield f"{report['compared_twice']} runs were repeated as a check; {len(report['odd'])} runs were odd."
+    yield rate
+    yield f"{report['compared_twice']} runs were repeated as a check; {report['odd_runs']} runs were odd."
     for odd in report["odd"][:5]:
         yield f"  ! seed {odd['seed']}: {odd['differs'] or odd['reason']}"
     for group in report["groups"]:

@@ -16,8 +16,6 @@ from typing import Final
 
 from rich import box
 from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, TextColumn, TimeElapsedColumn
-from rich.progress import Progress as Bar
 from rich.table import Table as Grid
 from rich.text import Text
 
@@ -35,27 +33,6 @@ STYLES: Final[dict[State, str]] = {
 }
 LEGEND: Final = "✓ promised, held   ✗ promised, BROKEN   3/4 may break, did in 3 of 4   ? undecided   · not judged"
 WIDEST: Final = 120
-
-
-class Progress:
-    """A progress bar of finished runs, on standard error; silent without a terminal."""
-
-    def __init__(self, total: int, quiet: bool = False) -> None:
-        console = screen(stderr=True)
-        columns = (TextColumn("  runs"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
-        self._bar = Bar(*columns, console=console, transient=True, disable=quiet or not console.is_terminal)
-        self._task = self._bar.add_task("runs", total=total)
-
-    def __enter__(self) -> Progress:
-        self._bar.start()
-        return self
-
-    def advance(self) -> None:
-        """Count one finished run."""
-        self._bar.advance(self._task)
-
-    def __exit__(self, *_: object) -> None:
-        self._bar.stop()
 
 
 def print_table(table: Table, folder: Path | None = None, console: Console | None = None) -> None:

@@ -1,8 +1,5 @@
 """Chooses the next fault template by Thompson sampling. A run is a success if it reaches a new state.
 
-The templates of a whole round are chosen at once, from the results of earlier rounds. So the choices don't depend on
-how many runs execute in parallel, or on which ends first.
-
 >>> from splitbrain.harness.randomness.streams import Streams
 >>> bandit = Bandit(["a", "b"])
 >>> for _ in range(50): bandit.learn("a", True); bandit.learn("b", False)

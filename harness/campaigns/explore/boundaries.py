@@ -5,9 +5,7 @@ same as killing it just before the second. So it is enough to kill it before eac
 after a message if nothing else follows in the same instant. A link is cut before a message, which is then lost, and
 after it, so that the message arrives and its answer doesn't.
 
-    counter = Counter(now_ns)
-    run_judged(golden(plan), on_cluster=counter.begin, watcher=counter)
-    faults = single_faults(counter.found(), ("kill", "partition"), duration_s=0.2)
+    faults = single_faults(find_boundaries(plan), ("kill", "partition"), duration_s=0.2)
 
 A boundary is identified by counting events in the main phase, such as "the 7th sync of n2". The counted run has a fault
 that never triggers, so a run with a real fault matches it step by step up to the boundary.
@@ -18,15 +16,20 @@ Limits: the first fault changes the run, so the second fault of a pair may trigg
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from splitbrain.harness.history.op import Op
+from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.campaigns.cases import FAILED
+from splitbrain.harness.campaigns.explore.states import now_ns
 from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import DISK_EVENTS, SEND, SENT, THERE, PlannedFault, Trigger
 from splitbrain.harness.randomness.streams import Random
+from splitbrain.harness.runs.execute import execute_in_scratch
+from splitbrain.harness.runs.observer import Observer
+from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.edits import replace, with_faults
 
 STRIKES: Final = ("kill", "power")
@@ -53,16 +56,15 @@ class Boundary:
     is_last: bool
 
 
-class Counter:
-    """A `runs.controller.Watcher` that collects the boundaries of a run. `now_ns` reads the virtual clock."""
+class Counter(Observer):
+    """Collects the boundaries of a run."""
 
-    def __init__(self, now_ns: Callable[[], int]) -> None:
-        self._now_ns = now_ns
+    def __init__(self) -> None:
         self._seen: list[tuple[int, str, str, int, tuple[str, str] | None]] = []
         self._counts: dict[tuple[str, str], int] = {}
         self._counting = False
 
-    def begin(self, cluster: Cluster) -> None:
+    def on_cluster(self, cluster: Cluster) -> None:
         """Start listening to the nodes. A cluster that cannot be observed has no boundaries."""
         if not isinstance(cluster, ObservesNodes):
             return
@@ -72,16 +74,13 @@ class Counter:
             if self._counting and (event in DISK_EVENTS or event in (SEND, SENT)):
                 count = self._counts[event, node] = self._counts.get((event, node), 0) + 1
                 link = (node, text) if event not in DISK_EVENTS and text in nodes else None
-                self._seen.append((self._now_ns(), event, node, count, link))
+                self._seen.append((now_ns(), event, node, count, link))
 
         cluster.listen(count_event)
 
-    def phase(self, name: str) -> None:
+    def on_phase(self, name: str) -> None:
         """Count only during the main phase, where faults begin."""
         self._counting = name == "main"
-
-    def event(self, op: Op) -> None:
-        """Ignore client events: they are not boundaries."""
 
     def found(self) -> list[Boundary]:
         """Return the boundaries in order of time."""
@@ -91,6 +90,19 @@ class Counter:
             boundaries.append(Boundary(event, node, count, link, next_ns.get(node) != at_ns))
             next_ns[node] = at_ns
         return boundaries[::-1]
+
+
+def find_boundaries(plan: Plan) -> list[Boundary]:
+    """Every boundary of a run of this plan without faults, in order.
+
+    Raises:
+        InfrastructureError: That run failed.
+    """
+    counter = Counter()
+    result = execute_in_scratch(resolve(golden(plan)), [counter]).result
+    if result.outcome in FAILED:
+        raise InfrastructureError(f"The run without faults failed: {result.reason}")
+    return counter.found()
 
 
 def golden(plan: Plan) -> Plan:

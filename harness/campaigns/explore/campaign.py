@@ -1,254 +1,309 @@
-"""An exploration: many simulated runs of one plan, each with other faults, and what they showed.
+"""A hunt: many simulated runs of one plan, each with other faults, and what they showed.
 
-Runs go in rounds. Before each round, the bandit chooses a template of faults for every seed, by how often earlier runs
-of that template reached new states. So equal arguments make equal runs, however many are made at the same time.
-
-    exploration = Exploration(plan, seeds=(0, 99))
-    with executor("", jobs=4) as execute:
-        exploration.explore(execute)
-    exploration.failures
+The bandit chooses a template of faults for every seed, by how often earlier runs of that template reached new states.
+It learns with a fixed delay (`runs_learned`). So no worker waits for a slow run, and equal arguments still make equal
+runs, however many are made at the same time and whichever ends first.
 """
 
 from __future__ import annotations
 
+import shlex
 import sys
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
-from pathlib import Path
+from collections import deque
+from collections.abc import Callable, Sequence
+from dataclasses import asdict, dataclass
 from typing import Any, Final
 
 import msgspec
 
+from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
-from splitbrain.harness.campaigns.executors import Executor
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.campaigns.batch_records import exploration_record
+from splitbrain.harness.campaigns.cases import FAILED, CaseResult
 from splitbrain.harness.campaigns.explore import boundaries
 from splitbrain.harness.campaigns.explore.bandit import Bandit
-from splitbrain.harness.campaigns.explore.mutation import Corpus
-from splitbrain.harness.campaigns.explore.states import never_exercised
 from splitbrain.harness.campaigns.explore.templates import feasible
-from splitbrain.harness.campaigns.explore.trial import Finding, Task, facts, find_boundaries, mutated
+from splitbrain.harness.campaigns.explore.trial import AnomalyKind, Explored, HuntCase, with_template
+from splitbrain.harness.campaigns.options import WHOLE, Shard
+from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.statistics import interval, upper_bound
+from splitbrain.harness.campaigns.tally import CampaignResult
+from splitbrain.harness.history.circumstances import never_exercised
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import DISK_EVENTS, SEND
-from splitbrain.harness.randomness.streams import Random, Streams
+from splitbrain.harness.plan.script import DISK_EVENTS, SEND, PlannedFault
+from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.shrink.edits import unit_s
 
-ROUND_RUNS: Final = 32
 TWICE_EVERY: Final = 20
 """Every nth run is repeated, to check that the simulation is deterministic."""
 KEPT_MAX: Final = 50
-MUTANT: Final = "mutant"
-MUTANTS_SHARE: Final = 0.2
-"""The share of runs whose schedule is derived from earlier ones, once one of those has led to something new."""
+"""How many failures are kept as runs, apart from the first of each kind; and how many odd runs."""
+DELAY_MIN: Final = 128
+DELAY_MAX: Final = 1024
+
+
+def runs_learned(position: int) -> int:
+    """How many runs the bandit has learned from when it chooses the run at this position (0 = first).
+
+    The difference is how many runs can be under way. It grows, so that a long hunt can fill a large cluster.
+
+    >>> [runs_learned(position) for position in (0, 128, 200, 1000, 10_000)]
+    [0, 0, 72, 500, 8976]
+    """
+    delay = min(max(DELAY_MIN, position // 2), DELAY_MAX)
+    return max(0, position - delay)
+
+
+@dataclass(frozen=True, kw_only=True)
+class HuntOptions:
+    """The options of `splitbrain hunt`.
+
+    Attributes:
+        seeds: One for each run.
+        budget_s: No run begins later; None for no limit.
+        stop_from: From this number of runs on, the hunt ends as soon as it has a failure; None to go on.
+        single_faults: Instead of templates: one fault at each use of a disk and at each message, then pairs.
+        keeps_runs: Whether the hunt leaves its report and its failures in the store.
+        shard: Which share of the seeds.
+    """
+
+    seeds: range
+    budget_s: float | None = None
+    stop_from: int | None = None
+    single_faults: bool = False
+    keeps_runs: bool = True
+    shard: Shard = WHOLE
 
 
 @dataclass
-class Exploration:
-    """Options, and the results so far.
+class _Counts:
+    """The runs of a template or a scheduler: all, those that reached a new state, and those that failed."""
+
+    runs: int = 0
+    new: int = 0
+    failures: int = 0
+
+
+@dataclass
+class Group:
+    """The runs that show one kind of anomaly. Seed, template and sentence are those of the first."""
+
+    guarantee: str
+    anomaly: str
+    headline: str
+    first_seed: int
+    template: str
+    sentence: str
+    runs: int = 0
+
+
+class Hunt(Campaign):
+    """Chooses the runs of a hunt, and sums them up.
 
     Attributes:
-        plan: What is run, with another seed each time.
-        seeds: The first and the last seed.
-        branches_each: How many branches go on from each promising moment of a run.
-        budget_s: No round begins later; None for no limit.
-        first_only: Whether to stop after the round of the first failure.
-        single_faults: Instead of templates: one fault at each use of a disk and at each message, then pairs.
-        templates, schedulers: By name: runs, runs that reached a new state, and failures.
-        odd: Runs in which the harness failed, or that differed when they were repeated.
+        groups: The failures by kind, in the order in which they were found.
+        odd_runs: How many runs failed in the harness, or differed when they were repeated.
+        processor_ns: Processor time of all runs.
+        report: The content of explore.json, after the campaign.
     """
 
-    plan: Plan
-    seeds: tuple[int, int]
-    branches_each: int = 0
-    budget_s: float | None = None
-    first_only: bool = False
-    single_faults: bool = False
-    runs: int = 0
-    branches: int = 0
-    compared: int = 0
-    processor_ns: int = 0
-    seconds: float = 0.0
-    outcomes: dict[str, int] = field(default_factory=dict)
-    failures: list[Finding] = field(default_factory=list)
-    odd: list[Finding] = field(default_factory=list)
-    states: set[str] = field(default_factory=set)
-    circumstances: set[tuple[str, str, str]] = field(default_factory=set)
-    templates: dict[str, list[int]] = field(default_factory=dict)
-    schedulers: dict[str, list[int]] = field(default_factory=dict)
-    bandit: Bandit | None = None
-    corpus: Corpus = field(default_factory=Corpus)
+    is_in_order = True
 
-    def explore(
-        self,
-        execute: Executor,
-        on_run: Callable[[Finding], None] = lambda _finding: None,
-        on_round: Callable[[int, float], None] = lambda _runs, _seconds: None,
+    def __init__(
+        self, plan: Plan, options: HuntOptions, on_run: Callable[[CaseResult[Explored], float], None] | None = None
     ) -> None:
-        """Make the runs, round by round.
+        """`on_run` draws the progress. It gets each result, and the seconds so far."""
+        self.shard = options.shard
+        self.identity = identify(msgspec.structs.replace(plan, seed=0), str(options.seeds), options.single_faults)
+        self.family = "explore" if options.keeps_runs else ""
+        self.draws_progress = on_run is not None
+        self.groups: dict[AnomalyKind, Group] = {}
+        self.odd_runs = 0
+        self.processor_ns = 0
+        self.report: dict[str, Any] = {}
+        self._plan = plan
+        self._options = options
+        self._on_run = on_run
 
-        Args:
-            execute: Makes the runs of a round.
-            on_run: Called with the finding of each run.
-            on_round: Called after each round with the number of runs and the seconds so far.
-        """
-        began_ns = clock.monotonic_ns()
-        for tasks in self._rounds():
-            for finding in execute([msgspec.structs.replace(task, branches=self.branches_each) for task in tasks]):
-                self.take(finding)
-                self.seconds = (clock.monotonic_ns() - began_ns) / 1e9
-                on_run(finding)
-            on_round(self.runs, self.seconds)
-            if (self.budget_s and self.seconds > self.budget_s) or (self.first_only and self.failures):
-                break
+        self._seeds = options.shard.select(options.seeds)
+        self._listed_faults = None
+        if options.single_faults:
+            self._listed_faults = options.shard.select(_list_single_faults(plan, len(options.seeds)))
+        self.size = len(self._seeds if self._listed_faults is None else self._listed_faults)
+        has_templates = plan.nemesis and plan.faults is None and not options.single_faults
+        self._bandit = Bandit(feasible(plan.nemesis)) if has_templates else None
+        self._random = Streams(options.seeds[0] + options.shard.number - 1).stream("explore")
+        self._lessons: deque[tuple[str, bool]] = deque()  # template and success of runs that are not learned yet
+        self._learned = 0
+        self._position = 0
+        self._began_ns = clock.monotonic_ns()
 
-    def take(self, finding: Finding) -> None:
-        """Add one run, and learn from it whether its template reaches new states."""
-        new, failed = not self.states.issuperset(finding.states), finding.outcome == "violation"
-        if finding.branch:
-            self.branches += 1
-        else:
-            self.runs += 1
-            self.outcomes[finding.outcome] = self.outcomes.get(finding.outcome, 0) + 1
-        self.compared += finding.compared
-        self.processor_ns += finding.processor_ns
-        self.states |= finding.states
-        self.circumstances |= finding.circumstances
-        template = (finding.template or "as planned") + (", branched" if finding.branch else "")
-        scheduler = str(finding.plan.world.get("scheduler", "fifo"))
-        for table, name in ((self.templates, template), (self.schedulers, scheduler)):
-            table[name] = [
-                count + more for count, more in zip(table.get(name, (0, 0, 0)), (1, new, failed), strict=True)
-            ]
-        if failed:
-            self.failures.append(finding)
-        if finding.differs or finding.outcome == "harness":
-            self.odd.append(finding)
-        if self.bandit is not None and finding.template and not finding.branch:
-            if finding.template != MUTANT:
-                self.bandit.learn(finding.template, new)
-            if new:
-                self.corpus.learn(finding.plan.faults or ())
-
-    def groups(self) -> dict[tuple[str, str], list[Finding]]:
-        """The failures by guarantee and anomaly."""
-        groups: dict[tuple[str, str], list[Finding]] = {}
-        for finding in self.failures:
-            for anomaly in finding.anomalies:
-                groups.setdefault((anomaly.guarantee, anomaly.name), []).append(finding)
-        return groups
-
-    @property
-    def exit_code(self) -> int:
-        """255 if the harness failed or was nondeterministic, 1 for a violation, 0 if any run was valid, else 2."""
-        if self.odd or self.failures:
-            return 255 if self.odd else 1
-        return 0 if self.outcomes.get("valid") else 2
+        self._runs = 0
+        self._compared = 0
+        self._states: set[str] = set()
+        self._circumstances: set[tuple[str, str, str]] = set()
+        self._templates: dict[str, _Counts] = {}
+        self._schedulers: dict[str, _Counts] = {}
+        self._first_failures: list[dict[str, Any]] = []
+        self._other_failures: list[dict[str, Any]] = []
+        self._odd: list[dict[str, Any]] = []
 
     # ── which runs ───────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _rounds(self) -> Iterator[list[Task]]:
-        first, last = self.seeds
-        if self.single_faults:
-            yield from _in_rounds(self._single_faults(last - first + 1))
-            return
-        plans = [msgspec.structs.replace(self.plan, seed=seed) for seed in range(first, last + 1)]
-        if self.plan.faults is not None or not self.plan.nemesis:
-            yield from _in_rounds([Task(plan, twice=plan.seed % TWICE_EVERY == 0) for plan in plans])
-            return
-        bandit = self.bandit = Bandit(feasible(self.plan.nemesis))
-        for start in range(0, len(plans), ROUND_RUNS):
-            random = Streams(first + start).stream("explore")
-            yield [self._choose_task(bandit, plan, random) for plan in plans[start : start + ROUND_RUNS]]
-
-    def _choose_task(self, bandit: Bandit, plan: Plan, random: Random) -> Task:
-        """A run with a template that the bandit chose, or with a schedule derived from those that led to new states."""
-        template, twice = bandit.choose(random), plan.seed % TWICE_EVERY == 0
-        if not self.corpus or random.random() >= MUTANTS_SHARE:
-            return Task(plan, self.plan.nemesis, template, twice=twice)
-        return Task(mutated(plan, self.corpus), twice=twice, label=MUTANT)
-
-    def _single_faults(self, most: int) -> list[Task]:
-        """One fault at every boundary of a run without faults. If there are more than `most`, they are thinned out
-        evenly; if there are fewer, random pairs follow."""
-        points = find_boundaries(self.plan)
-        kinds = [kind for kind in (*boundaries.STRIKES, boundaries.CUT) if kind in self.plan.nemesis] or ["kill"]
-        all_faults = boundaries.single_faults(points, kinds, 2 * unit_s(self.plan))
-        singles = [(fault,) for fault in boundaries.evenly(all_faults, most)]
-        pairs = boundaries.pairs(all_faults, most - len(singles), Streams(self.plan.seed).stream("pairs"))
-        disk, messages = (sum(boundary.event in events for boundary in points) for events in (DISK_EVENTS, (SEND,)))
-        sys.stderr.write(
-            f"{disk} uses of disks, {messages} messages, {' and '.join(kinds)}: "
-            f"{len(singles)} of {len(all_faults)} single faults, {len(pairs)} pairs\n"
+    def next_case(self) -> HuntCase | None:
+        budget_s = self._options.budget_s
+        if self._position == self.size or (budget_s and self._position and self._seconds() > budget_s):
+            return None
+        if self._listed_faults is not None:
+            faults = self._listed_faults[self._position]
+            plan = boundaries.of_faults(self._plan, *faults)
+            template = boundaries.describe(faults)
+        else:
+            plan = msgspec.structs.replace(self._plan, seed=self._seeds[self._position])
+            template = "as planned"
+        if self._bandit is not None:
+            if self._runs < runs_learned(self._position):
+                return None  # one run is far behind all others
+            while self._learned < runs_learned(self._position):
+                self._bandit.learn(*self._lessons.popleft())
+                self._learned += 1
+            template = self._bandit.choose(self._random)
+            plan = with_template(plan, template)
+        self._position += 1
+        return HuntCase(
+            name="the hunt",
+            plan=plan,
+            template=template,
+            # Dividing spreads the repeated runs over all shards.
+            twice=self._listed_faults is None and plan.seed // self.shard.count % TWICE_EVERY == 0,
+            wants_failures=self._options.keeps_runs and self._has_room(),
+            known=frozenset(self.groups) if self._options.keeps_runs else None,
         )
-        return [
-            Task(boundaries.of_faults(self.plan, *faults), label=boundaries.describe(faults))
-            for faults in (*singles, *pairs)
-        ]
+
+    def wants_run(self, _case: HuntCase, result: CaseResult[Explored]) -> bool:
+        # The case decided by what was known when it began. This decides by all runs before it, which is repeatable.
+        if result.outcome in FAILED:
+            return self.odd_runs < KEPT_MAX
+        return self._has_room() or self._is_first(result.facts or Explored())
+
+    def _has_room(self) -> bool:
+        return len(self._first_failures) + len(self._other_failures) < KEPT_MAX
+
+    def _is_first(self, explored: Explored) -> bool:
+        return any(kind not in self.groups for kind in explored.anomalies)
+
+    def _seconds(self) -> float:
+        return (clock.monotonic_ns() - self._began_ns) / 1e9
 
     # ── results ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def keep_failures(self, folder: Path, keep: Callable[[Path, Plan], Run]) -> list[dict[str, Any]]:
-        """Save at most `KEPT_MAX` failures as runs, beginning with the first of each anomaly.
+    def add(self, case: HuntCase, result: CaseResult[Explored]) -> None:
+        explored = result.facts or Explored()
+        is_new = not self._states.issuperset(explored.states)
+        self._runs += 1
+        self._compared += explored.compared
+        self.processor_ns += explored.processor_ns
+        self._states |= explored.states
+        self._circumstances |= explored.circumstances
+        if self._bandit is not None:
+            self._lessons.append((case.template, is_new))
+        scheduler = str(case.plan.world.get("scheduler", "fifo"))
+        for table, name in ((self._templates, case.template), (self._schedulers, scheduler)):
+            counts = table.setdefault(name, _Counts())
+            counts.runs += 1
+            counts.new += is_new
+            counts.failures += result.outcome == "violation"
 
-        Args:
-            folder: The store to save them in.
-            keep: Saves one plan there: `keep_run` runs it again, `create_run` writes the plan only.
-        """
-        ordered = [*(findings[0] for findings in self.groups().values()), *self.failures]
-        kept: list[dict[str, Any]] = []
-        for finding in list({id(finding): finding for finding in ordered}.values())[:KEPT_MAX]:
-            run = keep(folder, finding.plan)
-            kept.append({**facts(finding), "run": str(run.path), "replay": f"splitbrain replay {run.path}"})
-        return kept
+        if explored.differs or result.outcome in FAILED:
+            self.odd_runs += 1
+            if self.odd_runs <= KEPT_MAX:
+                self._odd.append({**_describe_run(case, result), "differs": explored.differs})
+        if result.outcome == "violation":
+            self._add_failure(case, result, explored)
+        stop_from = self._options.stop_from
+        self.is_over = bool(self.groups) and stop_from is not None and self._runs >= stop_from
+        if self._on_run is not None:
+            self._on_run(result, self._seconds())
 
-    def report(self, kept: list[dict[str, Any]]) -> dict[str, Any]:
-        """The content of explore.json."""
-        # Branches share their beginnings. So they are failures, but don't count in the share of runs that fail.
-        failed = sum(not finding.branch for finding in self.failures)
-        decided = sum(self.outcomes.get(outcome, 0) for outcome in ("valid", "violation"))
-        groups = [
-            {
-                "guarantee": guarantee,
-                "anomaly": name,
-                "runs": len(findings),
-                "first_seed": findings[0].plan.seed,
-                "sentence": next(
-                    anomaly.sentence
-                    for anomaly in findings[0].anomalies
-                    if (anomaly.guarantee, anomaly.name) == (guarantee, name)
-                ),
-            }
-            for (guarantee, name), findings in self.groups().items()
-        ]
-        return {
+    def _add_failure(self, case: HuntCase, result: CaseResult[Explored], explored: Explored) -> None:
+        if result.run is not None:
+            failures = self._first_failures if self._is_first(explored) else self._other_failures
+            failures.append(_describe_run(case, result))
+        for (guarantee, name), sentence in explored.anomalies.items():
+            first = Group(
+                guarantee=guarantee,
+                anomaly=name,
+                headline=explored.headlines[guarantee, name],
+                first_seed=case.plan.seed,
+                template=case.template,
+                sentence=sentence,
+            )
+            self.groups.setdefault((guarantee, name), first).runs += 1
+
+    def conclude(self, folder: Run, result: CampaignResult) -> Sequence[Record]:
+        total = result.total
+        self.report = {
             "schema": 1,
-            "runs": self.runs,
-            "failures": failed,
-            "branches": self.branches,
-            "branches_failed": len(self.failures) - failed,
-            "outcomes": dict(sorted(self.outcomes.items())),
-            "groups": groups,
-            "kept": kept,
-            "decided": decided,
-            "failure_rate_below": upper_bound(failed, decided),
-            "failure_rate_interval": interval(failed, decided),
+            "runs": total.runs,
+            "failures": total.surprises,
+            "outcomes": dict(sorted(total.outcomes.items())),
+            "groups": [asdict(group) for group in self.groups.values()],
+            "kept": [*self._first_failures, *self._other_failures],
+            "decided": total.decided,
+            "failure_rate_below": upper_bound(total.surprises, total.decided),
+            "failure_rate_interval": interval(total.surprises, total.decided),
             "confidence": 0.95,
-            "compared_twice": self.compared,
-            "odd": [{**facts(finding), "differs": finding.differs} for finding in self.odd],
-            "states": len(self.states),
-            "circumstances": sorted(self.circumstances),
-            "never_exercised": never_exercised(self.plan.nemesis, self.circumstances),
-            "templates": _label_counts(self.templates),
-            "schedulers": _label_counts(self.schedulers),
-            "seconds": round(self.seconds, 1),
+            "compared_twice": self._compared,
+            "odd_runs": self.odd_runs,
+            "odd": self._odd,
+            "states": len(self._states),
+            "circumstances": sorted(self._circumstances),
+            "never_exercised": never_exercised(self._plan.nemesis, self._circumstances),
+            "templates": {name: asdict(counts) for name, counts in sorted(self._templates.items())},
+            "schedulers": {name: asdict(counts) for name, counts in sorted(self._schedulers.items())},
+            "seconds": round(self._seconds(), 1),
             "processor_seconds": round(self.processor_ns / 1e9, 1),
         }
+        folder.write("explore.json", msgspec.json.format(msgspec.json.encode(self.report), indent=1))
+        return [exploration_record(folder, self._plan, self.report)]
 
 
-def _in_rounds(tasks: list[Task]) -> Iterator[list[Task]]:
-    return (tasks[start : start + ROUND_RUNS] for start in range(0, len(tasks), ROUND_RUNS))
+def _describe_run(case: HuntCase, result: CaseResult[Explored]) -> dict[str, Any]:
+    """Summarize a run for JSON."""
+    anomalies = []
+    for (guarantee, name), sentence in (result.facts or Explored()).anomalies.items():
+        anomalies.append({"guarantee": guarantee, "name": name, "sentence": sentence})
+    description = {
+        "seed": case.plan.seed,
+        "template": case.template,
+        "outcome": result.outcome,
+        "reason": result.reason,
+        "anomalies": anomalies,
+    }
+    if result.run is not None:
+        description["run"] = str(result.run.path)
+        description["replay"] = f"splitbrain replay {shlex.quote(str(result.run.path))}"
+    return description
 
 
-def _label_counts(table: dict[str, list[int]]) -> dict[str, dict[str, int]]:
-    return {name: dict(zip(("runs", "new", "failures"), counts, strict=True)) for name, counts in sorted(table.items())}
+def _list_single_faults(plan: Plan, most: int) -> list[tuple[PlannedFault, ...]]:
+    """One fault at every boundary of a run without faults.
+
+    If there are more than `most`, they are thinned out evenly. If there are fewer, random pairs follow.
+    """
+    points = boundaries.find_boundaries(plan)
+    kinds = [kind for kind in (*boundaries.STRIKES, boundaries.CUT) if kind in plan.nemesis] or ["kill"]
+    all_faults = boundaries.single_faults(points, kinds, 2 * unit_s(plan))
+    singles = [(fault,) for fault in boundaries.evenly(all_faults, most)]
+    pairs = boundaries.pairs(all_faults, most - len(singles), Streams(plan.seed).stream("pairs"))
+    disk = sum(boundary.event in DISK_EVENTS for boundary in points)
+    messages = sum(boundary.event == SEND for boundary in points)
+    if not all_faults:
+        raise UsageError(f"--single-faults found no place for a fault of the kinds {', '.join(kinds)} in this run.")
+    sys.stderr.write(
+        f"{disk} uses of disks, {messages} messages, {' and '.join(kinds)}: "
+        f"{len(singles)} of {len(all_faults)} single faults, {len(pairs)} pairs\n"
+    )
+    return [*singles, *pairs]

@@ -9,8 +9,9 @@ This module also finds the circumstances of each fault, as `harness.history.circ
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from splitbrain.harness.history.circumstances import (
@@ -20,43 +21,46 @@ from splitbrain.harness.history.circumstances import (
     RECOVERING,
     STEADY,
     Circumstance,
-    never_exercised,
     struck,
 )
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
+from splitbrain.harness.runs.observer import Observer
 
 SYNCS_PER_SNAPSHOT: Final = 16
 SNAPSHOTS_MAX: Final = 4000
-__all__ = ["Circumstance", "Sampler", "abstract_states", "circumstances", "never_exercised", "situation"]
 
 Snapshot = tuple[int, dict[str, Mapping[str, Any]]]
 """A virtual time in nanoseconds, and the state that each node exposed then."""
 
 
-class Sampler:
+class Sampler(Observer):
     """Takes snapshots of a cluster's nodes while they run."""
 
-    def __init__(self, now_ns: Callable[[], int]) -> None:
+    def __init__(self) -> None:
         self.snapshots: list[Snapshot] = []
-        self._now_ns = now_ns
         self._syncs = 0
 
-    def begin(self, cluster: Cluster) -> None:
-        """Start sampling, if the cluster can be observed."""
-        if isinstance(cluster, ObservesNodes):
-            observed, nodes = cluster, cluster.nodes
+    def on_cluster(self, cluster: Cluster) -> None:
+        if not isinstance(cluster, ObservesNodes):
+            return
+        observe = cluster.observe
+        nodes = cluster.nodes
 
-            def on_node_event(_node: str, event: str, _text: str) -> None:
-                if event != "log":
-                    self._syncs += event == "sync"
-                    if event != "sync" or self._syncs % SYNCS_PER_SNAPSHOT:
-                        return
-                if len(self.snapshots) < SNAPSHOTS_MAX:
-                    self.snapshots.append((self._now_ns(), {node: dict(observed.observe(node)) for node in nodes}))
+        def on_node_event(_node: str, event: str, _text: str) -> None:
+            if event == "sync":
+                self._syncs += 1
+            is_due = event == "log" or (event == "sync" and self._syncs % SYNCS_PER_SNAPSHOT == 0)
+            if is_due and len(self.snapshots) < SNAPSHOTS_MAX:
+                self.snapshots.append((now_ns(), {node: dict(observe(node)) for node in nodes}))
 
-            cluster.listen(on_node_event)
+        cluster.listen(on_node_event)
+
+
+def now_ns() -> int:
+    """Virtual time of the simulation that runs now."""
+    return round(asyncio.get_running_loop().time() * 1e9)
 
 
 def abstract_states(snapshots: Sequence[Snapshot], events: Sequence[Op], started_ns: int) -> frozenset[str]:
@@ -69,11 +73,6 @@ def abstract_states(snapshots: Sequence[Snapshot], events: Sequence[Op], started
     """
     windows = fault_windows(events)
     return frozenset(_hash_state(states, _active_faults(windows, at_ns - started_ns)) for at_ns, states in snapshots)
-
-
-def situation(states: Mapping[str, Mapping[str, Any]]) -> str:
-    """Hash the states of the nodes, ignoring faults."""
-    return _hash_state(states, ())
 
 
 def circumstances(

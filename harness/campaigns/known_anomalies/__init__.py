@@ -2,6 +2,6 @@
 
 - `entries`   reads the anomalies from `system_under_test/anomalies/`
 - `results`   stores what their runs showed, and decides which run comes next
-- `running`   makes the runs
+- `campaign`  makes the runs
 - `document`  writes docs/known-anomalies.md
 """

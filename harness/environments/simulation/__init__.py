@@ -11,5 +11,4 @@
 - `disk`, `file`, `trouble`: a disk that loses unsynced data, and its other failures
 - `guard`, `refusals`: keep real time, randomness and files away from simulated servers
 - `trace`, `recording`, `compare`: a digest of all events, the list of them, and the first difference between runs
-- `branching`: forks a run to explore several continuations
 """

@@ -19,7 +19,6 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import contextlib
-import functools
 import gc
 import logging
 import math
@@ -97,8 +96,6 @@ class SimLoop(RefusingLoop):
             streams.remember(self.now_ns)
         self._ready = ready_queue(self.world, streams.stream("callbacks"))
         self._timers = Timers()
-        self._turns: list[tuple[int, int, Callable[[], object]]] = []
-        self._turn_ns = NEVER_NS
         self._sequence = 0
         self._steps_to_collection = COLLECT_CALLBACKS
         self._steps_to_state = self.world.state_steps
@@ -109,8 +106,6 @@ class SimLoop(RefusingLoop):
         self._signals: set[int] = set()
         self._asyncgens: weakref.WeakValueDictionary[int, AsyncGenerator[Any, Any]] = weakref.WeakValueDictionary()
         self.network = Network(self, streams, self.world)
-        for turn in self.world.turns:
-            self.at_turn(turn.after_ns, functools.partial(streams.reseed, turn.salt))
 
     # ── time and callbacks ───────────────────────────────────────────────────────────────────────────────────────────
 
@@ -180,15 +175,6 @@ class SimLoop(RefusingLoop):
         timer = SimTimer(when_ns, callback, args, self, context)
         self._timers.add(when_ns, timer)
         return timer
-
-    def at_turn(self, after_ns: int, act: Callable[[], object]) -> None:
-        """Call `act` as soon as the clock has moved past `after_ns`, before any callback of the new instant.
-
-        It runs outside the simulation: it is not counted as a step and does not affect the digest.
-        """
-        self._turns.append((after_ns, len(self._turns), act))
-        self._turns.sort(key=lambda turn: turn[:2])
-        self._turn_ns = self._turns[0][0]
 
     def timer_cancelled(self) -> None:
         """Called by `SimTimer.cancel`."""
@@ -318,13 +304,6 @@ class SimLoop(RefusingLoop):
         if now_ns is None:
             raise DeadlockError(self._describe_deadlock())
         self.virtual_ns = now_ns
-        if now_ns > self._turn_ns:
-            self._run_turns()
-
-    def _run_turns(self) -> None:
-        while self._turns and self._turns[0][0] < self.virtual_ns:
-            self._turns.pop(0)[2]()
-        self._turn_ns = self._turns[0][0] if self._turns else NEVER_NS
 
     def _note_step(self, handle: Due, process: Process | None) -> None:
         owner = getattr(handle._callback, "__self__", None)

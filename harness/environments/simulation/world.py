@@ -13,7 +13,7 @@ To change one link's bandwidth, loss or delay during a run, use `harness.interfa
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any, Literal
 
 import msgspec
@@ -34,16 +34,6 @@ class Delay(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     kind: Literal["uniform", "lognormal", "heavy-tail"] = "uniform"
     min_ms: float = 0.2
     span_ms: float = 1.8
-
-
-class Turn(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A branch point: after `after_ns`, all random streams are reseeded with `salt`.
-
-    Two runs that differ only in their last turn are identical up to it. The text form is "1204113000:b2".
-    """
-
-    after_ns: int
-    salt: str
 
 
 class World(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -72,7 +62,6 @@ class World(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
             time (`harness/randomness/moments.py`).
         remembered: Recorded draws for "by-moment".
         skips: Time that shrinking removed, for "by-moment".
-        turns: Branch points (`branching.py`); in text form, separated by commas.
         state_steps: The number of callbacks between two samples of the nodes' state for the digest; 0 for never.
     """
 
@@ -98,7 +87,6 @@ class World(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
     draws: Literal["in-turn", "noted", "by-moment"] = "in-turn"
     remembered: str = ""
     skips: str = ""
-    turns: tuple[Turn, ...] = ()
     state_steps: int = 1000
 
 
@@ -114,8 +102,6 @@ def read_world(fields: Mapping[str, Any]) -> World:
     values = {
         name: {"kind": value} if name == "delay" and isinstance(value, str) else value for name, value in fields.items()
     }
-    if isinstance(turns := values.get("turns"), str):
-        values["turns"] = [_parse_turn(text) for text in turns.split(",") if text]
     try:
         world = msgspec.convert(values, World, strict=False)
     except msgspec.ValidationError as error:
@@ -137,15 +123,3 @@ def read_world(fields: Mapping[str, Any]) -> World:
         if getattr(world, name) < 1:
             raise PlanError(f"The simulated world's {name} must be above zero, found {getattr(world, name)}.")
     return world
-
-
-def format_turns(turns: Sequence[Turn]) -> str:
-    """Format turns as `read_world` expects them."""
-    return ",".join(f"{turn.after_ns}:{turn.salt}" for turn in turns)
-
-
-def _parse_turn(text: str) -> Turn:
-    after_ns, _, salt = text.partition(":")
-    if not after_ns.isdecimal() or not salt:
-        raise PlanError(f"The simulated world's turns must be NANOSECONDS:NAME,..., found {text!r}.")
-    return Turn(int(after_ns), salt)

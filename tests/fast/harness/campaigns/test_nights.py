@@ -8,8 +8,17 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.base.errors import PlanError, UsageError
-from splitbrain.harness.campaigns.nightly import SEEDS_A_NIGHT, first_seed, plans_of, read_night
+from splitbrain.harness.campaigns.nightly import SEEDS_A_NIGHT, NightCampaign, first_seed, read_night
+from splitbrain.harness.campaigns.options import WHOLE
+from splitbrain.harness.cli.nightly import parse_configurations
+from splitbrain.harness.runs.resolve import resolve
 from tests.support import ROOT
+
+
+def plans_of(night, words, seed):
+    plans = [resolve(fields).plan for fields in parse_configurations(night, Path(), words, seed)]
+    campaign = NightCampaign(plans, night.runs, WHOLE, Path("no store"))
+    return [case.plan for case in iter(campaign.next_case, None)]
 
 
 def test_a_night_has_every_configuration_under_every_fault_with_seeds_of_its_own(
@@ -53,7 +62,9 @@ def test_an_invalid_file_is_refused_with_the_reason(text: str, message: str, tmp
         plans_of(read_night(path), [], 1)
 
 
-@pytest.mark.parametrize("word", ["--dry", "--twice", "--base-image=x", str(ROOT / "examples" / "all-faults.toml")])
+@pytest.mark.parametrize(
+    "word", ["--dry", "--twice", "--runs=2", "--base-image=x", str(ROOT / "examples" / "all-faults.toml")]
+)
 def test_an_argument_that_a_night_cannot_honour_is_refused(word: str) -> None:
     with pytest.raises(UsageError, match="does not take"):
         plans_of(read_night(ROOT / "examples" / "nightly.toml"), [word], 1)

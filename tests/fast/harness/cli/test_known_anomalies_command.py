@@ -4,15 +4,24 @@ from __future__ import annotations
 
 import datetime
 import fcntl
+import signal
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from splitbrain.harness import cli
+from splitbrain.harness.archive.store import create_run
+from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.campaigns.known_anomalies import entries, running
-from splitbrain.harness.campaigns.known_anomalies.results import Trial
+from splitbrain.harness.campaigns.cases import CaseResult
+from splitbrain.harness.campaigns.known_anomalies import entries
+from splitbrain.harness.campaigns.known_anomalies.campaign import AnomalyCase
+from splitbrain.harness.cli import known_anomalies
+from splitbrain.harness.history.result import Counts, Result
+from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.plan import Plan
+from tests.support.campaigns import make_cases_here
 from tests.support.made_entries import write_entry
 
 FOUND, OTHER = "read-your-writes", "log-line"
@@ -33,17 +42,29 @@ def play(monkeypatch: pytest.MonkeyPatch) -> Play:
     def call(script: list[str | BaseException], *options: str) -> tuple[int, list[str]]:
         runs = []
 
-        def run_trial(arguments: str, seed: int, store: Path) -> Trial:
+        def plan_command(command: str, **_: bool) -> Plan:
+            return Plan()
+
+        def make(case: AnomalyCase, store: Path) -> CaseResult[None]:
             with (store / "known-anomalies" / ".own-writes.lock").open() as lock, pytest.raises(BlockingIOError):
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            runs.append(f"{arguments} {seed}")
+            runs.append(f"{case.arguments} {case.plan.seed}")
             step = script[len(runs) - 1]
-            if isinstance(step, BaseException):
-                raise step
-            outcome, findings = ("violation", {step: f"3 of {step}"}) if step in (FOUND, OTHER) else (step, {})
-            return Trial(arguments, seed, datetime.date(2026, 1, 2), 1, outcome, "", findings, "a/run")
+            if isinstance(step, KeyboardInterrupt):
+                signal.raise_signal(signal.SIGINT)
+                return CaseResult(outcome="untested", is_interrupted=True)
+            outcome = (
+                "violation" if step in (FOUND, OTHER) else "infrastructure" if isinstance(step, Exception) else step
+            )
+            anomalies = (Anomaly(step, step, f"3 of {step}."),) if outcome == "violation" else ()
+            verdicts = (Verdict("c", "invalid" if anomalies else "valid", anomalies=anomalies),)
+            run = create_run(store, case.plan)
+            run.write("verdict.json", Result(outcome, "", "", Counts(0, 0, 0, 0), verdicts).to_json())
+            return CaseResult(outcome=outcome, is_worth_keeping=True, run=run)
 
-        monkeypatch.setattr(running, "run_trial", run_trial)
+        monkeypatch.setattr(known_anomalies, "plan_command", plan_command)
+        monkeypatch.setattr(clock, "utc_now", lambda: datetime.datetime(2026, 1, 2, tzinfo=datetime.UTC))
+        make_cases_here(monkeypatch, make)
         code = cli.main(["demo", "anomalies", *options])
         assert len(runs) == len(script)
         return code, runs

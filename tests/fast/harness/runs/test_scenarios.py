@@ -8,8 +8,14 @@ import pytest
 from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.cli import main
 from tests.support import ROOT
+from tests.support.campaigns import make_cases_here
 
 SCENARIOS = sorted((ROOT / "examples" / "scenarios").glob("*.txt"))
+
+
+@pytest.fixture(autouse=True)
+def in_this_process(monkeypatch):
+    make_cases_here(monkeypatch)
 
 
 def test_there_are_five_scenarios():

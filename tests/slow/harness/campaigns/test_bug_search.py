@@ -9,9 +9,11 @@ import msgspec
 import pytest
 
 from splitbrain.harness.campaigns import planted_bugs
+from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main
-from splitbrain.harness.runs.simulated import run_judged
+from splitbrain.harness.testing import run_plan
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
+from tests.support.campaigns import make_here, workers_here
 from tests.support.torture import many
 
 PLANTED = planted_bugs.load()
@@ -31,17 +33,29 @@ QUICK = {
 }
 
 
+def search(bug, limit, store):
+    """The row of one search from seed 1."""
+    options = planted_bugs.SearchOptions(searches=1, limit=limit, correct=0, seed=1)
+    rows = []
+    run_campaign(planted_bugs.BugsCampaign(PLANTED, [bug], options, rows.append), workers_here(), store)
+    return rows[0]
+
+
+def run_correct(setting, seed):
+    return make_here(planted_bugs.BugCase(name=setting, plan=PLANTED.plan(setting, "", seed)))
+
+
 @pytest.mark.parametrize("bug", QUICK)
-def test_a_planted_bug_is_found_by_the_expected_checker(bug):
-    _, result = PLANTED.search(bug, first_seed=1, limit=10)
-    assert result is not None, BUGS[bug].safeguard
+def test_a_planted_bug_is_found_by_the_expected_checker(bug, tmp_path):
+    result = search(bug, 10, tmp_path)
+    assert result.runs, BUGS[bug].safeguard
     assert QUICK[bug] in result.checkers, result
     assert f"--bug {bug}" in result.witness.repeat
 
 
 @pytest.mark.parametrize("setting", SETTINGS)
 def test_nothing_is_found_where_nothing_is_planted(setting):
-    (result,) = PLANTED.run_correct(setting, [1])
+    result = run_correct(setting, 1)
     assert result.outcome in _expected(setting), result
 
 
@@ -52,7 +66,7 @@ def _expected(setting):
 
 def test_runs_use_the_world_of_their_setting():
     plan = PLANTED.plan("sets, disks that misread", "", 1)
-    assert run_judged(plan).digest != run_judged(msgspec.structs.replace(plan, world={})).digest
+    assert run_plan(plan).digest != run_plan(msgspec.structs.replace(plan, world={})).digest
 
 
 def test_the_command_searches_stores_and_says_what_it_found(tmp_path, capsys):
@@ -88,14 +102,13 @@ def test_the_command_lists_the_bugs_and_refuses_one_that_is_not_planted(capsys):
 
 @pytest.mark.torture
 @pytest.mark.parametrize("bug", BUGS)
-def test_every_planted_bug_is_found(bug):
-    assert PLANTED.search(bug, first_seed=1, limit=100)[1] is not None, BUGS[bug].safeguard
+def test_every_planted_bug_is_found(bug, tmp_path):
+    assert search(bug, 100, tmp_path).runs, BUGS[bug].safeguard
 
 
 @many(least=2)
 @pytest.mark.parametrize("setting", SETTINGS)
 def test_nothing_is_found_on_many_seeds_where_nothing_is_planted(setting, seeds):
     for seed in seeds:
-        assert [
-            result for result in PLANTED.run_correct(setting, [seed]) if result.outcome not in _expected(setting)
-        ] == []
+        result = run_correct(setting, seed)
+        assert result.outcome in _expected(setting), result

@@ -1,13 +1,15 @@
 """The command `splitbrain run --matrix`, end to end on small tables."""
 
 import json
+import signal
 
 import pytest
 
+from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.cli import main
 from splitbrain.harness.interfaces.matrix import Promise
-from splitbrain.harness.runs.controller import Controller
 from splitbrain.system_under_test.leader_follower.promises import StorePromises
+from tests.support.campaigns import make_cases_here, make_here
 
 FEW = ("--rows", "named", "--runs", "1", "--jobs", "1", "--time-limit", "4")
 
@@ -71,13 +73,30 @@ def test_the_table_is_the_same_over_several_processes(matrix) -> None:
     assert serial["rows"] == parallel["rows"]
 
 
-def test_an_interrupted_table_is_not_reported_as_complete(matrix, monkeypatch, capsys, tmp_path) -> None:
-    monkeypatch.setattr(Controller, "execute", lambda self: setattr(self, "interrupted", 1))
-    words = ["run", "leader-follower", "--matrix", *FEW, "--store", str(tmp_path / "store")]
-    assert main(words) == 130
-    captured = capsys.readouterr()
-    assert (captured.out, captured.err) == ("", "splitbrain: Interrupted.\n")
-    assert list(tmp_path.rglob("matrix.json")) == []
+def test_an_interrupted_table_has_the_rows_that_ran_and_is_not_reported_as_complete(monkeypatch, capsys, tmp_path):
+    made = []
+
+    def make(case, store):
+        made.append(case)
+        if len(made) == 1:
+            return make_here(case, store)
+        signal.raise_signal(signal.SIGINT)
+        return CaseResult(outcome="untested", is_interrupted=True)
+
+    make_cases_here(monkeypatch, make)
+    assert main(["run", "leader-follower", "--matrix", *FEW, "--store", str(tmp_path / "store")]) == 130
+    assert capsys.readouterr().err.endswith("splitbrain: Interrupted.\n")
+    (stored,) = tmp_path.glob("store/*/2*/matrix.json")
+    assert [len(row["runs"]) for row in json.loads(stored.read_text())["rows"]] == [1]
+
+
+def test_the_shards_of_a_table_share_out_its_rows(matrix) -> None:
+    def names(*words):
+        return [row["cell"]["name"] for row in matrix("--dry", *words)[1]["rows"]]
+
+    shards = [names("--shard", f"{number}/3") for number in (1, 2, 3)]
+    assert all(shards)
+    assert sorted(name for shard in shards for name in shard) == sorted(names())
 
 
 def test_a_dry_table_runs_nothing(tmp_path, capsys) -> None:

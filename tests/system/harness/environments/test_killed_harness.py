@@ -158,7 +158,6 @@ def test_a_harness_on_local_that_is_killed_leaves_nothing_behind(tmp_path: Path)
 
 SIMULATIONS = {
     "hunt": ["--nodes", "3", "--time-limit", "0.3", "--nemesis", "kill", "--jobs", "2"],
-    "hunt, branched": ["--nodes", "3", "--time-limit", "0.5", "--nemesis", "kill", "--branch", "2"],
     "run, matrix": ["leader-follower", "--matrix", "--only", "replication=async", "--jobs", "2"],
 }
 
@@ -178,7 +177,7 @@ def test_simulations_that_are_killed_leave_nothing_behind(
             time.sleep(rng.random())
             harness.kill()
         leftovers += len(list(temporary.iterdir()))
-        wait_for(lambda: clean_all() and not any(temporary.iterdir()))  # workers and branches die a moment later
+        wait_for(lambda: clean_all() and not any(temporary.iterdir()))  # workers die a moment later
     assert leftovers > 0, "nothing was there to be removed"
     assert ledger_entries() == []
 

@@ -33,13 +33,14 @@ class FakeCluster:
 
 
 @pytest.fixture
-def boundaries():
+def boundaries(monkeypatch):
     """n1 writes, syncs, and sends a message to n2 and to a client. Then n2 answers."""
     now_ns, cluster = [0], FakeCluster()
-    counter = Counter(lambda: now_ns[0])
-    counter.begin(cluster)
+    monkeypatch.setattr("splitbrain.harness.campaigns.explore.boundaries.now_ns", lambda: now_ns[0])
+    counter = Counter()
+    counter.on_cluster(cluster)
     cluster.emit("n1", "append", "wal")
-    counter.phase("main")
+    counter.on_phase("main")
     for at_ns, node, event, text in (
         (1, "n1", "append", "wal"),
         (1, "n1", "append done", "wal"),
@@ -54,7 +55,7 @@ def boundaries():
     ):
         now_ns[0] = at_ns
         cluster.emit(node, event, text)
-    counter.phase("heal")
+    counter.on_phase("heal")
     cluster.emit("n2", "append", "wal")
     return counter.found()
 

@@ -3,15 +3,15 @@
 import io
 import math
 from itertools import pairwise
-from types import SimpleNamespace
 
 import pytest
 
 from splitbrain.harness.campaigns.explore import templates
 from splitbrain.harness.campaigns.explore.bandit import Bandit
-from splitbrain.harness.campaigns.explore.states import abstract_states, circumstances, never_exercised
+from splitbrain.harness.campaigns.explore.states import abstract_states, circumstances
 from splitbrain.harness.campaigns.statistics import interval, upper_bound
 from splitbrain.harness.faults.schedule.checking import check_lists
+from splitbrain.harness.history.circumstances import never_exercised
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.streams import Streams
@@ -133,7 +133,7 @@ def test_the_circumstances_of_a_fault_are_its_kind_role_and_phase():
 def test_the_grid_has_a_sign_for_each_run_and_a_letter_for_each_failure():
     out = io.StringIO()
     grid = Grid(out)
-    first, second = SimpleNamespace(guarantee="g", name="a"), SimpleNamespace(guarantee="g", name="b")
+    first, second = ("g", "a"), ("g", "b")
     for outcome, differs, anomalies in (
         ("valid", "", ()),
         ("violation", "", (first,)),
@@ -143,7 +143,7 @@ def test_the_grid_has_a_sign_for_each_run_and_a_letter_for_each_failure():
         ("harness", "", ()),
         ("valid", "event 3", ()),
     ):
-        grid.add(SimpleNamespace(outcome=outcome, differs=differs, anomalies=anomalies))
+        grid.add(outcome, next(iter(anomalies), None), differs=bool(differs))
     grid.end()
     assert out.getvalue().startswith("·ABA?!≠")
     assert "A  a (g)" in out.getvalue() and "B  b (g)" in out.getvalue()

@@ -2,27 +2,19 @@
 
 import json
 import re
-import subprocess
-import sys
-import time
-from contextlib import ExitStack
 
-import msgspec
 import pytest
 
 from splitbrain.harness.archive.store import open_run
-from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.campaigns.dask_worker import Child
-from splitbrain.harness.campaigns.explore.boundaries import describe, of_faults, single_faults
-from splitbrain.harness.campaigns.explore.trial import Finding, Task, explore_whole, find_boundaries
+from splitbrain.harness.campaigns.explore.boundaries import describe, find_boundaries, of_faults, single_faults
+from splitbrain.harness.campaigns.explore.trial import HuntCase
 from splitbrain.harness.cli import main
-from splitbrain.harness.runs.simulated import run_judged
-from splitbrain.harness.shrink import edits
-from splitbrain.harness.testing import plan_from
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.testing import run_plan
+from tests.support.campaigns import make_here
 
 SHORT = "--nodes 3 --time-limit 0.8 --quiet-period 0.4 -c 3 --rate 80 --heartbeat-ms 20 --election-timeout-ms 100"
 BUGGY = f"hunt {SHORT} --wait-ms 300 --bug read-without-confirmation --nemesis partition --seeds 0..7 --json"
-COMMAND = "import sys; from splitbrain.harness.cli import main; sys.exit(main())"
 
 
 def explore(words, store, capsys):
@@ -35,7 +27,7 @@ def deterministic_fields(report):
 
 
 def test_failures_are_found_grouped_and_kept_whatever_the_number_of_jobs(tmp_path, capsys):
-    code, serial = explore(BUGGY, tmp_path / "1", capsys)
+    code, serial = explore(f"{BUGGY} --jobs 1", tmp_path / "1", capsys)
     assert code == 1 and serial["runs"] == 8 and serial["compared_twice"] == 1 and serial["odd"] == []
     assert sum(serial["outcomes"].values()) == 8 and serial["outcomes"]["violation"] == serial["failures"] == len(
         serial["kept"]
@@ -46,14 +38,14 @@ def test_failures_are_found_grouped_and_kept_whatever_the_number_of_jobs(tmp_pat
     for kept in serial["kept"]:
         run = open_run(kept["run"] and (tmp_path / "1").joinpath(kept["run"]))
         assert run.result().outcome == "violation"
-        assert run_judged(run.plan()).broken()
+        assert run_plan(run.plan()).anomalies()
     _, parallel = explore(f"{BUGGY} --jobs 2", tmp_path / "2", capsys)
     assert deterministic_fields(parallel) == deterministic_fields(serial)
 
 
 def test_single_faults_hit_every_use_of_every_disk(tmp_path, capsys):
     words = SHORT.replace("--time-limit 0.8", "--time-limit 0.06")
-    plan = plan_from({"nodes": 3, "time_limit_s": 0.06, "rate": 80.0, "concurrency": 3})
+    plan = resolve({"nodes": 3, "time_limit_s": 0.06, "rate": 80.0, "concurrency": 3}).plan
     assert {boundary.event for boundary in find_boundaries(plan)} >= {"append", "sync", "send", "sent"}
     command = f"hunt {words} --nemesis power --single-faults --seed 3 --json --store {tmp_path}"
     code = main([*command.split(), "--seeds", "0..5"])
@@ -92,7 +84,7 @@ def test_pairs_of_faults_fill_the_remaining_runs_with_any_number_of_jobs(tmp_pat
 
 def test_a_bug_that_no_crash_at_a_disk_shows_is_found_by_one_at_a_message():
     options = {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300, "read": "session"}
-    plan = plan_from(
+    plan = resolve(
         {
             "workload": "session",
             "nodes": 3,
@@ -103,60 +95,16 @@ def test_a_bug_that_no_crash_at_a_disk_shows_is_found_by_one_at_a_message():
             "seed": 1,
             "options": {**options, "bug": "divergent-tail-kept"},
         }
-    )
+    ).plan
     kills = {"kill at the disk": [], "kill at a message": []}
     for fault in single_faults(find_boundaries(plan), ("kill",), 0.2):
         kills[describe((fault,))].append(fault)
 
     def breaks(fault):
-        return bool(explore_whole(Task(of_faults(plan, fault)))[0].anomalies)
+        return make_here(HuntCase(name="store", plan=of_faults(plan, fault))).outcome == "violation"
 
     assert len(kills["kill at the disk"]) > 30 and not any(map(breaks, kills["kill at the disk"]))
     assert any(map(breaks, kills["kill at a message"]))
-
-
-def test_findings_are_serialized_and_a_worker_process_is_reused():
-    plan = edits.with_faults(plan_from({"nodes": 3, "time_limit_s": 0.1, "quiet_s": 0.1}), ())
-    here, child = explore_whole(Task(plan))[0], Child()
-    for _ in range(2):
-        (finding,) = msgspec.msgpack.decode(child.ask(msgspec.msgpack.encode([Task(plan)])), type=list[Finding])
-        assert (finding.outcome, finding.states) == (here.outcome, here.states)
-    with pytest.raises(InfrastructureError, match="A worker's run failed"):
-        child.ask(b"no tasks")
-    child.close()
-
-
-@pytest.fixture
-def dask_cluster(tmp_path):
-    """A scheduler and a worker with two processes on loopback; yields the scheduler's host and port."""
-    scheduler_file = tmp_path / "scheduler.json"
-    common = ["--no-dashboard", "--dashboard-address", "127.0.0.1:0", "--scheduler-file", str(scheduler_file)]
-    scheduler = ["distributed.cli.dask_scheduler", "--host", "127.0.0.1", "--port", "0", *common]
-    worker = ["distributed.cli.dask_worker", "--host", "127.0.0.1", "--nworkers", "2", "--nthreads", "1", *common]
-    worker += ["--local-directory", str(tmp_path)]
-    with (tmp_path / "dask.log").open("wb") as log, ExitStack() as stack:
-        for words in (scheduler, worker):
-            process = subprocess.Popen([sys.executable, "-m", *words], stdout=log, stderr=log, cwd=tmp_path)
-            stack.callback(process.wait)
-            stack.callback(process.terminate)
-            while not (scheduler_file.exists() and scheduler_file.read_text().endswith("}")):
-                assert process.poll() is None, (tmp_path / "dask.log").read_text()
-                time.sleep(0.05)
-        yield json.loads(scheduler_file.read_text())["address"].removeprefix("tcp://")
-
-
-def explore_on_dask(address, words, store):
-    """Explore in a subprocess, so that no thread or socket of Dask's client outlives the test."""
-    command = [sys.executable, "-c", COMMAND, *words.split(), "--executor", f"dask://{address}", "--store", str(store)]
-    return subprocess.run(command, capture_output=True, text=True, timeout=300)
-
-
-@pytest.mark.real_time  # the client has ten seconds to connect
-def test_a_dask_cluster_finds_what_one_process_finds(dask_cluster, tmp_path, capsys):
-    code, serial = explore(BUGGY, tmp_path / "1", capsys)
-    done = explore_on_dask(dask_cluster, BUGGY, tmp_path / "2")
-    assert done.returncode == code == 1 and done.stdout, done.stderr
-    assert deterministic_fields(json.loads(done.stdout)) == deterministic_fields(serial)
 
 
 def test_planted_bugs_are_found_by_exploring_and_the_correct_store_shows_none(tmp_path, capsys):
@@ -168,18 +116,14 @@ def test_planted_bugs_are_found_by_exploring_and_the_correct_store_shows_none(tm
     assert control["runs"] == 6 and control["failures"] == 0
 
 
-def test_an_unreachable_dask_cluster_is_a_usage_error(tmp_path):
-    done = explore_on_dask("127.0.0.1:9", "hunt --seeds 1", tmp_path)
-    assert done.returncode == 254
-    assert "no Dask scheduler answers at 127.0.0.1:9" in done.stderr
-
-
 @pytest.mark.parametrize(
     ("words", "message"),
     [
         ("--seeds 5..2", "must be A..B"),
         ("--budget soon", "such as 30, 500ms"),
         ("--executor ftp://x", "must be dask://HOST:PORT"),
+        ("--shard 4/3", "must be K/N"),
+        ("--runs 3", "does not take --runs"),
         ("--on docker", "works in the simulation only"),
         ("--nemsis kill", "--nemesis"),
         ("--bugs no-fancing", "Did you mean 'no-fencing'"),

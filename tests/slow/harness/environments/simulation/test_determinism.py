@@ -10,13 +10,17 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from splitbrain.harness.campaigns.executors import executor
+from splitbrain.harness.campaigns.cases import Case
+from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.explore.templates import feasible
-from splitbrain.harness.campaigns.explore.trial import Task
+from splitbrain.harness.campaigns.explore.trial import with_template
+from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main
-from splitbrain.harness.history.files import read_content
+from splitbrain.harness.history.files import digest_of, read_content
+from splitbrain.harness.runs.execute import scratch_folder
 from splitbrain.harness.runs.resolve import resolve
 from tests.support import gossip
+from tests.support.campaigns import Listed
 from tests.support.torture import many
 
 PROGRAM = Path(gossip.__file__)
@@ -93,16 +97,26 @@ def explore_in_workers(jobs, hash_seed, seeds):
     options = {"heartbeat_ms": 20, "election_timeout_ms": 100}
     kinds = ("partition", "kill", "pause", "power")
     arms = feasible(kinds)
-    tasks = [Task(resolve({**plan, "options": options, "seed": n}).plan, kinds, arms[n % len(arms)]) for n in seeds]
+    plans = [resolve({**plan, "options": options, "nemesis": kinds, "seed": seed}).plan for seed in seeds]
+    campaign = Listed(Case(name="store", plan=with_template(plan, arms[plan.seed % len(arms)])) for plan in plans)
+    campaign.is_in_order = True
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYTHONHASHSEED", str(hash_seed))
-        with executor("", jobs) as execute:
-            findings = [msgspec.structs.replace(finding, processor_ns=0) for finding in execute(tasks)]
+        with open_workers(jobs, None, plans) as workers, scratch_folder() as store:
+            run_campaign(campaign, workers, store)
+            digests = [read_digests(result.run) for _, result in campaign.results]
         with ProcessPoolExecutor(jobs, mp_context=get_context("spawn")) as pool:
             gossips = list(pool.map(gossip.run, [5] * jobs))
     assert all(result == gossips[0] for result in gossips)
-    assert all(finding.digests[0] and finding.digests[1] for finding in findings)
-    return msgspec.json.encode([findings, gossips[0]], order="deterministic")
+    assert len(digests) == len(seeds)
+    return msgspec.json.encode([digests, gossips[0]], order="deterministic")
+
+
+def read_digests(run):
+    """The digests of the event loop and of the history, and the verdict."""
+    entries = map(msgspec.json.decode, run.file("log.jsonl").read_bytes().splitlines())
+    (digest,) = [entry["digest"] for entry in entries if entry["event"] == "digest"]
+    return digest, digest_of(run.history_path), run.result()
 
 
 def test_equal_seeds_give_equal_bytes_whatever_the_jobs():

@@ -4,12 +4,13 @@ import json
 
 import pytest
 
-from splitbrain.harness.campaigns.explore.trial import Task, explore_whole
+from splitbrain.harness.campaigns.explore.trial import HuntCase
 from splitbrain.harness.cli import main
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.testing import run_plan
 from splitbrain.system_under_test.leader_follower.server import server
+from tests.support.campaigns import make_here
 from tests.support.torture import many
 
 HARD = (
@@ -99,7 +100,7 @@ def test_an_exploration_names_the_first_step_that_differs_though_no_client_saw_i
 
     monkeypatch.setattr(server.Server, "_reply", leaking)
     plan = resolve({"nodes": 3, "concurrency": 3, "rate": 60.0, "time_limit_s": 3.0, "quiet_s": 0.2, "seed": 3}).plan
-    finding = explore_whole(Task(plan, twice=True))[0]
+    finding = make_here(HuntCase(name="leak", plan=plan, twice=True)).facts
     assert finding.differs.startswith("At event ") and "first run" in finding.differs and "n" in finding.differs
 
 

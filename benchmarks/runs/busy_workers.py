@@ -1,0 +1,96 @@
+"""Measure how many workers of a Dask cluster a campaign keeps busy.
+
+    python benchmarks/runs/busy_workers.py [--workers 64] [--cases 1280] [--seconds 1]
+
+The cluster is local: each worker has one thread, and all live in this process and listen on loopback. A case sleeps
+instead of running, as if another machine did the work. Its time is log-normal, so one in a hundred takes three times
+the median. "Busy" is the time that all cases slept, divided by the time of the whole campaign, from the first case that
+is sent to the last result.
+"""
+
+import argparse
+import logging
+import random
+import sys
+import tempfile
+import time
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from distributed import LocalCluster
+
+from splitbrain.harness.campaigns.cases import CaseResult
+from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.explore.campaign import Hunt, HuntOptions
+from splitbrain.harness.campaigns.explore.trial import Explored
+from splitbrain.harness.campaigns.nightly import NightCampaign
+from splitbrain.harness.campaigns.options import WHOLE
+from splitbrain.harness.campaigns.runner import run_campaign
+from splitbrain.harness.runs.resolve import resolve
+
+SIGMA = 0.5
+BUSY_SHARE_MIN = 50 / 64
+
+
+def duration_s(median_s, seed):
+    """How long the case with this seed sleeps."""
+    return median_s * random.Random(seed).lognormvariate(0, SIGMA)
+
+
+def sleep(median_s, case, _store):
+    """Stands in for a run. Every third one reaches a new state, so that a hunt has something to learn."""
+    seed = case.plan.seed
+    time.sleep(duration_s(median_s, seed))
+    return CaseResult(outcome="valid", is_decided=True, facts=Explored(states=frozenset({str(seed // 3)})))
+
+
+def measure(campaign, address, median_s, store):
+    """Run a campaign whose seeds count from 0. Return its seconds, and how many workers were busy on average."""
+    with open_workers(None, address, []) as workers:
+        began_s = time.perf_counter()
+        result = run_campaign(campaign, replace(workers, make=partial(sleep, median_s)), store)
+        seconds = time.perf_counter() - began_s
+    assert result.finish() == 0
+    assert result.total.runs == campaign.size
+    return seconds, sum(duration_s(median_s, seed) for seed in range(campaign.size)) / seconds
+
+
+def main():
+    """Print the measurements. Return 1 if fewer than 50 of 64 workers were busy."""
+    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+    parser.add_argument("--workers", type=int, default=64)
+    parser.add_argument("--cases", type=int, default=1280)
+    parser.add_argument("--seconds", type=float, default=1.0, help="the median time of a case")
+    given = parser.parse_args()
+    plan = resolve({"seed": 0, "nemesis": ("partition", "kill", "pause")}).plan
+    cluster = LocalCluster(
+        n_workers=given.workers,
+        threads_per_worker=1,
+        processes=False,
+        protocol="tcp://",
+        host="127.0.0.1",
+        dashboard_address=None,
+        scheduler_kwargs={"dashboard_address": "127.0.0.1:0"},  # its health checks listen even without a dashboard
+        worker_dashboard_address=None,
+        memory_limit=None,
+        silence_logs=logging.ERROR,
+    )
+    exit_code = 0
+    with cluster, tempfile.TemporaryDirectory() as folder:
+        store = Path(folder)
+        address = cluster.scheduler_address.replace("tcp://", "dask://")
+        campaigns = {
+            "nightly": NightCampaign([plan], given.cases, WHOLE, store),
+            "hunt": Hunt(plan, HuntOptions(seeds=range(given.cases), keeps_runs=False)),
+        }
+        for name, campaign in campaigns.items():
+            seconds, busy = measure(campaign, address, given.seconds, store)
+            print(f"{name:<8} {given.cases} cases in {seconds:.1f} s: {busy:.1f} of {given.workers} workers busy")
+            if busy < BUSY_SHARE_MIN * given.workers:
+                exit_code = 1
+    return exit_code
+
+
+if __name__ == "__main__":
+    sys.exit(main())

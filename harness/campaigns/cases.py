@@ -1,0 +1,161 @@
+"""A case is one run of a campaign. It travels to a worker as data, and its result travels back.
+
+A command that needs more of a run than its outcome subclasses `Case`, and returns `facts` from `make`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from enum import Enum
+from functools import cache
+from typing import ClassVar, Final, Generic, TypeVar
+
+from splitbrain.harness.archive.record import DECIDED
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.history.verdict import Outcome
+from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.command import repeat_command
+from splitbrain.harness.runs.cost import limit_s
+from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
+from splitbrain.harness.runs.keep import keep
+from splitbrain.harness.runs.observer import Observer
+from splitbrain.harness.runs.pages import current_versions
+from splitbrain.harness.runs.resolve import Test, find_system, resolve
+
+Facts = TypeVar("Facts")
+FAILED: Final = ("infrastructure", "harness")
+"""The outcomes of runs that could not be completed."""
+STUCK_S: Final = 20.0
+"""A simulated run hangs if it records nothing for this long, on top of what the whole run should take."""
+
+
+class Expect(Enum):
+    """What the runs of a configuration should show."""
+
+    HOLDS = "holds"
+    """No run shows a violation."""
+    SHOWS = "shows"
+    """At least one run shows a violation."""
+    MAY_BREAK = "may break"
+    """A violation alone is no surprise. The case says if it saw one: `CaseResult.is_surprising`."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class CaseResult(Generic[Facts]):
+    """What became of a case.
+
+    Attributes:
+        outcome, reason: As in the run's `Result`.
+        facts: What a subclass of `Case` adds; None if the worker hung or died, or the run could not begin.
+        is_decided: Whether the run is evidence, for or against. An untested run is not.
+        is_surprising: Whether the run contradicts the case in a way that `Expect` does not cover.
+        is_interrupted: Whether the run was told to end early.
+        is_lost: Whether the worker died, so that another attempt may succeed.
+        is_worth_keeping: Whether the run's directory should stay.
+        run_id: The name of that directory.
+        files: Its content, on the way to the store.
+        run: The directory, once it is in the store.
+        printed: The end of what the worker printed meanwhile.
+    """
+
+    outcome: Outcome
+    reason: str = ""
+    facts: Facts | None = None
+    is_decided: bool = False
+    is_surprising: bool = False
+    is_interrupted: bool = False
+    is_lost: bool = False
+    is_worth_keeping: bool = False
+    run_id: str = ""
+    files: dict[str, bytes] = field(default_factory=dict, repr=False)
+    run: Run | None = None
+    printed: str = ""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Case(Generic[Facts]):
+    """One run to make.
+
+    Attributes:
+        name: Its configuration. Cases of one name are counted together, and at least one of them must be decided.
+        plan: What to run.
+        expect: What the configuration should show.
+        base_image: For docker: the image that node images are built from.
+    """
+
+    name: str
+    plan: Plan
+    expect: Expect = Expect.HOLDS
+    base_image: str | None = None
+
+    is_always_kept: ClassVar[bool] = True
+    """Whether every run stays in the store. Such a run on real nodes is written there from its first moment."""
+
+    @property
+    def is_simulated(self) -> bool:
+        return environment_traits(self.plan.on).is_simulated
+
+    def make(self, bench: Workbench) -> CaseResult[Facts]:
+        """Make the run. This is called in a worker."""
+        finished = bench.execute(resolve(self.plan, base_image=self.base_image))
+        return bench.conclude(finished, is_worth_keeping=True)
+
+
+@dataclass(frozen=True)
+class Workbench:
+    """What a worker gives a case.
+
+    Attributes:
+        run: A run directory that holds only the plan.
+        watchdog: Must observe every run that the case makes, or the worker is taken to hang.
+    """
+
+    run: Run
+    watchdog: Observer
+
+    def execute(self, test: Test, observers: Sequence[Observer] = (), *, is_search: bool = False) -> FinishedRun:
+        """Make the case's run. One that is told to end early is returned too.
+
+        Args:
+            test: What to run.
+            observers: Follow the run.
+            is_search: Whether it is one of very many runs. It then gets a limit of processor time, since a broken
+                store may exchange messages forever.
+        """
+        self.run.log("run", repeat=repeat_command(test.plan), versions=find_versions(test.plan.system))
+        try:
+            finished = execute(
+                test,
+                self.run.path,
+                [self.watchdog, *observers],
+                record="messages",
+                processor_limit_s=max(limit_s(test.plan), STUCK_S) if is_search else None,
+            )
+        except RunInterrupted as interruption:
+            finished = interruption.finished
+        return replace(finished, run=self.run)
+
+    def conclude(
+        self, finished: FinishedRun, facts: Facts | None = None, *, is_worth_keeping: bool
+    ) -> CaseResult[Facts]:
+        """Write the reports of a run that is worth keeping, and return the result of its case."""
+        if is_worth_keeping:
+            self.watchdog.on_phase("report")
+            keep(finished, self.run.path.parent.parent, index=False)
+        return CaseResult(
+            outcome=finished.result.outcome,
+            reason=finished.result.reason,
+            facts=facts,
+            is_decided=finished.result.outcome in DECIDED,
+            is_interrupted=finished.result.interrupted,
+            is_worth_keeping=is_worth_keeping,
+        )
+
+
+@cache
+def find_versions(system: str) -> dict[str, str]:
+    """The versions of the code that tests a system. They are cached: asking git takes longer than a short run."""
+    return current_versions(find_system(system))

@@ -1,0 +1,279 @@
+"""Runs a campaign: many cases at once, on any executor. Every command that makes more than one run uses this.
+
+    with open_workers(jobs, address, plans) as workers:
+        result = run_campaign(campaign, workers, store)
+
+A campaign says which case comes next. The runner asks whenever a worker is free, so there are no rounds to wait for.
+It shows the progress, tries a case again if its worker dies, puts runs into the store and its index, and counts the
+results. After Ctrl-C, it ends the running cases and keeps what has finished.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import math
+import signal
+import sys
+import threading
+from collections.abc import Iterator, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, wait
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from splitbrain.harness.archive.record import Record
+from splitbrain.harness.archive.store import Run, create_folder
+from splitbrain.harness.base import clock
+from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError
+from splitbrain.harness.campaigns.cases import Case, CaseResult
+from splitbrain.harness.campaigns.executors import Workers
+from splitbrain.harness.campaigns.options import WHOLE, Shard
+from splitbrain.harness.campaigns.shards import begin_receipt, write_receipt
+from splitbrain.harness.campaigns.storing import index_run, store_run
+from splitbrain.harness.campaigns.tally import CampaignResult
+from splitbrain.harness.runs import overview
+from splitbrain.harness.runs.progress import StatusLine
+from splitbrain.harness.runs.records import add_to_index
+
+ATTEMPTS: Final = 3
+"""How often a case is tried whose worker dies. A case that hangs is tried once."""
+POLL_S: Final = 0.1
+CAPACITY_EVERY_S: Final = 5.0
+LAST_RESULTS_S: Final = 1.0
+"""After Ctrl-C: how long to wait for results that are on their way from a cluster."""
+PRINTS_MAX: Final = 5
+"""For how many cases to show what their workers printed."""
+
+
+class Campaign:
+    """Decides which cases run, and takes their results. All methods are called in the runner's thread.
+
+    Attributes:
+        size: The number of cases; None if that depends on their results.
+        night: The night that its runs belong to in the index; "" for the day on which each began.
+        shard: Which share of a larger campaign it is.
+        identity: Equal for all shards of that campaign: `identify(…)` of what decides its cases.
+        family: Set it if the index sums the campaign up in a few records. It then gets a directory of this family in
+            the store, and runs that are kept go to `runs/` in there. Without one, each run has its own record.
+        is_in_order: Whether `add` gets results in the order of the cases, and not as they arrive.
+        draws_progress: Whether it shows its progress itself.
+        is_over: Set it to drop the cases that are under way.
+    """
+
+    size: int | None = None
+    night: str = ""
+    shard: Shard = WHOLE
+    identity: str = ""
+    family: str = ""
+    is_in_order: bool = False
+    draws_progress: bool = False
+    is_over: bool = False
+
+    def next_case(self) -> Case[Any] | None:
+        """Return the next case, or None if there is none for now. If none is under way either, the campaign ends."""
+        raise NotImplementedError
+
+    def wants_run(self, case: Any, result: CaseResult[Any]) -> bool:
+        """With a `family`: whether to keep a run that its case found worth keeping. `add` follows at once."""
+        return True
+
+    def add(self, case: Any, result: CaseResult[Any]) -> None:
+        """Take the result of a case. It may print."""
+
+    def conclude(self, folder: Run, result: CampaignResult) -> Sequence[Record]:
+        """With a `family`: write the campaign's own files, and return its records. It is also called after Ctrl-C."""
+        return ()
+
+
+def identify(*parts: object) -> str:
+    """Hash plans and other plain data, for `Campaign.identity`."""
+    return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()[:12]
+
+
+def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignResult:
+    """Make all cases of a campaign. If it ends early, the result says why: print it, and call its `finish`.
+
+    Raises:
+        StoreError: The campaign's own files cannot be written.
+    """
+    folder = create_folder(store, campaign.family) if campaign.family else None
+    receipt = None if campaign.shard == WHOLE else begin_receipt(store, campaign.identity, campaign.shard)
+    if campaign.size == 0:
+        sys.stderr.write(f"The shard {campaign.shard} has nothing to run: there are more shards than cases.\n")
+    runner = _Runner(campaign, workers, store if folder is None else folder.path / "runs")
+    result = runner.result
+    result.folder = folder
+    with runner.catch_interrupts():
+        runner.run()
+        if folder is not None:
+            records = campaign.conclude(folder, result)
+            if result.total.runs and not add_to_index(folder, records):
+                result.unindexed += len(records)
+        if receipt is not None:
+            is_complete = result.is_complete and not result.unindexed
+            write_receipt(receipt, campaign.identity, campaign.shard, runs=result.total.runs, is_complete=is_complete)
+    if result.total.runs and not campaign.night:  # a night's summary writes this page, with its own marks
+        overview.refresh(store, after_batch=True)
+    return result
+
+
+@dataclass(frozen=True)
+class _Attempt:
+    """A case that is under way. `position` counts the cases from 0, and `number` its attempts from 1."""
+
+    case: Case[Any]
+    position: int
+    number: int = 1
+
+
+class _Runner:
+    def __init__(self, campaign: Campaign, workers: Workers, store: Path) -> None:
+        self.result = CampaignResult()
+        self._campaign = campaign
+        self._workers = workers
+        self._store = store
+        self._status = StatusLine()
+        self._running: dict[Future[CaseResult[Any]], _Attempt] = {}
+        self._arrived: dict[int, tuple[Case[Any], CaseResult[Any]]] = {}  # by position, until they are delivered
+        self._started = 0
+        self._delivered = 0
+        self._prints = 0
+        self._capacity = 0
+        self._capacity_at_s = -math.inf
+
+    @contextmanager
+    def catch_interrupts(self) -> Iterator[None]:
+        """Let Ctrl-C set a flag: as an exception, it could hit while a result is half stored."""
+        if threading.current_thread() is not threading.main_thread():
+            yield
+            return
+
+        def interrupt(_number: int, _frame: object) -> None:
+            self.result.is_interrupted = True
+
+        previous = signal.signal(signal.SIGINT, interrupt)
+        try:
+            yield
+        finally:
+            signal.signal(signal.SIGINT, previous)
+
+    def run(self) -> None:
+        try:
+            self._make_cases()
+            if self.result.is_interrupted:
+                self._keep_what_has_finished()
+        except SplitbrainError as error:
+            self.result.error = error
+            self._workers.dismiss()
+        finally:
+            self._status.clear()
+            for future in self._running:
+                future.cancel()
+
+    def _make_cases(self) -> None:
+        while not (self.result.is_interrupted or self._campaign.is_over):
+            self._start_cases()
+            if not self._running:
+                return
+            self._show_progress()
+            wait(self._running, POLL_S, FIRST_COMPLETED)
+            if self.result.is_interrupted:
+                return
+            for future in [future for future in self._running if future.done()]:
+                self._receive(future)
+            self._deliver_arrived(in_order=self._campaign.is_in_order)
+
+    def _keep_what_has_finished(self) -> None:
+        self._workers.dismiss()
+        wait(self._running, LAST_RESULTS_S)
+        for future in [future for future in self._running if future.done()]:
+            attempt = self._running.pop(future)
+            result = _result_of(future)
+            # A run that was cut short proves nothing, unless it had shown a violation by then.
+            if result.outcome == "violation" or not (result.is_interrupted or result.is_lost):
+                self._accept(attempt, result)
+        self._deliver_arrived(in_order=False)
+
+    def _start_cases(self) -> None:
+        now_s = clock.monotonic_ns() / 1e9
+        if now_s - self._capacity_at_s > CAPACITY_EVERY_S:
+            count = self._workers.count()
+            self.result.workers = max(self.result.workers, count)
+            # A cluster that scales itself starts its first worker only when there is a task.
+            self._capacity = max(1, count * self._workers.cases_each)
+            self._capacity_at_s = now_s
+        while len(self._running) < self._capacity:
+            case = self._campaign.next_case()
+            if case is None:
+                return
+            self._submit(_Attempt(case, self._started))
+            self._started += 1
+
+    def _submit(self, attempt: _Attempt) -> None:
+        try:
+            future = self._workers.executor.submit(self._workers.make, attempt.case, self._store)
+        except Exception as error:  # each executor has errors of its own
+            raise InfrastructureError(f"The executor takes no more runs: {error}") from error
+        self._running[future] = attempt
+
+    def _receive(self, future: Future[CaseResult[Any]]) -> None:
+        attempt = self._running.pop(future)
+        result = _result_of(future)
+        if result.is_interrupted and result.outcome != "violation":  # somebody else sent its worker a signal
+            result = replace(result, outcome="harness", reason="Its worker was told to end.", is_lost=True)
+        if result.is_lost and attempt.number < ATTEMPTS:
+            self._submit(replace(attempt, number=attempt.number + 1))
+            return
+        if result.is_lost:
+            result = replace(result, reason=f"The run was lost in each of {ATTEMPTS} attempts. {result.reason}")
+        self._accept(attempt, result)
+
+    def _accept(self, attempt: _Attempt, result: CaseResult[Any]) -> None:
+        """Take the last word on a case. A run with a record of its own is stored at once, whatever the order."""
+        case = attempt.case
+        self._status.clear()
+        if result.printed.strip() and self._prints < PRINTS_MAX:
+            self._prints += 1
+            sys.stderr.write(f"The run of {case.name} with seed {case.plan.seed} printed:\n{result.printed.rstrip()}\n")
+        if not self._workers.shares_store:
+            result = replace(result, run=None)  # a path from another machine means nothing here
+        if result.is_worth_keeping and case.is_always_kept and not self._campaign.family:
+            run = store_run(self._store, case, result)
+            self.result.unindexed += not index_run(run, case.plan, self._campaign.night)
+            result = replace(result, run=run, files={})
+        self._arrived[attempt.position] = (case, result)
+
+    def _deliver_arrived(self, *, in_order: bool) -> None:
+        for position in sorted(self._arrived):
+            if self._campaign.is_over or (in_order and position != self._delivered):
+                return
+            self._deliver(*self._arrived.pop(position))
+            self._delivered += 1
+
+    def _deliver(self, case: Case[Any], result: CaseResult[Any]) -> None:
+        self._status.clear()
+        if self._campaign.family and result.is_worth_keeping and self._campaign.wants_run(case, result):
+            result = replace(result, run=store_run(self._store, case, result))
+        self.result.add(case, result)
+        self._campaign.add(case, replace(result, files={}))
+
+    def _show_progress(self) -> None:
+        if self._campaign.draws_progress:
+            return
+        total = self.result.total
+        size = "" if self._campaign.size is None else f" of {self._campaign.size}"
+        outcomes = f": {total.format_outcomes()}" if total.runs else ""
+        self._status.show(f"{total.runs}{size} runs are done{outcomes}")
+
+
+def _result_of(future: Future[CaseResult[Any]]) -> CaseResult[Any]:
+    """The result of a finished task. An error is the executor's, such as Dask's when several workers died in a row."""
+    try:
+        return future.result()
+    except Exception as error:
+        what = str(error) if isinstance(error, SplitbrainError) else f"{type(error).__name__}: {error}"
+        reason = f"The executor failed: {what}"
+        return CaseResult(outcome="infrastructure", reason=reason, is_lost=True, is_worth_keeping=True)

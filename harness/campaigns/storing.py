@@ -1,0 +1,69 @@
+"""Puts the run of a case into the client's store. A worker may be another machine, so its names are not trusted."""
+
+from __future__ import annotations
+
+import re
+import sys
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from splitbrain.checkers.judge import failed_result
+from splitbrain.harness.archive.store import Run, create_run
+from splitbrain.harness.base.errors import StoreError, UsageError
+from splitbrain.harness.campaigns.cases import FAILED, Case, CaseResult
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs import records
+from splitbrain.harness.runs.command import repeat_command
+from splitbrain.harness.runs.keep import write_result
+
+RUN_ID: Final = re.compile(r"\d{8}T\d{6}-[0-9a-f]{6}", re.ASCII)
+NAME: Final = re.compile(r"(?!\.)[^/\\\x00-\x1f]{1,200}")
+"""One part of a path. It is not hidden, so it is neither `..` nor one of our temporary files."""
+DEPTH_MAX: Final = 8
+OURS: Final = ("plan.json", "record.jsonl")
+"""Files that only the client writes."""
+
+
+def store_run(store: Path, case: Case[Any], result: CaseResult[Any]) -> Run:
+    """Return the run's directory in the store, with a verdict even if its worker hung or died.
+
+    Raises:
+        StoreError: It cannot be written.
+    """
+    run = result.run or _unpack(store, case.plan, result)
+    if not run.first_log_entry():  # the index takes the run's time from there
+        run.log("run")
+    if result.outcome in FAILED and records.read_story(run) is None:
+        failure = failed_result(case.plan, result.outcome, result.reason, repeat_command(case.plan))
+        write_result(run, msgspec.structs.replace(failure, headline="The run did not reach a verdict."))
+    return run
+
+
+def index_run(run: Run, plan: Plan, night: str) -> bool:
+    """Add a stored run to the index, by what its files say. If that fails, standard error says why."""
+    story = records.read_story(run)
+    try:
+        if story is not None:
+            return records.add_to_index(run, [records.make_record(run, plan, run.result(), story, night=night)])
+        reason = f"{run.path} has no story.json."
+    except UsageError as error:
+        reason = str(error)
+    sys.stderr.write(f"The run was not added to the index. {reason}\n")
+    return False
+
+
+def _unpack(store: Path, plan: Plan, result: CaseResult[Any]) -> Run:
+    # The reports name the directory as the worker called it, so keep that name if it is one of ours and free.
+    try:
+        run = create_run(store, plan, result.run_id if RUN_ID.fullmatch(result.run_id) else "")
+    except StoreError:
+        run = create_run(store, plan)
+    for name, content in result.files.items():
+        parts = name.split("/")
+        if len(parts) > DEPTH_MAX or not all(NAME.fullmatch(part) for part in parts):
+            sys.stderr.write(f"{run.path}: a file of the worker was left out because of its name: {name[:200]!r}.\n")
+        elif parts[0].lower() not in OURS:
+            run.write(name, content)
+    return run

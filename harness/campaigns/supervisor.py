@@ -1,0 +1,284 @@
+"""Makes a case in a worker process, and kills the worker if it hangs.
+
+`make_case` is the one task that the runner gives to an executor. It runs in a thread, here or on a Dask worker, and
+only waits. So whatever a case does to its process, the executor survives it.
+
+A worker is used again after a simulated run. Each real run gets a fresh one: a driver's threads can outlive their run,
+and could write to the next cluster. Workers are started with `subprocess`, since Dask's processes are daemons, to which
+`multiprocessing` allows no children.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from multiprocessing.connection import Pipe
+from pathlib import Path
+from pkgutil import resolve_name
+from typing import Any, Final
+
+from splitbrain.harness.archive.store import Run, create_run
+from splitbrain.harness.base import clock, shutdown
+from splitbrain.harness.base.errors import SplitbrainError
+from splitbrain.harness.campaigns.cases import FAILED, Case, CaseResult
+from splitbrain.harness.campaigns.worker import HardLimit
+from splitbrain.harness.interfaces.environment_kind import CleanupRequest, environment_traits
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.randomness import set_order
+from splitbrain.harness.runs.execute import scratch_folder
+
+PROGRAM: Final = """
+import sys
+descriptor, parent, on, *sys.path[:] = sys.argv[1:]
+from splitbrain.harness.campaigns.worker import serve
+serve(int(descriptor), int(parent), on)
+"""
+START: Final = HardLimit("start", 120.0)
+"""For importing and resolving, until the first phase begins."""
+POLL_S: Final = 0.1
+STOP_S: Final = shutdown.ENDS_S - 2.0
+"""How long a real run may take to remove its cluster. After SIGTERM, this leaves us time to report what has ended."""
+PRINTED_BYTES: Final = 2000
+STOPPED: Final[CaseResult[Any]] = CaseResult(outcome="untested", is_interrupted=True)
+
+
+def make_case(crew_id: str, shares_store: bool, case: Case[Any], store: Path) -> CaseResult[Any]:
+    """Make one case, and return its result with the files of its run.
+
+    Args:
+        crew_id: Names the workers of one command, for `dismiss`.
+        shares_store: Whether `store` is a folder of this machine.
+        case: What to run.
+        store: Where the client keeps runs.
+    """
+    with _find_crew(crew_id).working() as crew:
+        if crew.is_dismissed:
+            return STOPPED
+        if shares_store and case.is_always_kept and not case.is_simulated:
+            # A real run cannot be repeated, so its history must outlive a harness that is killed.
+            run = create_run(store, case.plan)
+            return replace(crew.make(case, run), run=run)
+        # Memory is for the short runs of searches and tables. The user's own plans may be long.
+        with scratch_folder(in_memory=case.is_simulated and not case.is_always_kept) as scratch:
+            path = create_run(scratch, case.plan).path
+            run = Run(path, destination=store / path.relative_to(scratch))
+            result = crew.make(case, run)
+            files = _read_files(path) if result.is_worth_keeping else {}
+            return replace(result, run_id=run.run_id, files=files)
+
+
+def dismiss(crew_id: str) -> None:
+    """End the running cases and the workers of one command. Returns when none of them is left in this process."""
+    _find_crew(crew_id).dismiss()
+
+
+def _read_files(folder: Path) -> dict[str, bytes]:
+    """Read the regular files below a folder. Links are not followed."""
+    files = {}
+    for parent, _, names in os.walk(folder):
+        for name in names:
+            path = Path(parent, name)
+            if path.is_file() and not path.is_symlink():
+                files[str(path.relative_to(folder))] = path.read_bytes()
+    return files
+
+
+@dataclass
+class _Crew:
+    """The workers that one command has in this process."""
+
+    is_dismissed: bool = False
+    _idle: list[_Worker] = field(default_factory=list)
+    _busy: int = 0
+    _changed: threading.Condition = field(default_factory=threading.Condition)
+
+    @contextmanager
+    def working(self) -> Iterator[_Crew]:
+        """`dismiss` waits until every thread has left this block."""
+        with self._changed:
+            self._busy += 1
+        try:
+            yield self
+        finally:
+            with self._changed:
+                self._busy -= 1
+                self._changed.notify_all()
+
+    def make(self, case: Case[Any], run: Run) -> CaseResult[Any]:
+        """Make a case in a worker that suits it."""
+        worker = self._take_worker(case)
+        is_reusable = False
+        try:
+            result = worker.make(case, run, self)
+            is_reusable = case.is_simulated and result.outcome not in FAILED and not result.is_interrupted
+        finally:
+            if is_reusable:
+                with self._changed:
+                    self._idle.append(worker)
+            else:
+                worker.kill()
+        if worker.was_cut_off and not case.is_simulated:
+            return replace(result, reason=result.reason + _remove_leftovers(case.plan, run))
+        return result
+
+    def dismiss(self) -> None:
+        with self._changed:
+            self.is_dismissed = True
+            self._changed.wait_for(lambda: self._busy == 0)
+            while self._idle:
+                self._idle.pop().kill()
+
+    def _take_worker(self, case: Case[Any]) -> _Worker:
+        with self._changed:
+            while case.is_simulated and self._idle:
+                worker = self._idle.pop()
+                if worker.is_alive():
+                    return worker
+                worker.kill()
+        return _Worker(case.plan.on)
+
+
+_crews: Final[dict[str, _Crew]] = {}
+"""A dismissed crew stays here, so that a task that arrives late starts no worker."""
+
+
+def _find_crew(crew_id: str) -> _Crew:
+    return _crews.setdefault(crew_id, _Crew())
+
+
+class _Worker:
+    """A process that runs `worker.serve`.
+
+    Attributes:
+        was_cut_off: Whether it died or was killed during a case, and so could not clean up after it.
+    """
+
+    def __init__(self, on: str) -> None:
+        self.was_cut_off = False
+        self._connection, other_end = Pipe()
+        with other_end, ExitStack() as unless_started:
+            unless_started.enter_context(self._connection)
+            self._log = unless_started.enter_context(tempfile.TemporaryFile("a+b", buffering=0))
+            self._process = subprocess.Popen(  # noqa: S603 - a constant program
+                [sys.executable, "-u", "-c", PROGRAM, str(other_end.fileno()), str(os.getpid()), on, *sys.path],
+                stdin=subprocess.DEVNULL,
+                stdout=self._log,
+                stderr=self._log,
+                pass_fds=[other_end.fileno()],
+                # Judging uses no linear algebra, so NumPy need not start a thread for each core in each worker.
+                env={"OPENBLAS_NUM_THREADS": "1", **os.environ, set_order.VARIABLE: "0"},
+                start_new_session=True,  # Ctrl-C reaches only the runner, which decides what ends
+            )
+            unless_started.pop_all()
+
+    def make(self, case: Case[Any], run: Run, crew: _Crew) -> CaseResult[Any]:
+        """Send a case, and wait until it is over, it hangs, or the crew is dismissed."""
+        self._log.truncate(0)
+        self.was_cut_off = True
+        try:
+            self._connection.send((case, run))
+            result = self._wait(case, crew)
+        except (EOFError, OSError):
+            return STOPPED if crew.is_dismissed else self._describe_death()
+        return replace(result, printed=self._read_log())
+
+    def is_alive(self) -> bool:
+        """Whether an idle worker is still there. It sends nothing, so only the end of its connection can be read."""
+        return not self._connection.poll()
+
+    def kill(self) -> None:
+        """Kill the process and its process group."""
+        self._kill_group()
+        self._connection.close()
+        self._log.close()
+
+    def _kill_group(self) -> None:
+        if self._process.returncode is None:  # after `wait`, the id may belong to somebody else
+            with suppress(ProcessLookupError, PermissionError):
+                os.killpg(self._process.pid, signal.SIGKILL)
+            self._process.wait()
+
+    def _wait(self, case: Case[Any], crew: _Crew) -> CaseResult[Any]:
+        limit = START
+        used_s = 0.0
+        last_s = self._read_clock_s()
+        while not crew.is_dismissed:
+            if self._connection.poll(POLL_S):
+                message = self._connection.recv()
+                if isinstance(message, CaseResult):
+                    self.was_cut_off = False
+                    return message
+                limit = message
+                used_s = 0.0
+            # A long gap means that we ourselves were suspended, and probably the worker with us. It does not count.
+            now_s = self._read_clock_s()
+            used_s += min(now_s - last_s, 10 * POLL_S)
+            last_s = now_s
+            if used_s > limit.seconds:
+                return _describe_hang(limit)
+        return STOPPED if case.is_simulated else self._stop()
+
+    def _stop(self) -> CaseResult[Any]:
+        """Tell a real run to remove its cluster. What it has recorded may still show a violation."""
+        os.kill(self._process.pid, signal.SIGTERM)
+        deadline_ns = clock.monotonic_ns() + STOP_S * 1e9
+        while self._connection.poll(max(0.0, (deadline_ns - clock.monotonic_ns()) / 1e9)):
+            message = self._connection.recv()
+            if isinstance(message, CaseResult):
+                self.was_cut_off = False
+                return message
+        return STOPPED
+
+    def _read_clock_s(self) -> float:
+        """Real time without the time that the worker waited for a core: a busy machine is no hang."""
+        waited_ns = 0
+        with suppress(OSError, IndexError, ValueError):  # only Linux says it
+            waited_ns = int(Path(f"/proc/{self._process.pid}/schedstat").read_bytes().split()[1])
+        return (clock.monotonic_ns() - waited_ns) / 1e9
+
+    def _read_log(self) -> str:
+        size = os.fstat(self._log.fileno()).st_size
+        return os.pread(self._log.fileno(), PRINTED_BYTES, max(0, size - PRINTED_BYTES)).decode(errors="replace")
+
+    def _describe_death(self) -> CaseResult[Any]:
+        # Python closes the connection a moment before it exits. Leave it the time to print why.
+        with suppress(subprocess.TimeoutExpired):
+            self._process.wait(STOP_S)
+        self._kill_group()
+        status = self._process.returncode
+        how = f"was killed by signal {-status}" if status < 0 else f"exited with status {status}"
+        last_line = self._read_log().strip().rpartition("\n")[2]
+        reason = f"Its worker {how}" + (f" after printing {last_line!r}." if last_line else ".")
+        return CaseResult(outcome="harness", reason=reason, is_lost=True, is_worth_keeping=True)
+
+
+def _describe_hang(limit: HardLimit) -> CaseResult[Any]:
+    suspect = "A checker may ignore its budget" if limit.phase == "judge" else "A server or client may never await"
+    reason = f"The run hung for {limit.seconds:.0f} s in the phase {limit.phase!r}, so its worker was killed."
+    return CaseResult(outcome="harness", reason=f"{reason} {suspect}.", is_worth_keeping=True)
+
+
+def _remove_leftovers(plan: Plan, run: Run) -> str:
+    """Remove the cluster of a run whose worker could not. Returns a sentence if that fails, else ""."""
+    kind = environment_traits(plan.on)
+    if not kind.clean:
+        return ""
+    # Other machines are cleaned as a whole. Only one run at a time uses them.
+    request = CleanupRequest(
+        run_id=None if kind.is_remote else run.run_id,
+        everything=False,
+        images=False,
+        options=plan.options if kind.is_remote else {},
+    )
+    try:
+        list(resolve_name(kind.clean)(request))
+    except SplitbrainError as error:
+        return f" `splitbrain cleanup` removes what it left; that failed just now: {error}"
+    return ""

@@ -1,0 +1,131 @@
+"""Counts the results of a campaign, and derives its exit code. The memory does not grow with the number of cases."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base import shutdown
+from splitbrain.harness.base.errors import SplitbrainError
+from splitbrain.harness.campaigns.cases import FAILED, Case, CaseResult, Expect
+from splitbrain.harness.campaigns.statistics import describe_rate
+from splitbrain.reports.text import counted
+
+URGENCY: Final = (0, 2, 255, 1)
+"""Exit codes, the most urgent last: one violation is enough, however little else worked."""
+
+
+@dataclass
+class Tally:
+    """Counts of runs.
+
+    Attributes:
+        outcomes: How many runs had each outcome.
+        decided: The runs that are evidence. Untested, inconclusive and failed runs are not.
+        surprises: The runs that contradict what was expected of them.
+    """
+
+    outcomes: Counter[str] = field(default_factory=Counter)
+    decided: int = 0
+    surprises: int = 0
+
+    @property
+    def runs(self) -> int:
+        return self.outcomes.total()
+
+    def add(self, case: Case[Any], result: CaseResult[Any]) -> None:
+        """Count one run."""
+        is_broken = case.expect is Expect.HOLDS and result.outcome == "violation"
+        self.outcomes[result.outcome] += 1
+        self.decided += result.is_decided
+        self.surprises += is_broken or result.is_surprising
+
+    def format_outcomes(self) -> str:
+        """Format the counts: "2 untested, 10 valid"."""
+        return ", ".join(f"{count} {outcome}" for outcome, count in sorted(self.outcomes.items()))
+
+    def describe(self) -> str:
+        """Two lines: the outcomes of the runs, and how often such runs fail."""
+        return f"{counted(self.runs, 'run')}: {self.format_outcomes()}.\n{self.describe_rate()}"
+
+    def describe_rate(self) -> str:
+        """Say how often such runs contradict what is expected, with the confidence interval."""
+        return describe_rate(self.surprises, max(self.decided, self.surprises))
+
+
+@dataclass
+class CampaignResult:
+    """What a campaign came to.
+
+    Attributes:
+        total: All runs.
+        configurations: The runs by the name and the expectation of their cases.
+        folder: Its own directory in the store, if it has one.
+        workers: The most cases that could run at once.
+        unindexed: How many kept runs the index lacks, because it could not be written.
+        is_interrupted: Whether Ctrl-C or SIGTERM ended it early.
+        error: What else ended it early, such as a full disk.
+    """
+
+    total: Tally = field(default_factory=Tally)
+    configurations: dict[tuple[str, Expect], Tally] = field(default_factory=dict)
+    folder: Run | None = None
+    workers: int = 0
+    unindexed: int = 0
+    is_interrupted: bool = False
+    error: SplitbrainError | None = None
+
+    @property
+    def is_complete(self) -> bool:
+        return not self.is_interrupted and self.error is None
+
+    def add(self, case: Case[Any], result: CaseResult[Any]) -> None:
+        """Count one run."""
+        self.total.add(case, result)
+        self.configurations.setdefault((case.name, case.expect), Tally()).add(case, result)
+
+    @property
+    def exit_code(self) -> int:
+        """1 for a surprise; else 255 if a run failed; else 2 if a configuration proved nothing; else 0."""
+        return most_urgent(*(_exit_code(expect, tally) for (_, expect), tally in self.configurations.items()))
+
+    def finish(self, exit_code: int | None = None) -> int:
+        """End a command that has printed its results.
+
+        Args:
+            exit_code: Replaces `self.exit_code`, where the command knows more: findings that are known, for example.
+
+        Raises:
+            KeyboardInterrupt, SplitbrainError: The campaign ended early. After Ctrl-C, a violation still gives 1.
+        """
+        code = self.exit_code if exit_code is None else exit_code
+        if self.is_interrupted:
+            if code == 1:
+                shutdown.exit_code = 1
+            raise KeyboardInterrupt
+        if self.error is not None:
+            raise self.error
+        return code
+
+
+def most_urgent(*exit_codes: int) -> int:
+    """Combine exit codes; 0 for none.
+
+    >>> most_urgent(2, 255), most_urgent(255, 1), most_urgent()
+    (255, 1, 0)
+    """
+    return max(exit_codes, key=URGENCY.index, default=0)
+
+
+def _exit_code(expect: Expect, tally: Tally) -> int:
+    if tally.surprises:
+        return 1
+    if expect is Expect.SHOWS and tally.outcomes["violation"]:
+        return 0  # a system that is broken on purpose may also hang
+    if any(tally.outcomes[outcome] for outcome in FAILED):
+        return 255
+    if expect is Expect.SHOWS or not tally.decided:
+        return 2
+    return 0

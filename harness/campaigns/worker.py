@@ -1,0 +1,110 @@
+"""The process in which a case runs. `supervisor.py` starts it, and kills it if it hangs.
+
+It receives a case and a run directory. It sends a `HardLimit` whenever the run makes progress, and then the result.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+from contextlib import suppress
+from dataclasses import dataclass
+from multiprocessing.connection import Connection
+from typing import Any, Final
+
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base import clock, shutdown, system_files
+from splitbrain.harness.base.errors import SplitbrainError
+from splitbrain.harness.base.workers import end_with
+from splitbrain.harness.campaigns.cases import STUCK_S, Case, CaseResult, Workbench
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.runs.controller import DEADLINES_S
+from splitbrain.harness.runs.cost import cost_s
+from splitbrain.harness.runs.observer import Observer
+from splitbrain.harness.runs.resolve import enter_namespace
+
+IDLE_S: Final = 300.0
+"""A worker without a case for this long exits. On a Dask cluster, nothing else ends it if the client was killed."""
+RENEW_NS: Final = 1_000_000_000
+GRACE_S: Final = 10.0
+"""How much longer than its own deadline a phase may take before the worker is killed."""
+SLOW_PHASE_S: Final = 300.0
+"""The allowance for what has no deadline in the plan: a real system that starts or recovers, or writing reports."""
+
+
+@dataclass(frozen=True)
+class HardLimit:
+    """The run is in this phase. If nothing else arrives within `seconds`, the worker hangs."""
+
+    phase: str
+    seconds: float
+
+
+def hard_limit(case: Case[Any], phase: str) -> HardLimit:
+    """Return a limit well beyond the deadline that the phase keeps by itself, as long as no code hangs."""
+    plan = case.plan
+    if phase == "judge":
+        seconds = 2 * plan.check_budget_s  # a check ends within twice its budget
+    elif phase == "report":
+        seconds = SLOW_PHASE_S
+    elif case.is_simulated:
+        return HardLimit(phase, STUCK_S + cost_s(plan))
+    elif phase == "main":
+        seconds = 2 * plan.time_limit_s + plan.op_timeout_s + SLOW_PHASE_S / 2
+    elif phase == "quiet":
+        seconds = plan.quiet_s
+    else:
+        seconds = DEADLINES_S.get(phase, SLOW_PHASE_S)
+    return HardLimit(phase, seconds + GRACE_S)
+
+
+class _Watchdog(Observer):
+    """Tells the supervisor that the run makes progress."""
+
+    def __init__(self, case: Case[Any], connection: Connection) -> None:
+        self._case = case
+        self._connection = connection
+        self._phase = ""
+        self._sent_ns = 0
+
+    def on_phase(self, name: str) -> None:
+        self._phase = name
+        self._sent_ns = clock.monotonic_ns()
+        self._connection.send(hard_limit(self._case, name))
+
+    def on_event(self, _op: Op) -> None:
+        # A slow system on a slow machine does not hang. Events are frequent, so most of them send nothing.
+        if clock.monotonic_ns() - self._sent_ns > RENEW_NS:
+            self.on_phase(self._phase)
+
+
+def serve(descriptor: int, parent: int, on: str) -> None:
+    """Make cases until the supervisor closes the connection.
+
+    Args:
+        descriptor: This end of the connection.
+        parent: The supervisor's process id.
+        on: The environment of the first case.
+    """
+    with suppress(SplitbrainError):  # the case fails for the same reason, and reports it
+        enter_namespace(on)  # this may start the program again, so it comes before the first case is read
+    end_with(parent)
+    os.set_inheritable(descriptor, False)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    shutdown.watch()
+    with Connection(descriptor) as connection, suppress(EOFError, KeyboardInterrupt):
+        while connection.poll(IDLE_S):
+            case, run = connection.recv()
+            connection.send(_make(case, run, connection))
+
+
+def _make(case: Case[Any], run: Run, connection: Connection) -> CaseResult[Any]:
+    if system_files.is_file(case.plan.system):  # the user allowed it on the client, which may be another machine
+        os.environ[system_files.VARIABLE] = case.plan.system
+    try:
+        return case.make(Workbench(run, _Watchdog(case, connection)))
+    except SplitbrainError as error:
+        return CaseResult(outcome="infrastructure", reason=str(error), is_worth_keeping=True)
+    except Exception as error:  # the other cases go on
+        reason = f"The harness itself failed: {type(error).__name__}: {error}"
+        return CaseResult(outcome="harness", reason=reason, is_worth_keeping=True)

@@ -1,0 +1,69 @@
+"""`splitbrain run --runs N`: run one plan with many seeds, and say how often it fails."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from pathlib import Path
+from typing import Any
+
+from splitbrain.harness.archive.marks import find_marks
+from splitbrain.harness.archive.store import Run, default_store
+from splitbrain.harness.base.output import one_line
+from splitbrain.harness.campaigns.cases import CaseResult
+from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.options import WHOLE
+from splitbrain.harness.campaigns.runner import run_campaign
+from splitbrain.harness.campaigns.seeds import SeedsCampaign
+from splitbrain.harness.campaigns.statistics import interval, upper_bound
+from splitbrain.harness.interfaces.arguments import print_json
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs import overview
+from splitbrain.harness.runs.records import read_story
+
+
+def run_seeds(plan: Plan, runs: int, given: argparse.Namespace) -> int:
+    """Make the runs, and print a line for each and a summary; returns the campaign's exit code."""
+    store = given.store or default_store()
+    made: list[dict[str, Any]] = []
+
+    def on_run(seed: int, result: CaseResult[None]) -> None:
+        assert result.run is not None, "every run is kept"
+        if given.json or given.keep:
+            made.append({"seed": seed, "outcome": result.outcome, "reason": result.reason, "run": str(result.run.path)})
+        if not given.json:
+            _print_run(seed, result, result.run)
+
+    campaign = SeedsCampaign(plan, runs, given.shard or WHOLE, on_run, given.base_image)
+    with open_workers(given.jobs, given.executor, [plan]) as workers:
+        result = run_campaign(campaign, workers, store)
+    total = result.total
+    if given.json:
+        print_json(
+            {
+                "runs": total.runs,
+                "outcomes": dict(sorted(total.outcomes.items())),
+                "decided": total.decided,
+                "failures": total.surprises,
+                "failure_rate_below": upper_bound(total.surprises, total.decided),
+                "failure_rate_interval": interval(total.surprises, total.decided),
+                "confidence": 0.95,
+                "interrupted": result.is_interrupted,
+                "exit_code": result.exit_code,
+                "results": made,
+            }
+        )
+    elif total.runs:
+        sys.stdout.write(f"\n{total.describe()}\n")
+    if given.keep:
+        overview.prune(store, given.keep, find_marks(given.plan), [Run(Path(each["run"])) for each in made])
+        overview.refresh(store, after_batch=True)
+    return result.finish()
+
+
+def _print_run(seed: int, result: CaseResult[None], run: Run) -> None:
+    sys.stdout.write(f"seed {seed:<8} {result.outcome:<14} {one_line(str(run.path))}\n")
+    story = read_story(run) if result.outcome == "violation" else None
+    if detail := story.headline if story else result.reason:
+        sys.stdout.write(f"{'':14}{one_line(detail)}\n")
+    sys.stdout.flush()

@@ -1,0 +1,176 @@
+"""The runner, with cases that only return a result: order, retries, Ctrl-C, exit codes and what it stores."""
+
+from __future__ import annotations
+
+import signal
+import threading
+import weakref
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+
+import pytest
+
+from splitbrain.harness.archive import index
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base import shutdown
+from splitbrain.harness.base.errors import StoreError
+from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
+from splitbrain.harness.campaigns.runner import ATTEMPTS, run_campaign
+from splitbrain.harness.plan import Plan
+from tests.support.campaigns import Listed, workers_here
+
+PATIENCE_S = 60
+
+
+def case(name="a", seed=0, expect=Expect.HOLDS):
+    return Case(name=name, plan=Plan(seed=seed), expect=expect)
+
+
+def ended(outcome, **fields):
+    return CaseResult(outcome=outcome, is_decided=outcome in ("valid", "violation"), **fields)
+
+
+def run_outcomes(runs, store):
+    """Run a case for each (name, expectation, outcome)."""
+    campaign = Listed(case(name, seed, expect) for seed, (name, expect, _) in enumerate(runs))
+    return run_campaign(campaign, workers_here(lambda case, _: ended(runs[case.plan.seed][2])), store)
+
+
+@pytest.mark.parametrize(
+    ("expect", "outcomes", "code"),
+    [
+        (Expect.HOLDS, ["valid", "untested"], 0),
+        (Expect.HOLDS, ["untested", "inconclusive"], 2),
+        (Expect.HOLDS, ["valid", "infrastructure"], 255),
+        (Expect.HOLDS, ["harness", "violation"], 1),
+        (Expect.MAY_BREAK, ["violation"], 0),
+        (Expect.MAY_BREAK, ["untested"], 2),
+        (Expect.SHOWS, ["valid", "harness", "violation"], 0),
+        (Expect.SHOWS, ["valid", "valid"], 2),
+    ],
+)
+def test_the_exit_code_follows_from_the_expectation(expect, outcomes, code, tmp_path):
+    assert run_outcomes([("a", expect, outcome) for outcome in outcomes], tmp_path).finish() == code
+
+
+def test_each_configuration_needs_a_decided_run_of_its_own(tmp_path):
+    assert run_outcomes([("a", Expect.HOLDS, "valid"), ("b", Expect.HOLDS, "untested")], tmp_path).finish() == 2
+
+
+def test_untested_runs_are_shown_and_do_not_tighten_the_bound(tmp_path):
+    outcomes = ["valid"] * 10 + ["untested"] * 90
+    total = run_outcomes([("a", Expect.HOLDS, outcome) for outcome in outcomes], tmp_path).total
+    assert total.describe().splitlines() == [
+        "100 runs: 90 untested, 10 valid.",
+        "No failure in 10 decided runs: with 95 % confidence fewer than 26% of such runs fail.",
+    ]
+
+
+@pytest.mark.parametrize("is_in_order", [False, True])
+def test_a_slow_case_holds_up_no_other(is_in_order, tmp_path):
+    last_has_begun = threading.Event()
+
+    def make(case, _store):
+        if case.plan.seed == 19:
+            last_has_begun.set()
+        if case.plan.seed == 0:
+            assert last_has_begun.wait(PATIENCE_S)
+        return ended("valid")
+
+    campaign = Listed(case(seed=seed) for seed in range(20))
+    campaign.is_in_order = is_in_order
+    with ThreadPoolExecutor(2) as threads:
+        assert run_campaign(campaign, workers_here(make, threads, 2), tmp_path).finish() == 0
+    seeds = [case.plan.seed for case, _ in campaign.results]
+    assert sorted(seeds) == list(range(20))
+    assert (seeds == sorted(seeds)) == is_in_order
+
+
+def test_cases_and_results_are_not_held_after_they_are_counted(tmp_path):
+    alive = weakref.WeakValueDictionary()
+    most = 0
+
+    def make(case, _store):
+        nonlocal most
+        result = ended("valid")
+        alive[f"case {case.plan.seed}"] = case
+        alive[f"result {case.plan.seed}"] = result
+        most = max(most, len(alive))
+        return result
+
+    campaign = Listed(case(seed=seed) for seed in range(500))
+    campaign.add = lambda _case, _result: None
+    assert run_campaign(campaign, workers_here(make, count=4), tmp_path).total.runs == 500
+    assert most <= 12
+
+
+def test_a_case_that_the_executor_loses_is_tried_again_but_not_forever(tmp_path):
+    attempts = {"once": 0, "always": 0}
+
+    def make(case, _store):
+        attempts[case.name] += 1
+        if case.name == "always" or attempts[case.name] == 1:
+            raise ConnectionError("the worker is gone")
+        return ended("valid")
+
+    campaign = Listed([case("once"), case("always")])
+    assert run_campaign(campaign, workers_here(make), tmp_path).finish() == 255
+    assert attempts == {"once": 2, "always": ATTEMPTS}
+    assert campaign.by_name()["once"].outcome == "valid"
+    (record,) = index.read(tmp_path)
+    assert record.outcome == "infrastructure"
+    assert "lost in each of 3 attempts" in record.reason
+    assert "the worker is gone" in record.reason
+
+
+@pytest.mark.parametrize(("cut_short", "counted", "code"), [("untested", 2, 130), ("violation", 3, 1)])
+def test_ctrl_c_keeps_what_has_finished_and_a_violation_that_was_cut_short(
+    cut_short, counted, code, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(shutdown, "exit_code", 130)
+    dismissed = []
+
+    def make(case, _store):
+        if case.plan.seed < 2:
+            return ended("valid")
+        signal.raise_signal(signal.SIGINT)
+        return ended(cut_short, is_interrupted=True)
+
+    workers = replace(workers_here(make), dismiss=lambda: dismissed.append(True))
+    result = run_campaign(Listed(case(seed=seed) for seed in range(100)), workers, tmp_path)
+    assert result.total.runs == counted
+    assert dismissed
+    with pytest.raises(KeyboardInterrupt):
+        result.finish()
+    assert shutdown.exit_code == code
+
+
+def test_a_store_that_cannot_be_written_ends_the_campaign_with_a_sentence(tmp_path):
+    (tmp_path / "file").touch()
+    workers = workers_here(lambda _case, _store: ended("valid", is_worth_keeping=True))
+    result = run_campaign(Listed(case(seed=seed) for seed in range(100)), workers, tmp_path / "file")
+    with pytest.raises(StoreError, match="cannot be made"):
+        result.finish()
+
+
+@pytest.mark.parametrize("run_id", ["../../outside", "/outside", "latest", "20260101T000000-abcdef\n"])
+def test_no_name_from_another_machine_leads_out_of_the_run_directory(run_id, tmp_path, capsys):
+    store = tmp_path / "deep" / "store"
+    hostile = ["../x", "../../../x", str(tmp_path / "x"), "nodes/../../x", "", ".", "a//b", "a\0b", "a/" * 50 + "b"]
+    files = dict.fromkeys([*hostile, "plan.json", "record.jsonl", "nodes/n1/server.log"], b"theirs")
+    result = ended("harness", is_worth_keeping=True, run_id=run_id, files=files, run=Run(tmp_path / "elsewhere"))
+    campaign = Listed([case(seed=7)])
+    run_campaign(campaign, replace(workers_here(lambda _case, _store: result), shares_store=False), store)
+    run = campaign.by_name()["a"].run
+    assert run.path.parent == store / "leader-follower-register"
+    theirs = [path for path in tmp_path.rglob("*") if path.is_file() and path.read_bytes() == b"theirs"]
+    assert theirs == [run.path / "nodes" / "n1" / "server.log"]
+    assert not (tmp_path / "elsewhere").exists()
+    assert [record.seed for record in index.read(store)] == [7]
+    assert capsys.readouterr().err.count("was left out because of its name") == len(hostile)
+
+
+def test_a_worker_cannot_overwrite_a_run_by_repeating_its_name(tmp_path):
+    result = ended("harness", is_worth_keeping=True, run_id="20260101T000000-abcdef")
+    run_campaign(Listed([case(seed=1), case(seed=2)]), workers_here(lambda _case, _store: result), tmp_path)
+    assert sorted(Run(tmp_path / record.run).plan().seed for record in index.read(tmp_path)) == [1, 2]

@@ -1,0 +1,176 @@
+"""Real worker processes, on this machine and on a Dask cluster: they hang, die and are interrupted."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from contextlib import ExitStack
+
+import pytest
+
+from splitbrain.harness.archive import index
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.runner import ATTEMPTS, run_campaign
+from splitbrain.harness.cli import main
+from splitbrain.harness.history.files import digest_of
+from splitbrain.harness.plan import Plan
+from tests.support import ROOT
+from tests.support.campaigns import Listed, Probe, is_running
+
+pytestmark = pytest.mark.real_time  # a client has ten seconds to connect to Dask
+
+PATIENCE_S = 120
+SHORT = "--nodes 3 --time-limit 0.8 --quiet-period 0.4 -c 3 --rate 80 --heartbeat-ms 20 --election-timeout-ms 100"
+BUGGY = f"{SHORT} --wait-ms 300 --bug read-without-confirmation --nemesis partition"
+
+
+@pytest.fixture(scope="module")
+def dask(tmp_path_factory):
+    """A scheduler and two workers on loopback, in a folder of their own. A worker that dies is started again."""
+    folder = tmp_path_factory.mktemp("dask")
+    scheduler_file = folder / "scheduler.json"
+    common = ["--no-dashboard", "--dashboard-address", "127.0.0.1:0", "--scheduler-file", str(scheduler_file)]
+    scheduler = ["distributed.cli.dask_scheduler", "--host", "127.0.0.1", "--port", "0", *common]
+    worker = ["distributed.cli.dask_worker", "--host", "127.0.0.1", "--nworkers", "2", "--nthreads", "1", *common]
+    worker += ["--local-directory", str(folder)]
+    environment = {**os.environ, "PYTHONPATH": str(ROOT), "TMPDIR": str(folder), "XDG_STATE_HOME": str(folder)}
+    with (folder / "dask.log").open("wb") as log, ExitStack() as stack:
+        for words in (scheduler, worker):
+            command = [sys.executable, "-m", *words]
+            process = subprocess.Popen(command, stdout=log, stderr=log, cwd=folder, env=environment)
+            stack.callback(process.wait)
+            stack.callback(process.terminate)
+            while not (scheduler_file.exists() and scheduler_file.read_text().endswith("}")):
+                assert process.poll() is None, (folder / "dask.log").read_text()
+                time.sleep(0.05)
+        yield json.loads(scheduler_file.read_text())["address"].replace("tcp://", "dask://")
+    assert not (folder / "store").exists(), "a worker wrote to the client's store"
+
+
+@pytest.fixture(params=["local", "dask"])
+def address(request):
+    return request.getfixturevalue("dask") if request.param == "dask" else None
+
+
+def probes(folder, **acts):
+    return {name: Probe(name=name, log=folder / f"{name}.log", act=act) for name, act in acts.items()}
+
+
+def run_probes(cases, address, store, jobs=2):
+    campaign = Listed(cases.values())
+    with open_workers(jobs, address, []) as workers:
+        result = run_campaign(campaign, workers, store)
+    assert not [pid for case in cases.values() for pid in case.attempts() if is_running(pid)]
+    return result, campaign.by_name()
+
+
+def test_a_worker_that_dies_or_hangs_loses_no_case_and_the_culprit_is_reported(address, tmp_path):
+    cases = probes(tmp_path, unlucky="die once", deadly="die", stuck="hang", buggy="raise", good="")
+    result, results = run_probes(cases, address, tmp_path / "store")
+    attempts = {name: len(case.attempts()) for name, case in cases.items()}
+    assert attempts == {"unlucky": 2, "deadly": ATTEMPTS, "stuck": 1, "buggy": 1, "good": 1}
+    assert results["unlucky"].outcome == results["good"].outcome == "valid"
+    assert "lost in each of 3 attempts. Its worker was killed by signal 9" in results["deadly"].reason
+    assert "hung for 0 s in the phase 'judge', so its worker was killed" in results["stuck"].reason
+    assert "ZeroDivisionError: on purpose" in results["buggy"].reason
+    assert result.finish() == 255
+    records = index.read(tmp_path / "store")
+    assert {record.reason for record in records} == {results[name].reason for name in ("deadly", "stuck", "buggy")}
+    assert {Run(tmp_path / "store" / record.run).result().outcome for record in records} == {"harness"}
+
+
+def test_a_dask_worker_that_dies_loses_no_case(dask, tmp_path):
+    cases = probes(tmp_path, first="", killer="kill the parent once", **{f"other{n}": "" for n in range(6)})
+    result, results = run_probes(cases, dask, tmp_path / "store", jobs=None)
+    assert len(cases["killer"].attempts()) == 2
+    assert sorted(results) == sorted(cases)
+    assert result.total.outcomes == {"valid": len(cases)}
+
+
+def test_ctrl_c_keeps_what_has_finished_and_leaves_no_process(address, tmp_path):
+    cases = probes(tmp_path, quick="", slow="sleep", never="")
+
+    def press_ctrl_c():
+        deadline = time.monotonic() + PATIENCE_S
+        while not cases["slow"].attempts() and time.monotonic() < deadline:
+            time.sleep(0.05)
+        os.kill(os.getpid(), signal.SIGINT)
+
+    user = threading.Thread(target=press_ctrl_c)
+    user.start()
+    result, results = run_probes(cases, address, tmp_path / "store", jobs=1)
+    user.join()
+    assert result.is_interrupted
+    assert list(results) == ["quick"]
+    assert len(cases["slow"].attempts()) == 1
+    assert cases["never"].attempts() == []
+
+
+def test_simulated_runs_share_a_process_and_each_real_run_gets_a_fresh_one(tmp_path):
+    places = {"sim1": "sim", "real1": "local", "real2": "local", "sim2": "sim"}
+    cases = {name: Probe(name=name, log=tmp_path / name, plan=Plan(on=on)) for name, on in places.items()}
+    _, results = run_probes(cases, None, tmp_path / "store", jobs=1)
+    assert results["sim1"].facts == results["sim2"].facts
+    assert len({result.facts for result in results.values()}) == 3
+
+
+def test_a_server_that_never_awaits_is_reported_as_a_hang(tmp_path, capsys):
+    (tmp_path / "stuck.py").write_text(
+        "import asyncio, time\n"
+        "from splitbrain.system_under_test.leader_follower.system import LeaderFollower\n"
+        "class Stuck(LeaderFollower):\n"
+        "    async def program(self, machine, addresses, options):\n"
+        "        while True: pass\n"
+    )
+    words = ["run", str(tmp_path / "stuck.py"), *SHORT.split(), "--runs", "1", "--store", str(tmp_path / "store")]
+    assert main(words) == 255
+    assert "so its worker was killed. A server or client may never await." in capsys.readouterr().out
+
+
+def test_runs_on_dask_travel_into_the_store_and_equal_local_ones(dask, tmp_path, capsys, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+    def run(*words):
+        code = main(["run", *BUGGY.split(), "--runs", "3", "--seed", "1", "--json", *words])
+        runs = [Run(tmp_path / each["run"]) for each in json.loads(capsys.readouterr().out)["results"]]
+        for each in runs:
+            assert f"splitbrain replay {each.path.relative_to(tmp_path)}" in each.report_path.read_text()
+            assert (each.path / "nodes" / "n1" / "server.log").stat().st_size
+        return code, [(each.result(), digest_of(each.history_path)) for each in runs]
+
+    code, runs = run("--executor", dask, "--store", "store")
+    assert len(runs) == len(index.read(tmp_path / "store")) == 3
+    assert (code, runs) == run("--jobs", "1", "--store", "local")
+
+
+def test_a_hunt_on_dask_finds_and_keeps_what_one_process_does(dask, tmp_path, capsys):
+    def hunt(*words):
+        assert main(["hunt", *BUGGY.split(), "--seeds", "0..7", "--json", "--store", str(tmp_path), *words]) == 1
+        report = json.loads(capsys.readouterr().out)
+        kept = [digest_of(Run(tmp_path / each["run"]).history_path) for each in report.pop("kept")]
+        assert kept
+        return kept, {name: value for name, value in report.items() if not name.endswith("seconds")}
+
+    assert hunt("--executor", dask) == hunt("--jobs", "1")
+
+
+def test_an_unreachable_dask_cluster_is_a_usage_error(tmp_path):
+    words = ["hunt", "--seeds", "1", "--executor", "dask://127.0.0.1:9", "--store", str(tmp_path / "store")]
+    done = subprocess.run([sys.executable, "-m", "splitbrain.harness.cli", *words], capture_output=True, text=True)
+    assert done.returncode == 254
+    assert "no Dask scheduler answers at 127.0.0.1:9" in done.stderr
+    assert not (tmp_path / "store").exists()
+
+
+def test_most_of_64_dask_workers_are_busy():
+    """Cases sleep for longer than in the benchmark's default, so that a slow machine can keep up with them."""
+    command = [sys.executable, ROOT / "benchmarks" / "runs" / "busy_workers.py", "--cases", "1280", "--seconds", "2"]
+    done = subprocess.run(command, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert [line.split()[0] for line in done.stdout.splitlines()] == ["nightly", "hunt"]
