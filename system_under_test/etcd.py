@@ -1,6 +1,6 @@
 """etcd: a key-value store on Raft (https://etcd.io).
 
-    splitbrain run --system etcd@3.5
+    splitbrain run etcd@3.5
 
 The client uses etcd's JSON gateway, so it needs no driver. docs/writing-a-system.md explains this file part by part.
 """
@@ -10,7 +10,6 @@ from __future__ import annotations
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from typing import Any
-from urllib.parse import urlsplit
 
 from splitbrain.harness import products as sb
 
@@ -44,9 +43,9 @@ def encode_range(first: str, last: str) -> dict[str, str]:
     return {"key": encode(first), "range_end": encode(last + "\0")}
 
 
-def format_url(host: str, port: int) -> str:
-    """Format an address as etcd's flags expect it."""
-    return f"http://{host}:{port}"
+def format_url(node: sb.Node, port: str) -> str:
+    """Format the named port of a node as etcd's flags expect it."""
+    return f"http://{node.host}:{node.ports[port]}"
 
 
 def ask(http: sb.Http, path: str, **body: Any) -> Any:
@@ -162,6 +161,8 @@ class Etcd(sb.KeyValue, sb.Elastic):
         "3.6.17": sb.go_module("go.etcd.io/etcd/server/v3@v3.6.17", **GO_PROGRAMS),
         "3.7.4": sb.go_module("go.etcd.io/etcd/server/v3@v3.7.4", **GO_PROGRAMS),
     }
+    # What must be installed for --on local and --on ssh. Only the fault etcd-defragment needs etcdctl too.
+    executables = ["etcd"]
 
     ports = {"client": 2379, "peer": 2380}
     # A follower calls an election after one to two seconds of silence, and a split vote needs a second round.
@@ -185,14 +186,14 @@ class Etcd(sb.KeyValue, sb.Elastic):
         """Start a member. One that has data ignores the flags `initial-…`, and resumes from its log."""
         # A node that was wiped must join the running cluster, instead of founding another.
         is_joining = cluster.formed and not node.has_data
-        peers = [f"{peer.name}={format_url(peer.host, peer.ports['peer'])}" for peer in cluster.nodes]
+        peers = [f"{peer.name}={format_url(peer, 'peer')}" for peer in cluster.nodes]
         flags = {
             "name": node.name,
             "data-dir": f"{node.data}/etcd",
-            "listen-client-urls": format_url("0.0.0.0", node.ports["client"]),  # noqa: S104
-            "listen-peer-urls": format_url("0.0.0.0", node.ports["peer"]),  # noqa: S104
-            "advertise-client-urls": format_url(node.host, node.ports["client"]),
-            "initial-advertise-peer-urls": format_url(node.host, node.ports["peer"]),
+            "listen-client-urls": format_url(node, "client"),
+            "listen-peer-urls": format_url(node, "peer"),
+            "advertise-client-urls": format_url(node, "client"),
+            "initial-advertise-peer-urls": format_url(node, "peer"),
             "initial-cluster": ",".join(peers),
             "initial-cluster-state": "existing" if is_joining else "new",
         }
@@ -214,25 +215,28 @@ class Etcd(sb.KeyValue, sb.Elastic):
         return Store(node, serializable=options["read"] == "serializable", deadline_s=deadline_s)
 
     def list_members(self, leader: sb.Node) -> dict[str, str]:
+        """Return the id of each member, by the name of its node."""
         answer = ask(sb.Http(leader, timeout_s=2), "cluster/member/list")
+        # A member that was added has no name until it starts, so its address identifies it.
+        names = {format_url(node, "peer"): node.name for node in leader.members.nodes}
         ids = {}
         for member in answer["members"]:
-            # A member that was added has no name until it starts, so its address identifies it.
-            address = urlsplit(member["peerURLs"][0])
-            ids[str(address.hostname)] = member["ID"]
+            peer_url = member["peerURLs"][0]
+            if peer_url in names:
+                ids[names[peer_url]] = member["ID"]
         return ids
 
     def remove_member(self, leader: sb.Node, node: sb.Node) -> None:
-        member_id = self.list_members(leader)[node.host]
+        member_id = self.list_members(leader)[node.name]
         ask(sb.Http(leader, timeout_s=5), "cluster/member/remove", ID=member_id)
 
     def add_member(self, leader: sb.Node, node: sb.Node) -> None:
-        peer_url = format_url(node.host, node.ports["peer"])
+        peer_url = format_url(node, "peer")
         ask(sb.Http(leader, timeout_s=5), "cluster/member/add", peerURLs=[peer_url])
 
     async def defragment(self, cluster: sb.Members, node: sb.Node) -> str:
         """Rewrite the member's database file. The member serves nothing meanwhile."""
-        endpoint = format_url(node.host, node.ports["client"])
+        endpoint = format_url(node, "client")
         return await node.run("etcdctl", f"--endpoints={endpoint}", "defrag", timeout_s=60)
 
 

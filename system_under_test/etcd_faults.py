@@ -11,39 +11,53 @@ import asyncio
 from splitbrain.harness import products as sb
 from splitbrain.system_under_test.etcd import Etcd, ask, encode
 
+MIB = 1024 * 1024
 FILLER_MIB = 50
 """With this much data, a defragmentation takes longer than a kill, even on a fast disk."""
 CRASH_AFTER_S = 0.05
+"""The time from the request to the kill, in which the member begins to defragment."""
 
 
 async def crash_defragmentation(_etcd: Etcd, _cluster: sb.Members, node: sb.Node) -> str:
-    """Kill the member on `node` during a defragmentation, and restart it."""
+    """Kill the member on `node` during a defragmentation, and restart it.
+
+    Raises:
+        RuntimeError: The kill came too late, so the fault is not proven.
+    """
     await asyncio.to_thread(fill, node)
     defragmenting = asyncio.create_task(asyncio.to_thread(defragment, node))
     await asyncio.sleep(CRASH_AFTER_S)
     if defragmenting.done():
         raise RuntimeError("the defragmentation was over before the member could be killed")
     await node.restart()
-    if await defragmenting:
+    was_completed = await defragmenting
+    if was_completed:
         raise RuntimeError("the defragmentation was over before the member was killed")
     return "killed while it defragmented, and started again"
 
 
 def fill(node: sb.Node) -> None:
     """Store data that no client reads, unless it is there already."""
-    http = sb.Http(node, 10)
-    if int(ask(http, "maintenance/status").get("dbSize", 0)) < FILLER_MIB << 20:
-        for number in range(FILLER_MIB):
-            ask(http, "kv/put", key=encode(f"filler-{number}"), value=encode("x" * (1 << 20)))
+    http = sb.Http(node, timeout_s=10)
+    status = ask(http, "maintenance/status")
+    if int(status.get("dbSize", 0)) >= FILLER_MIB * MIB:
+        return
+    value = encode("x" * MIB)  # etcd refuses requests above 1.5 MiB
+    for number in range(FILLER_MIB):
+        ask(http, "kv/put", key=encode(f"filler-{number}"), value=value)
 
 
 def defragment(node: sb.Node) -> bool:
     """Defragment the member, and return whether it confirmed that."""
     try:
-        ask(sb.Http(node, 60), "maintenance/defragment")
+        ask(sb.Http(node, timeout_s=60), "maintenance/defragment")
     except OSError:
         return False
     return True
 
 
-DEFRAGMENT_CRASH = sb.product_fault("etcd", "a member is killed while it defragments", crash_defragmentation)
+DEFRAGMENT_CRASH = sb.product_fault(
+    product="etcd",
+    summary="a member is killed while it defragments",
+    inject=crash_defragmentation,
+)

@@ -1,4 +1,6 @@
-"""etcd for clients that rely on leases: `splitbrain run --system etcd-leases`
+"""etcd for clients that rely on leases.
+
+    splitbrain run etcd-leases
 
 A lease expires if it isn't renewed for four seconds. Here, values last as long as a lease that one client keeps
 alive. For locks, see `etcd_holders.py`.
@@ -16,18 +18,23 @@ from splitbrain.harness import products as sb
 from splitbrain.harness.base import clock
 from splitbrain.system_under_test.etcd import Etcd, Store, ask
 
+LEASE_ID = "1"
 TTL_S = 4
-PAUSE_S = 0.5
+RENEW_EVERY_S = 0.5
+RENEWAL_TIMEOUT_S = 0.5
+"""Short, so that a silent member leaves time to try the others before the lease expires."""
+NEXT_MEMBER_AFTER_S = 0.05
+GIVE_UP_AFTER_S = 5 * TTL_S
+"""A new leader extends all leases, so a renewal may still succeed long after `TTL_S`."""
 
 
 class Lease:
     """A lease that is renewed as in client libraries: through one member until it fails, then through the next."""
 
-    number = "1"
-
     def __init__(self, nodes: Sequence[sb.Node]) -> None:
-        ask(sb.Http(nodes[0], TTL_S), "lease/grant", ID=self.number, TTL=TTL_S)
-        self._renewed_ns, self._ended_ns = clock.monotonic_ns(), 0
+        ask(sb.Http(nodes[0], TTL_S), "lease/grant", ID=LEASE_ID, TTL=TTL_S)
+        self._renewed_ns = clock.monotonic_ns()
+        self._ended_ns: int | None = None
         Thread(target=self._keep_alive, args=(nodes,), daemon=True).start()
 
     @property
@@ -38,54 +45,67 @@ class Lease:
     def _keep_alive(self, nodes: Sequence[sb.Node]) -> None:
         for node in cycle(nodes):
             with suppress(OSError, sb.Refused):
-                self._renew(sb.Http(node, PAUSE_S))
+                self._renew_until_expired(sb.Http(node, RENEWAL_TIMEOUT_S))
                 break
-            if self._age_s() > 5 * TTL_S:  # a new leader extends all leases, so a late renewal may still succeed
+            if self._age_s() > GIVE_UP_AFTER_S:
                 break
-            clock.sleep_s(PAUSE_S / 10)
+            clock.sleep_s(NEXT_MEMBER_AFTER_S)
         self._ended_ns = clock.monotonic_ns()
 
-    def _renew(self, http: sb.Http) -> None:
-        """Renew the lease until the member says that it has expired."""
+    def _renew_until_expired(self, http: sb.Http) -> None:
+        """Renew the lease through one member, until that says that it has expired. Raises if the member fails."""
         while True:
+            # etcd restarts the lease's time at some point after this, so the lease lasts at least `TTL_S` from here.
             sent_ns = clock.monotonic_ns()
-            answer = ask(http, "lease/keepalive", ID=self.number)
+            answer = ask(http, "lease/keepalive", ID=LEASE_ID)
             if "result" not in answer:  # a stream reports its errors with status 200
                 raise OSError(str(answer))
-            if "TTL" not in answer["result"]:
+            if "TTL" not in answer["result"]:  # the gateway omits a TTL of zero
                 return
             self._renewed_ns = sent_ns
-            clock.sleep_s(PAUSE_S)
+            clock.sleep_s(RENEW_EVERY_S)
 
     def _age_s(self) -> float:
-        """The time from the last renewal until now, or until the renewals ended."""
-        return ((self._ended_ns or clock.monotonic_ns()) - self._renewed_ns) / 1e9
+        """Return the time from the last renewal until now, or until the renewals ended.
+
+        The age stands still once the renewals have ended. So a lease that etcd revoked too early never counts as
+        lapsed, and the values that vanished with it count as lost.
+        """
+        until_ns = clock.monotonic_ns() if self._ended_ns is None else self._ended_ns
+        return (until_ns - self._renewed_ns) / 1e9
 
 
 class LeasingStore(Store):
-    def __init__(self, node: sb.Node, lease: Lease, *settings: Any) -> None:
-        super().__init__(node, *settings)
-        self.kept = lease
-        self.lease_id = lease.number
+    """A connection that attaches every value to the lease."""
+
+    lease_id = LEASE_ID
+
+    def __init__(self, node: sb.Node, lease: Lease, serializable: bool, deadline_s: float) -> None:
+        super().__init__(node, serializable=serializable, deadline_s=deadline_s)
+        self.lease = lease
 
     def read(self, key: str, serializable: bool) -> tuple[str | None, int]:
+        """Read, but discard the result if etcd had the right to delete the value."""
         result = super().read(key, serializable)
-        if self.kept.is_lapsed:
+        if self.lease.is_lapsed:
             raise sb.Refused("the lease could not be renewed in time")
         return result
 
 
 class EtcdLeases(Etcd):
-    summary = "etcd, with values that last as long as a lease"
+    """etcd, with one lease that all clients share."""
+
     name = "etcd-leases"
-    defaults = {"workload": "set"}
+    summary = "etcd, with values that last as long as a lease"
+    defaults = {"workload": "set"}  # it reports every element that vanishes
 
     def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
         """Grant the lease, and start renewing it through the leader."""
-        self.kept = Lease(sorted(cluster.nodes, key=lambda node: not self.status(node).leads))
+        leader_first = sorted(cluster.nodes, key=lambda node: not self.status(node).leads)
+        self.lease = Lease(leader_first)
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
-        return LeasingStore(node, self.kept, options["read"] == "serializable", deadline_s)
+        return LeasingStore(node, self.lease, serializable=options["read"] == "serializable", deadline_s=deadline_s)
 
 
 SYSTEM = EtcdLeases()

@@ -1,4 +1,6 @@
-"""Apache Kafka 4 in KRaft mode: replicated logs of messages (https://kafka.apache.org). `splitbrain run --system kafka`
+"""Apache Kafka 4 in KRaft mode: replicated logs of messages (https://kafka.apache.org).
+
+    splitbrain run kafka
 
 Every node is a broker and a controller in one JVM. All partitions of the one topic list their replicas in the same
 order, so they fail over to the same broker. "The leader" is that of the first partition, not the active controller.
@@ -7,34 +9,52 @@ order, so they fail over to the same broker. "The leader" is that of the first p
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness import products as sb
 from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.interfaces.product_protocol import Address
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.plan import Plan
 from splitbrain.system_under_test.kafka_client import KafkaClient, create_topics
-from splitbrain.system_under_test.kafka_metadata import PORTS, TOPIC, ask_metadata, broker_id
+from splitbrain.system_under_test.kafka_metadata import TOPIC, ask_metadata, broker_id
 
-LIBRARIES, CLASSES = "/opt/kafka/libs", "/opt/kafka/classes.jsa"
-JAVA = ("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xms192m", "-Xmx384m", "-cp", f"{LIBRARIES}/*")
-"""A JVM that lives for a minute gains nothing from the optimizing compiler or a concurrent collector."""
-FORMAT = ("kafka.tools.StorageTool", "format", "--cluster-id", "c3BsaXRicmFpbi1rYWZrYQ", "--config")
+PORTS = {"client": 9092, "controller": 9093, "peer": 9094}
+"""Replication has a port of its own, so that a fault can cut it and leave the controllers connected."""
+LIBRARIES = "/opt/kafka/libs"
+CLASS_ARCHIVE = "/opt/kafka/classes.jsa"
+"""Speeds up the start of the JVM. Only our own image has it; elsewhere Java starts without."""
+JAVA = (
+    "java",
+    # A JVM that lives for a minute gains nothing from the optimizing compiler or a concurrent collector.
+    "-XX:TieredStopAtLevel=1",
+    "-XX:+UseSerialGC",
+    # Kafka's own scripts ask for a heap of 1 GiB.
+    "-Xms192m",
+    "-Xmx384m",
+    "-cp",
+    f"{LIBRARIES}/*",
+)
+CLUSTER_ID = "c3BsaXRicmFpbi1rYWZrYQ"
+"""Any 16 bytes in Base64, as long as all nodes have the same. These are "splitbrain-kafka"."""
+FORMAT_STORAGE = ("kafka.tools.StorageTool", "format", "--cluster-id", CLUSTER_ID, "--config")
 LOGGING = """appender.out.type=Console
 appender.out.name=out
 appender.out.layout.type=PatternLayout
 appender.out.layout.pattern=%d %p %m%n%ex{3}
 rootLogger=INFO, out
 """
+"""Logs to stdout, with three lines of each stack trace."""
 SETTINGS = {
     "process.roles": "broker,controller",
+    # The listeners are named after `PORTS`.
     "controller.listener.names": "CONTROLLER",
     "inter.broker.listener.name": "PEER",
     "listener.security.protocol.map": "CLIENT:PLAINTEXT,CONTROLLER:PLAINTEXT,PEER:PLAINTEXT",
-    "auto.create.topics.enable": "false",
-    "auto.leader.rebalance.enable": "false",
-    "log.retention.ms": -1,
+    "auto.create.topics.enable": "false",  # the topic must get the settings of `create_topics`
+    "auto.leader.rebalance.enable": "false",  # only faults move a leader
+    "log.retention.ms": -1,  # keep every message, even when a clock jumps ahead
     # Notice failures within seconds, so that short faults cause fail-overs.
     "broker.heartbeat.interval.ms": 500,
     "broker.session.timeout.ms": 3000,
@@ -47,126 +67,220 @@ SETTINGS = {
     "transaction.abort.timed.out.transaction.cleanup.interval.ms": 1000,
     # A broker that finds no controller for this long exits.
     "initial.broker.registration.timeout.ms": 3_600_000,
-    # Stay small.
+    # Stay small, so that a machine can run several brokers.
     "num.network.threads": 1,
     "num.io.threads": 2,
-    "log.cleaner.dedupe.buffer.size": 2 << 20,
-    "log.index.size.max.bytes": 1 << 20,
+    "log.cleaner.dedupe.buffer.size": 2 * 1024 * 1024,
+    "log.index.size.max.bytes": 1024 * 1024,
     "offsets.topic.num.partitions": 1,
     "transaction.state.log.num.partitions": 1,
 }
 
+OPTIONS = (
+    sb.Option(
+        name="acks",
+        default="all",
+        help="who has a message when it is acknowledged; 1: only the leader",
+        choices=("all", "1"),
+    ),
+    sb.Option(
+        name="min_insync_replicas",
+        default=2,
+        help="with fewer replicas in sync, --acks all refuses messages",
+        least=1,
+    ),
+    sb.Option(
+        name="unclean_election",
+        default=False,
+        help="whether a replica that is not in sync may become the leader",
+    ),
+    sb.Option(
+        name="idempotence",
+        default=True,
+        help="whether brokers recognize a producer's retries; off with --acks 1",
+    ),
+    sb.Option(
+        name="isolation",
+        default="read-committed",
+        help="what consumers see",
+        choices=("read-committed", "read-uncommitted"),
+    ),
+)
+PROMISES = sb.PromiseTable(
+    {  # the safest value of each option comes first
+        "acks": ("all", "1"),
+        "unclean_election": (False, True),
+        "idempotence": (True, False),
+        "isolation": ("read-committed", "read-uncommitted"),
+    },
+    sb.Break(
+        guarantees="log-consistency",
+        reason="the leader acknowledges messages that no other replica has",
+        acks=["1"],
+    ),
+    sb.Break(
+        guarantees="log-consistency",
+        reason="a replica that lacks messages may become the leader",
+        unclean_election=[True],
+    ),
+    sb.Break(
+        guarantees="log-consistency",
+        reason="a producer's retry appends its message again",
+        idempotence=[False],
+    ),
+    sb.Break(
+        guarantees="log-consistency",
+        reason="consumers see messages of aborted transactions",
+        isolation=["read-uncommitted"],
+    ),
+    sb.Break(
+        guarantees="log-consistency",
+        reason="messages are acknowledged before they are on disk",
+        faults="power",
+    ),
+    workloads=["kafka"],
+    guarantees=["log-consistency"],
+)
 
-def configuration(name: str, hosts: Mapping[str, str], data: str) -> dict[str, str]:
-    """The files of the node `name`, given the `hosts` of all nodes and its `data` folder."""
-    voters = (f"{broker_id(voter)}@{host}:{PORTS['controller']}" for voter, host in hosts.items())
-    settings = SETTINGS | {
-        "node.id": broker_id(name),
-        "log.dirs": f"{data}/kafka",
-        "listeners": ",".join(f"{listener.upper()}://{hosts[name]}:{port}" for listener, port in PORTS.items()),
+
+def format_files(node: sb.Node, nodes: Sequence[sb.Node]) -> dict[str, str]:
+    """Write the configuration files of `node`, in a cluster of these `nodes`."""
+    listeners = [f"{name.upper()}://{node.host}:{node.ports[name]}" for name in PORTS]
+    voters = [f"{broker_id(voter.name)}@{voter.host}:{voter.ports['controller']}" for voter in nodes]
+    majority = len(nodes) // 2 + 1
+    settings = {
+        **SETTINGS,
+        "node.id": broker_id(node.name),
+        "log.dirs": f"{node.data}/kafka",
+        "listeners": ",".join(listeners),
         "controller.quorum.voters": ",".join(voters),
-        "offsets.topic.replication.factor": len(hosts),
-        "transaction.state.log.replication.factor": len(hosts),
-        "transaction.state.log.min.isr": len(hosts) // 2 + 1,
-        "min.insync.replicas": len(hosts) // 2 + 1,  # for committed offsets; the tested topic has its own
+        # Kafka's internal topics get a replica on every node, and need a majority of them.
+        "offsets.topic.replication.factor": len(nodes),
+        "transaction.state.log.replication.factor": len(nodes),
+        "transaction.state.log.min.isr": majority,
+        "min.insync.replicas": majority,  # for committed offsets; the tested topic has its own
     }
-    properties = "".join(f"{setting}={value}\n" for setting, value in settings.items())
-    return {"server.properties": properties, "log4j2.properties": LOGGING}
+    return {
+        "server.properties": "".join(f"{name}={value}\n" for name, value in settings.items()),
+        "log4j2.properties": LOGGING,
+    }
 
 
-def recipe(version: str) -> sb.Recipe:
-    """Kafka's jars, and an archive of the classes that a broker loaded in the build, which speeds up every start."""
-    artifacts = f"org.apache.kafka:kafka_2.13:{version}", "org.apache.logging.log4j:log4j-slf4j-impl:2.24.3"
-    jars = sb.maven(*artifacts, folder=LIBRARIES)
+def build_recipe(version: str) -> sb.Recipe:
+    """Build an image from Kafka's jars, with an archive of the classes that a broker loads when it starts."""
+    jars = sb.maven(
+        f"org.apache.kafka:kafka_2.13:{version}",
+        "org.apache.logging.log4j:log4j-slf4j-impl:2.24.3",  # without a logger, a broker is silent
+        folder=LIBRARIES,
+    )
+    # The build rehearses a start: it formats a single broker, runs it until it is up, and stops it. The JVM writes
+    # the archive as it exits.
     java = " ".join([*JAVA, "-Dlog4j2.configurationFile=log4j2.properties"])
     rehearsal = f"""COPY *.properties /tmp/rehearsal/
-RUN set -ef; cd /tmp/rehearsal; {java} {" ".join(FORMAT)} server.properties; \\
-    timeout 600 {java} -XX:ArchiveClassesAtExit={CLASSES} kafka.Kafka server.properties >log 2>&1 & \\
+RUN set -ef; cd /tmp/rehearsal; {java} {" ".join(FORMAT_STORAGE)} server.properties; \\
+    timeout 600 {java} -XX:ArchiveClassesAtExit={CLASS_ARCHIVE} kafka.Kafka server.properties >log 2>&1 & \\
     until grep -qs 'Kafka Server started' log; do kill -0 $! || {{ tail log; exit 1; }}; sleep 0.2; done; \\
     kill $!; wait; rm -r /tmp/rehearsal
 """
-    alone = configuration("n1", {"n1": "127.0.0.1"}, "/tmp/rehearsal")  # noqa: S108 - inside the build
-    files = {name: text.encode() for name, text in alone.items()}
+    broker = Address(name="n1", host="127.0.0.1", ports=PORTS, data="/tmp/rehearsal")  # noqa: S108 (inside the build)
+    files = {name: text.encode() for name, text in format_files(broker, [broker]).items()}
     return dataclasses.replace(jars, dockerfile=jars.dockerfile + rehearsal, files=files)
 
 
 class Kafka(sb.System):
+    """A cluster of Kafka. It belongs to no family, so it brings its own client: `kafka_client.py`."""
+
+    name = "kafka"
     summary = "replicated logs of messages, in KRaft mode"
-    name, version, image = "kafka", "4.1.0", "apache/kafka:{version}"
-    versions = {version: recipe(version)}
-    ports, patience = PORTS, sb.Patience(start_s=180, elect_s=8, recover_s=120)
-    # A fail-over and a restart each take seconds, so the usual faults would keep the cluster down.
-    defaults = {"workload": "kafka", "rate": 50.0, "target": "leader", "interval_s": 8.0, "duration_s": 6.0}
-    defaults |= {"op_timeout_s": 6.0}  # lets a producer's retries reach the next leader
-    operations = frozenset({"send", "txn", "poll", "assign", "subscribe", "drain"})
-    crash_log = r"Encountered fatal fault|Exiting Kafka due to fatal exception|OutOfMemoryError"
+    version = "4.1.0"
+    image = "apache/kafka:{version}"
+    versions = {"4.1.0": build_recipe("4.1.0")}
+    executables = ["java", f"{LIBRARIES}/kafka_*.jar"]
+
+    ports = PORTS
+    patience = sb.Patience(start_s=180, elect_s=8, recover_s=120)
+    defaults = {
+        "workload": "kafka",
+        "rate": 50.0,
+        # A fail-over and a restart each take seconds, so the usual faults would keep the cluster down.
+        "target": "leader",
+        "interval_s": 8.0,
+        "duration_s": 6.0,
+        "op_timeout_s": 6.0,  # lets a producer's retries reach the next leader
+    }
     events = {
         "elected": rf"Leader {TOPIC}-0 .*starts at leader epoch (?P<generation>\d+)",
         "following": rf"Follower {TOPIC}-0 starts at leader epoch (?P<generation>\d+)",
         "up": "Kafka Server started",
     }
-    options = (
-        sb.Option("acks", "all", "who has a message when it is acknowledged; 1: only the leader", ("all", "1")),
-        sb.Option("min_insync_replicas", 2, "with fewer replicas in sync, --acks all refuses messages", least=1),
-        sb.Option("unclean_election", False, "whether a replica that is not in sync may become the leader"),
-        sb.Option("idempotence", True, "whether brokers recognize a producer's retries; off with --acks 1"),
-        sb.Option("isolation", "read-committed", "what consumers see", ("read-committed", "read-uncommitted")),
-    )
-    promises = sb.PromiseTable(
-        {
-            "acks": ("all", "1"),
-            "unclean_election": (False, True),
-            "idempotence": (True, False),
-            "isolation": ("read-committed", "read-uncommitted"),
-        },
-        sb.Break("log-consistency", "the leader acknowledges messages that no other replica has", acks=["1"]),
-        sb.Break("log-consistency", "a replica that lacks messages may become the leader", unclean_election=[True]),
-        sb.Break("log-consistency", "a producer's retry appends its message again", idempotence=[False]),
-        sb.Break("log-consistency", "consumers see messages of aborted transactions", isolation=["read-uncommitted"]),
-        sb.Break("log-consistency", "messages are acknowledged before they are on disk", "power"),
-        workloads=["kafka"],
-        guarantees=["log-consistency"],
-    )
+    crash_log = r"Encountered fatal fault|Exiting Kafka due to fatal exception|OutOfMemoryError"
+
+    options = OPTIONS
+    operations = frozenset({"send", "txn", "poll", "assign", "subscribe", "drain"})
+    promises = PROMISES
 
     def check_plan(self, plan: Plan) -> None:
-        options = {option.name: option.default for option in self.options} | plan.options
-        if options.get("transactions") and not (options["acks"] == "all" and options["idempotence"]):
+        """Refuse options that contradict each other. `transactions` is an option of the workload."""
+        defaults = {option.name: option.default for option in self.options}
+        options = defaults | plan.options
+        is_idempotent = options["acks"] == "all" and options["idempotence"]
+        if options.get("transactions") and not is_idempotent:
             raise PlanError("Kafka's transactions need --acks all and --idempotence true.")
-        if (wanted := int(options["min_insync_replicas"])) > plan.nodes:
-            raise PlanError(f"--min-insync-replicas {wanted} needs at least as many nodes, not {plan.nodes}.")
+        replicas = int(options["min_insync_replicas"])
+        if replicas > plan.nodes:
+            raise PlanError(f"--min-insync-replicas {replicas} needs at least as many nodes, not {plan.nodes}.")
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
-        java = [*JAVA, f"-XX:SharedArchiveFile={CLASSES}", f"-Dlog4j2.configurationFile={node.files}/log4j2.properties"]
+        java = [
+            *JAVA,
+            f"-XX:SharedArchiveFile={CLASS_ARCHIVE}",
+            "-XX:-UsePerfData",  # no statistics file in /tmp
+            f"-Dlog4j2.configurationFile={node.files}/log4j2.properties",
+        ]
         properties = f"{node.files}/server.properties"
+        before = []
+        if not node.has_data:  # a broker refuses a folder that was not formatted
+            before.append([*java, *FORMAT_STORAGE, properties])
         return sb.Start(
-            [*java, "kafka.Kafka", properties],
-            files=configuration(node.name, {peer.name: peer.host for peer in cluster.nodes}, node.data),
-            before=[] if node.has_data else [[*java, *FORMAT, properties]],
+            command=[*java, "kafka.Kafka", properties],
+            files=format_files(node, cluster.nodes),
+            before=before,
         )
 
     async def status(self, node: sb.Node) -> sb.Status:
         brokers, partitions = await ask_metadata(node)
-        absent = "" if brokers == len(node.members.nodes) else f"it knows only {brokers} of the brokers"
+        missing = ""
+        if not partitions and node.members.formed:  # `prepare` has created it
+            missing = "it lacks the topic"
+        elif brokers != len(node.members.nodes):
+            missing = f"it knows only {brokers} of the brokers"
+        elif any(len(partition.in_sync) < brokers for partition in partitions.values()):
+            missing = "not all replicas are in sync"
+
         if not partitions:
-            return sb.Status(leads=False, missing="it lacks the topic" if node.members.formed else absent)
-        lagging = any(len(partition.in_sync) < brokers for partition in partitions.values())
-        missing = absent or ("not all replicas are in sync" if lagging else "")
-        return sb.Status(partitions[0].leader == broker_id(node.name), partitions[0].generation, missing)
+            return sb.Status(leads=False, missing=missing)
+        first = partitions[0]
+        return sb.Status(leads=first.leader == broker_id(node.name), term=first.generation, missing=missing)
 
     async def identity(self, cluster: Cluster) -> dict[str, str]:
-        """Kafka's protocol has no request for the version, so it is known only for the official image and our own."""
+        """Add the version if the image tells it. Kafka's protocol has no request for it."""
         identity = await super().identity(cluster)
         image = identity.get("image", "")
-        if image == self.image.format(version=self.version) or image.startswith(f"splitbrain-{self.name}:"):
+        is_official = image == self.image.format(version=self.version)
+        is_ours = image.startswith(f"splitbrain-{self.name}:")
+        if is_official or is_ours:
             identity["version"] = self.version
         return identity
 
     def missing(self, statuses: Mapping[str, sb.Status]) -> str:
         """Ask for no leader: there is none before the topic exists, and replicas that are in sync have one."""
-        return "; ".join(f"{name}: {status.missing}" for name, status in statuses.items() if status.missing)
+        problems = [f"{name}: {status.missing}" for name, status in statuses.items() if status.missing]
+        return "; ".join(problems)
 
     def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
-        create_topics(cluster, [broker_id(node.name) for node in cluster.nodes], options)
+        """Create the topic, with a replica on every node."""
+        replicas = [broker_id(node.name) for node in cluster.nodes]
+        create_topics(cluster, replicas, options)
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> KafkaClient:
         return KafkaClient(self.members_of(cluster), options, seed)

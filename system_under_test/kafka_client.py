@@ -31,23 +31,31 @@ ABORT_SHARE = 0.1
 """The share of transactions that a producer aborts after the brokers have stored their messages."""
 DEADLINE_SHARE = 0.8
 """The driver gets this share of an operation's time, so that the client can still report the outcome."""
-POLL_S, PREPARE_S = 0.02, 60.0
+POLL_S = 0.02
+"""How long a poll waits for its first message."""
+PREPARE_S = 60.0
+"""How long the creation of a topic may take."""
 BATCH_MAX = 500
+"""The most messages that one poll returns, as in Kafka's Java consumer."""
+
 Records = dict[str, list[list[int]]]
+"""Messages by key, each as [offset, value]."""
 
 
 def connection_settings(cluster: sb.Members) -> dict[str, Any]:
-    """What every driver needs to find the cluster, and to find a new leader soon."""
+    """Return what every driver needs to find the cluster, and to find a new leader soon."""
     return {
         "bootstrap.servers": ",".join(f"{node.host}:{node.ports['client']}" for node in cluster.nodes),
-        "topic.metadata.refresh.interval.ms": 1000,
-        "metadata.max.age.ms": 900_000,
+        "topic.metadata.refresh.interval.ms": 1000,  # ask for the leaders every second, not every five minutes
+        "metadata.max.age.ms": 900_000,  # else the driver would forget the leaders after three of these intervals
+        # Try again soon after a fault: the defaults are 1 s, 10 s and 30 s.
         "retry.backoff.max.ms": 200,
         "reconnect.backoff.max.ms": 500,
         "socket.connection.setup.timeout.ms": 2000,
-        "enable.metrics.push": False,
+        "enable.metrics.push": False,  # no requests that the test does not need
         "logger": logging.getLogger("kafka"),
-        "log_level": 2,  # lost connections are expected
+        # Lost connections are expected, so log only critical errors.
+        "log_level": 2,
         "error_cb": lambda _error: None,
     }
 
@@ -55,42 +63,66 @@ def connection_settings(cluster: sb.Members) -> dict[str, Any]:
 def create_topics(cluster: sb.Members, replicas: list[int], options: Mapping[str, Any]) -> None:
     """Create the topic on these `replicas` of the `cluster`, and the internal ones that the `options` need."""
     settings = connection_settings(cluster)
-    config = {
-        "min.insync.replicas": str(options["min_insync_replicas"]),
-        "unclean.leader.election.enable": str(options["unclean_election"]).lower(),
-    }
+    topic = NewTopic(
+        topic=TOPIC,
+        num_partitions=len(KAFKA_KEYS),
+        replica_assignment=[replicas] * len(KAFKA_KEYS),  # in the same order, so that one broker leads them all
+        config={
+            "min.insync.replicas": str(options["min_insync_replicas"]),
+            "unclean.leader.election.enable": str(options["unclean_election"]).lower(),
+        },
+    )
     admin = AdminClient(settings)
-    topic = NewTopic(TOPIC, len(KAFKA_KEYS), replica_assignment=[replicas] * len(KAFKA_KEYS), config=config)
-    admin.create_topics([topic], request_timeout=PREPARE_S)[TOPIC].result()
-    # Kafka creates an internal topic when a client first needs it.
+    creations = admin.create_topics([topic], request_timeout=PREPARE_S)
+    creations[TOPIC].result()
+
+    # Kafka creates an internal topic when a client first needs it. That should not happen during a fault.
     with closing(Consumer(settings | {"group.id": "prepare"})) as consumer, suppress(KafkaException):
         consumer.committed([TopicPartition(TOPIC, 0)], PREPARE_S)  # the new coordinator may not know its role yet
     if options.get("transactions"):
-        Producer(settings | {"transactional.id": "prepare"}).init_transactions(PREPARE_S)
+        producer = Producer(settings | {"transactional.id": "prepare"})
+        producer.init_transactions(PREPARE_S)
+
+
+def find_partition(key: str) -> int:
+    """Return the number of the partition that a key stands for."""
+    return KAFKA_KEYS.index(key)
 
 
 class KafkaClient:
     """One process: a producer and a consumer, each made on first use, on a thread of their own."""
 
     def __init__(self, cluster: sb.Members, options: Mapping[str, Any], seed: int) -> None:
-        self._settings, self._options = connection_settings(cluster), options
+        self._settings = connection_settings(cluster)
+        self._options = options
         self._random = Streams(seed).stream("kafka")
-        self._thread = ThreadPoolExecutor(1, "kafka")
+        self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="kafka")
+
         self._producer: Any = None
+        self._is_producer_ready = False
         self._consumer: Any = None
-        self._is_producer_ready = self._is_subscribed = self._may_have_written = False
-        self._rebalanced: set[str] = set()
+        self._is_subscribed = False
+        self._rebalanced: set[str] = set()  # the keys that the group gave or took during the running poll
+
+        # About the running operation:
         self._deadline_ns = 0
+        self._may_have_written = False
 
     async def invoke(self, op: Op) -> Op:
-        self._deadline_ns = monotonic_ns() + int(self._options["deadline_s"] * DEADLINE_SHARE * 1e9)
+        """Run the method `_send` for the operation `send`, and so on, and classify its errors."""
+        time_s = self._options["deadline_s"] * DEADLINE_SHARE
+        self._deadline_ns = monotonic_ns() + int(time_s * 1e9)
         self._may_have_written = False
+        method = getattr(self, f"_{op.f}")
         try:
-            return op.ok(await call(getattr(self, f"_{op.f}"), op.value, threads=self._thread))
+            result = await call(method, op.value, threads=self._thread)
         except sb.Refused as refusal:
             return op.fail(str(refusal))
         except (KafkaException, TimeoutError) as error:
-            return (op.info if self._may_have_written else op.fail)(describe_error(error))
+            if self._may_have_written:
+                return op.info(describe_error(error))
+            return op.fail(describe_error(error))
+        return op.ok(result)
 
     async def close(self) -> None:
         self._thread.submit(self._close_producer)
@@ -98,7 +130,7 @@ class KafkaClient:
         self._thread.shutdown(wait=False)
 
     def _left_s(self) -> float:
-        """The time that the running operation has left. Raises TimeoutError if there is none."""
+        """Return the time that the running operation has left. Raises TimeoutError if there is none."""
         left_s = (self._deadline_ns - monotonic_ns()) / 1e9
         if left_s <= 0:
             raise TimeoutError
@@ -129,17 +161,22 @@ class KafkaClient:
     def _produce(self, steps: Sequence[Any]) -> list[Any]:
         """Send messages, wait for all acknowledgements, and return the steps with their offsets."""
         reports: list[tuple[Any, Any]] = []
+
+        def note_delivery(error: Any, message: Any) -> None:
+            reports.append((error, message))
+
         for _, key, value in steps:
-            self._producer.produce(
-                TOPIC, str(value), partition=KAFKA_KEYS.index(key), on_delivery=lambda *report: reports.append(report)
-            )
+            self._producer.produce(TOPIC, str(value), partition=find_partition(key), on_delivery=note_delivery)
         while len(reports) < len(steps):
-            self._producer.flush(min(POLL_S, self._left_s()))
+            self._producer.flush(min(POLL_S, self._left_s()))  # the driver calls `note_delivery` in here
+
+        # Reports come in any order. Key and value identify a message.
         offsets = {}
         for error, message in reports:
             if error is not None:
                 raise KafkaException(error)
-            offsets[KAFKA_KEYS[message.partition()], int(message.value())] = message.offset()
+            key = KAFKA_KEYS[message.partition()]
+            offsets[key, int(message.value())] = message.offset()
         return [["send", key, [offsets[key, value], value]] for _, key, value in steps]
 
     def _connect_producer(self, *, transactional: bool) -> None:
@@ -148,22 +185,28 @@ class KafkaClient:
             deadline_ms = int(self._options["deadline_s"] * 1000)
             settings = self._settings | {
                 "acks": self._options["acks"],
+                # The driver refuses idempotence with acks=1.
                 "enable.idempotence": self._options["idempotence"] and self._options["acks"] == "all",
-                "linger.ms": 0,
+                "linger.ms": 0,  # send at once, without waiting for further messages
                 "request.timeout.ms": 500,  # leaves time for retries
             }
             if transactional:
                 settings["transactional.id"] = f"producer-{self._random.getrandbits(64):x}"
+                # Brokers abort an abandoned transaction soon after its operation: until then it holds up consumers.
                 settings["transaction.timeout.ms"] = deadline_ms + 3000
             self._producer = Producer(settings)
         if not self._is_producer_ready:
+            # While no broker answers, the operation can still fail instead of being indeterminate.
             self._producer.list_topics(TOPIC, self._left_s())
             if transactional:
                 self._producer.init_transactions(self._left_s())
             self._is_producer_ready = True
 
     def _close_producer(self) -> None:
-        producer, self._producer, self._is_producer_ready = self._producer, None, False
+        """Discard the producer, with the messages that it has not sent yet."""
+        producer = self._producer
+        self._producer = None
+        self._is_producer_ready = False
         if producer is not None:
             producer.purge()
             producer.poll(0)  # releases the callbacks of the purged messages
@@ -171,12 +214,16 @@ class KafkaClient:
     # ── consuming ────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _assign(self, starts: Mapping[str, int]) -> Mapping[str, int]:
+        """Start a new consumer, which reads each of these keys from the given offset."""
         self._close_consumer()
         self._consumer = self._open_consumer({})
-        self._consumer.assign([TopicPartition(TOPIC, KAFKA_KEYS.index(key), start) for key, start in starts.items()])
+        partitions = [TopicPartition(TOPIC, find_partition(key), offset) for key, offset in starts.items()]
+        self._consumer.assign(partitions)
         return starts
 
     def _subscribe(self, keys: Sequence[str]) -> Sequence[str]:
+        """Start a new consumer as a member of the group, which decides what it reads."""
+
         def note_rebalance(_consumer: Any, partitions: Sequence[TopicPartition]) -> None:
             self._rebalanced.update(KAFKA_KEYS[each.partition] for each in partitions)
 
@@ -192,7 +239,8 @@ class KafkaClient:
         after_rebalance: Records = {}
         self._rebalanced.clear()
         for count in range(BATCH_MAX):
-            message = self._consumer.poll(0 if count else POLL_S)
+            wait_s = POLL_S if count == 0 else 0
+            message = self._consumer.poll(wait_s)  # the driver calls `note_rebalance` in here
             if message is not None and message.error() is None:  # the driver recovers from errors by itself
                 add_record(after_rebalance if self._rebalanced else records, message)
             if message is None or self._rebalanced:
@@ -205,39 +253,54 @@ class KafkaClient:
 
     def _drain(self, keys: Sequence[str]) -> Records:
         """Read up to the high watermarks. The driver reports an earlier end while a transaction is open."""
-        ends = self._find_ends([KAFKA_KEYS.index(key) for key in keys])
+        ends = self._find_ends([find_partition(key) for key in keys])
         records: Records = {key: [] for key in keys}
-        with closing(self._open_consumer({"enable.partition.eof": True, "fetch.wait.max.ms": 10})) as consumer:
+        settings = {
+            "enable.partition.eof": True,  # report the end of a partition, as an error
+            "fetch.wait.max.ms": 10,  # a broker that has nothing more says so at once, not after 500 ms
+        }
+        with closing(self._open_consumer(settings)) as consumer:
             consumer.list_topics(TOPIC, self._left_s())
             consumer.assign([TopicPartition(TOPIC, partition, OFFSET_BEGINNING) for partition in ends])
-            while ends:
-                if (message := consumer.poll(self._left_s())) is None:
+            unfinished = set(ends)
+            while unfinished:
+                message = consumer.poll(self._left_s())
+                if message is None:
                     continue
-                if message.error() is None:
+                error = message.error()
+                if error is None:
                     add_record(records, message)
-                elif message.error().code() != KafkaError._PARTITION_EOF:
-                    raise KafkaException(message.error())
-                elif message.offset() >= ends.get(message.partition(), 0):
-                    ends.pop(message.partition(), None)
+                elif error.code() != KafkaError._PARTITION_EOF:
+                    raise KafkaException(error)
+                elif message.offset() >= ends[message.partition()]:
+                    unfinished.discard(message.partition())
         return records
 
     def _find_ends(self, partitions: Sequence[int]) -> dict[int, int]:
-        """The high watermark of each partition. While a replica lags, it may be below acknowledged messages."""
+        """Return the high watermark of each partition.
+
+        Raises:
+            Refused: A replica lags, so a watermark may be below acknowledged messages.
+        """
+        # A consumer of committed messages would be told where the first open transaction begins.
         with closing(self._open_consumer({"isolation.level": "read_uncommitted"})) as consumer:
-            known = consumer.list_topics(TOPIC, self._left_s()).topics[TOPIC].partitions
-            if any(len(partition.isrs) < len(partition.replicas) for partition in known.values()):
-                raise sb.Refused("not-in-sync")
-            return {
-                partition: consumer.get_watermark_offsets(TopicPartition(TOPIC, partition), self._left_s())[1]
-                for partition in partitions
-            }
+            topic = consumer.list_topics(TOPIC, self._left_s()).topics[TOPIC]
+            for state in topic.partitions.values():
+                if len(state.isrs) < len(state.replicas):
+                    raise sb.Refused("not-in-sync")
+            ends = {}
+            for partition in partitions:
+                _low, high = consumer.get_watermark_offsets(TopicPartition(TOPIC, partition), self._left_s())
+                ends[partition] = high
+            return ends
 
     def _open_consumer(self, overrides: dict[str, Any]) -> Any:
         settings = {
-            "group.id": "consumers",
+            "group.id": "consumers",  # the driver needs one even if the consumer does not subscribe
             "isolation.level": self._options["isolation"].replace("-", "_"),
-            "auto.offset.reset": "earliest",
+            "auto.offset.reset": "earliest",  # without a valid offset, read again rather than skip
             "enable.auto.commit": False,
+            # Notice a dead member or broker within seconds, so that short faults cause rebalances.
             "session.timeout.ms": 3000,
             "heartbeat.interval.ms": 500,
             "socket.timeout.ms": 3000,
@@ -245,18 +308,24 @@ class KafkaClient:
         return Consumer(self._settings | settings | overrides)
 
     def _close_consumer(self) -> None:
-        consumer, self._consumer, self._is_subscribed = self._consumer, None, False
+        consumer = self._consumer
+        self._consumer = None
+        self._is_subscribed = False
         if consumer is not None:
             consumer.close()
 
 
 def add_record(records: Records, message: Any) -> None:
-    records.setdefault(KAFKA_KEYS[message.partition()], []).append([message.offset(), int(message.value())])
+    """Append a message of the driver to the records of its key."""
+    key = KAFKA_KEYS[message.partition()]
+    record = [message.offset(), int(message.value())]
+    records.setdefault(key, []).append(record)
 
 
 def describe_error(error: KafkaException | TimeoutError) -> str:
-    """An error as a history has it: "not-enough-replicas: Broker: Not enough in-sync replicas"."""
+    """Format an error for the history: "not-enough-replicas: Broker: Not enough in-sync replicas"."""
     if isinstance(error, TimeoutError):
         return "timeout"
     cause = error.args[0]
-    return f"{cause.name().strip('_').lower().replace('_', '-')}: {cause.str()}"
+    code = cause.name().strip("_").lower().replace("_", "-")  # "_TIMED_OUT" becomes "timed-out"
+    return f"{code}: {cause.str()}"

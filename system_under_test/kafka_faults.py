@@ -13,60 +13,75 @@ from contextlib import suppress
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes
 from splitbrain.harness.faults.links import links_of
 from splitbrain.harness.faults.process import prove_state
-from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.interfaces.protocols import CutsPorts, Processes
-from splitbrain.system_under_test.kafka_metadata import PORTS, Partition, ask_metadata, broker_id
+from splitbrain.system_under_test.kafka import SYSTEM as KAFKA
+from splitbrain.system_under_test.kafka_metadata import Partition, ask_metadata, broker_id
 
 ALONE_S = 3.0
 """How long the leader serves without followers."""
 NOTICE_S = 25.0
 """How long Kafka may take to notice the cut, and then the kill."""
+POLL_S = 0.2
 
 
 class LastReplica:
     """Leaves the leader as the only replica in sync, and kills it."""
 
     def __init__(self, context: FaultContext) -> None:
-        self._net, self._processes = context.interface(CutsPorts), context.interface(Processes)
+        self._net = context.interface(CutsPorts)
+        self._processes = context.interface(Processes)
         self._nodes = context.cluster.nodes
-        self._members = members_at({node: context.cluster.address(node) for node in self._nodes}, PORTS)
+        self._members = KAFKA.members_of(context.cluster)
 
     async def inject(self, nodes: Nodes) -> Evidence:
         leader = nodes[0]
+        leader_id = broker_id(leader)
+        # Another broker says what the cluster believes, also when the leader is dead.
         witness = next((node for node in self._nodes if node != leader), leader)
-        await self._net.cut_port(links_of(nodes, self._nodes), PORTS["peer"])
-        if not await self._wait_for(witness, lambda partition: partition.in_sync == [broker_id(leader)]):
+
+        await self._net.cut_port(links_of(nodes, self._nodes), self._members[leader].ports["peer"])
+        alone = await self._wait_for(witness, lambda partition: partition.in_sync == [leader_id])
+        if alone is None:
             return Evidence(f"{leader} never was the only replica in sync", proven=False)
         await asyncio.sleep(ALONE_S)
+
         await self._processes.kill(leader)
-        after = await self._wait_for(witness, lambda partition: partition.leader != broker_id(leader))
-        if after is None:
+        after_kill = await self._wait_for(witness, lambda partition: partition.leader != leader_id)
+        if after_kill is None:
             return Evidence(f"{leader} was killed, but {witness} still takes it for the leader", proven=False)
-        successor = f"n{after.leader}" if after.leader > 0 else "no node"
+        successor = f"n{after_kill.leader}" if after_kill.leader > 0 else "no node"
         return Evidence(f"{leader} was killed as the only replica in sync; now {successor} leads", proven=True)
 
     async def lift(self, nodes: Nodes) -> Evidence:
-        await self._net.cut_port((), PORTS["peer"])
-        await self._processes.start(nodes[0])
+        old_leader = nodes[0]
+        await self._net.cut_port((), self._members[old_leader].ports["peer"])  # no links: this heals the port
+        await self._processes.start(old_leader)
         return await prove_state(self._processes, nodes, "running")
 
     async def _wait_for(self, node: str, holds: Callable[[Partition], bool]) -> Partition | None:
-        """The first partition as a node sees it, once a condition holds; None if that takes too long."""
+        """Return the first partition as a node sees it, once a condition holds; None if that takes too long."""
         with suppress(TimeoutError):
             async with asyncio.timeout(NOTICE_S):
                 while True:
-                    with suppress(OSError, EOFError, KeyError):  # the node may still be starting
-                        if holds(partition := (await ask_metadata(self._members[node])).partitions[0]):
-                            return partition
-                    await asyncio.sleep(0.2)
+                    partition = await self._ask_first_partition(node)
+                    if partition is not None and holds(partition):
+                        return partition
+                    await asyncio.sleep(POLL_S)
         return None
+
+    async def _ask_first_partition(self, node: str) -> Partition | None:
+        try:
+            metadata = await ask_metadata(self._members[node])
+        except (OSError, EOFError):  # the node may still be starting
+            return None
+        return metadata.partitions.get(0)
 
 
 LAST_REPLICA = FaultKind(
-    "the leader is killed when no other replica is in sync",
-    {"system kafka", "net", "ports", "processes"},
-    LastReplica,
-    slot="cut",
-    holds=True,
+    summary="the leader is killed when no other replica is in sync",
+    needs={"system kafka", "net", "ports", "processes"},
+    make=LastReplica,
+    slot="cut",  # it never overlaps another fault that cuts links
+    holds=True,  # no other fault may kill or pause the node meanwhile
     target="leader",
 )

@@ -1,21 +1,22 @@
 """Asks one Kafka broker what it believes about the tested topic.
 
 The driver cannot do that: it chooses the broker itself, and hides the leader's generation. So this module speaks
-version 7 of the request Metadata (https://kafka.apache.org/protocol#The_Messages_Metadata).
+version 7 of the request Metadata (https://kafka.apache.org/protocol#The_Messages_Metadata). All numbers in that
+protocol are signed and big-endian.
 """
 
 from __future__ import annotations
 
 import asyncio
-import struct
 from io import BytesIO
 from typing import NamedTuple
 
 from splitbrain.harness import products as sb
 
 TOPIC = "splitbrain"
-PORTS = {"client": 9092, "controller": 9093, "peer": 9094}
-METADATA, VERSION = 3, 7
+METADATA_REQUEST = 3
+METADATA_VERSION = 7
+"""The first version that has the leader's generation."""
 
 
 class Partition(NamedTuple):
@@ -34,42 +35,88 @@ class Metadata(NamedTuple):
 
 
 def broker_id(name: str) -> int:
+    """Return the id of a node's broker: 2 for "n2"."""
     return int(name.removeprefix("n"))
 
 
 async def ask_metadata(node: sb.Node) -> Metadata:
     """Ask the broker on a node. The caller limits the time."""
-    header = struct.pack(">hhih", METADATA, VERSION, 0, 0)  # request number 0, from a client without a name
-    request = header + struct.pack(f">ih{len(TOPIC)}s?", 1, len(TOPIC), TOPIC.encode(), False)  # do not create it
+    request = encode_request()
     reader, writer = await asyncio.open_connection(node.host, node.ports["client"])
     try:
+        # Four bytes with its length precede each message.
         writer.write(len(request).to_bytes(4) + request)
-        return parse_metadata(await reader.readexactly(int.from_bytes(await reader.readexactly(4))))
+        length = int.from_bytes(await reader.readexactly(4))
+        return parse_metadata(await reader.readexactly(length))
     finally:
         writer.close()
 
 
+def encode_request() -> bytes:
+    """Encode the request for the metadata of `TOPIC`."""
+    fields = [
+        METADATA_REQUEST.to_bytes(2),
+        METADATA_VERSION.to_bytes(2),
+        (0).to_bytes(4),  # the number of the request
+        (0).to_bytes(2),  # the length of the client's name
+        (1).to_bytes(4),  # the number of topics
+        len(TOPIC).to_bytes(2),
+        TOPIC.encode(),
+        (0).to_bytes(1),  # do not create the topic
+    ]
+    return b"".join(fields)
+
+
+class FieldReader:
+    """Reads the fields of an answer, one after another."""
+
+    def __init__(self, answer: bytes) -> None:
+        self._stream = BytesIO(answer)
+
+    def read_number(self, size: int = 4) -> int:
+        """Read a number of `size` bytes."""
+        return int.from_bytes(self._stream.read(size), signed=True)
+
+    def read_numbers(self) -> list[int]:
+        """Read a count, and then so many numbers."""
+        count = self.read_number()
+        return [self.read_number() for _ in range(count)]
+
+    def skip_text(self) -> None:
+        """Skip a length, and then so many bytes. The length -1 stands for no text."""
+        length = self.read_number(size=2)
+        if length > 0:
+            self._stream.read(length)
+
+
 def parse_metadata(answer: bytes) -> Metadata:
-    """Decode the answer to a request for one topic."""
-    stream = BytesIO(answer)
+    """Decode the answer to a request for one topic. Comments name the fields that are skipped."""
+    fields = FieldReader(answer)
+    fields.read_number()  # the number of the request
+    fields.read_number()  # for how long the client is throttled
 
-    def number(size: int = 4) -> int:
-        return int.from_bytes(stream.read(size), signed=True)
-
-    def numbers() -> list[int]:
-        return [number() for _ in range(number())]
-
-    def text() -> bytes:
-        return stream.read(max(0, number(2)))
-
-    _request, _throttled_ms, brokers = number(), number(), number()
+    brokers = fields.read_number()
     for _ in range(brokers):
-        _id, _host, _port, _rack = number(), text(), number(), text()
-    _cluster, _controller, _topics = text(), number(), number()
-    _error, _topic, _is_internal = number(2), text(), number(1)
+        fields.read_number()  # id
+        fields.skip_text()  # host
+        fields.read_number()  # port
+        fields.skip_text()  # rack
+    fields.skip_text()  # the id of the cluster
+    fields.read_number()  # the id of a controller
+
+    fields.read_number()  # the number of topics, which is 1
+    fields.read_number(size=2)  # the topic's error code
+    fields.skip_text()  # its name
+    fields.read_number(size=1)  # whether it is internal
+
     partitions = {}
-    for _ in range(number()):
-        _error, index, leader, generation = number(2), number(), number(), number()
-        _replicas, in_sync, _offline = numbers(), numbers(), numbers()
-        partitions[index] = Partition(leader, generation, in_sync)
-    return Metadata(brokers, partitions)
+    for _ in range(fields.read_number()):
+        fields.read_number(size=2)  # the partition's error code
+        index = fields.read_number()
+        leader = fields.read_number()
+        generation = fields.read_number()
+        fields.read_numbers()  # all replicas
+        in_sync = fields.read_numbers()
+        fields.read_numbers()  # the replicas that are offline
+        partitions[index] = Partition(leader=leader, generation=generation, in_sync=in_sync)
+    return Metadata(brokers=brokers, partitions=partitions)

@@ -17,6 +17,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
@@ -24,11 +25,18 @@ from socketserver import ThreadingTCPServer
 from threading import Lock, Thread
 from typing import Any
 
-LEASE_DURATION_S, RENEW_DEADLINE_S, RETRY_PERIOD_S = 3, 2.0, 0.4
-"""A fifth of the defaults of Kubernetes' controllers, which are 15, 10 and 2 seconds."""
-REQUEST_S = 1.0
+# A fifth of the defaults of Kubernetes' controllers, which are 15, 10 and 2 seconds.
+LEASE_DURATION_S = 3
+RENEW_DEADLINE_S = 2.0
+RETRY_PERIOD_S = 0.4
+
+REQUEST_TIMEOUT_S = 1.0
 WORK_S = 0.1
-"""How long the holder of the lock works with what it has read."""
+"""How long the holder of the lock works with what it has read. Most pauses hit it in this time."""
+
+# The keys of the controllers' election.
+LEASE_KEY = "lease"
+FENCE_KEY = "fence"
 
 
 class RefusedError(Exception):
@@ -36,38 +44,56 @@ class RefusedError(Exception):
 
 
 def encode(text: str) -> str:
+    """Encode a key or a value for etcd's gateway, which carries bytes as Base64."""
     return b64encode(text.encode()).decode()
+
+
+def decode(encoded: str) -> str:
+    """Decode a key or a value that the gateway sent."""
+    return b64decode(encoded).decode()
 
 
 @dataclass
 class LocalEtcd:
     """The JSON gateway of the member on this node. Every failure is an OSError."""
 
+    host: str
     port: int
 
     def ask(self, path: str, **body: Any) -> Any:
-        with closing(HTTPConnection("127.0.0.1", self.port, timeout=REQUEST_S)) as connection:
+        """Send one request on a connection of its own, and return the answer."""
+        with closing(HTTPConnection(self.host, self.port, timeout=REQUEST_TIMEOUT_S)) as connection:
             try:
                 connection.request("POST", f"/v3/{path}", json.dumps(body))
                 response = connection.getresponse()
                 answer = json.load(response)
             except (HTTPException, ValueError) as error:
                 raise OSError(repr(error)) from error
-        if response.status != 200 or "error" in answer:
+        if response.status != HTTPStatus.OK or "error" in answer:  # a stream reports its errors with status 200
             raise OSError(str(answer))
         return answer
 
     def get(self, key: str) -> tuple[Any, int]:
         """Return the value and the revision of its last change; (None, 0) if there is none."""
-        [pair] = self.ask("kv/range", key=encode(key)).get("kvs", [{}])
-        return json.loads(b64decode(pair.get("value", "")) or "null"), int(pair.get("mod_revision", 0))
+        pairs = self.ask("kv/range", key=encode(key)).get("kvs")
+        if not pairs:
+            return None, 0
+        text = decode(pairs[0].get("value", ""))  # the key of a lock has no value
+        return json.loads(text or "null"), int(pairs[0]["mod_revision"])
 
     def put(self, values: Mapping[str, Any], revisions: Mapping[str, int]) -> int:
         """Write `values` if the keys of `revisions` have not changed. Return the new revision, or else 0."""
-        same = [{"key": encode(key), "target": "MOD", "mod_revision": seen} for key, seen in revisions.items()]
-        pairs = [{"key": encode(key), "value": encode(json.dumps(value))} for key, value in values.items()]
-        answer = self.ask("kv/txn", compare=same, success=[{"request_put": pair} for pair in pairs])
-        return int(answer["header"]["revision"]) if answer.get("succeeded") else 0
+        conditions = []
+        for key, revision in revisions.items():
+            conditions.append({"key": encode(key), "target": "MOD", "result": "EQUAL", "mod_revision": revision})
+        writes = []
+        for key, value in values.items():
+            writes.append({"request_put": {"key": encode(key), "value": encode(json.dumps(value))}})
+
+        answer = self.ask("kv/txn", compare=conditions, success=writes)
+        if not answer.get("succeeded"):
+            return 0
+        return int(answer["header"]["revision"])
 
 
 @dataclass
@@ -75,7 +101,8 @@ class Tenure:
     """The time from acquiring a lease to losing it.
 
     Attributes:
-        key, token: A key of etcd and its revision. The key changes or disappears before the next tenure begins.
+        key: A key of etcd that changes or disappears before the next tenure begins.
+        token: The revision of that key. A fenced write happens only while the key still has it.
         written: The counters that were written in this tenure.
     """
 
@@ -88,9 +115,11 @@ class Holder:
     """Competes for a lease, and increments counters while it has it. A subclass says what the lease is."""
 
     def __init__(self, name: str, etcd: LocalEtcd, is_fenced: bool) -> None:
-        self.name, self.etcd, self.is_fenced = name, etcd, is_fenced
+        self.name = name
+        self.etcd = etcd
+        self.is_fenced = is_fenced
         self.tenure: Tenure | None = None
-        self._working = Lock()
+        self._working = Lock()  # one increment at a time
 
     def acquire(self) -> Tenure | None:
         """Try once to get the lease."""
@@ -102,14 +131,16 @@ class Holder:
 
     def read(self, tenure: Tenure, key: str) -> int:
         """Return the number that the next increment starts from."""
-        return int(self.etcd.get(key)[0] or 0)
+        number, _ = self.etcd.get(key)
+        return int(number or 0)
 
     def compete(self) -> None:
         """Acquire the lease and renew it, and start over whenever it is lost."""
         while True:
             with suppress(OSError):
                 self.tenure = self.acquire()
-            if tenure := self.tenure:
+            tenure = self.tenure  # an increment on another thread can end it at any time
+            if tenure is not None:
                 logging.info("acquired the lease with token %d", tenure.token)
                 while self.tenure and self.renew():
                     time.sleep(RETRY_PERIOD_S)
@@ -125,14 +156,18 @@ class Holder:
             OSError: The sum may be written, now or later.
         """
         with self._working:
-            if (tenure := self.tenure) is None:
+            tenure = self.tenure
+            if tenure is None:
                 raise RefusedError("not the holder")
             try:
                 total = self.read(tenure, key) + number
             except OSError as error:
                 raise RefusedError(str(error)) from error
+
+            # The lease may have run out since the check above. Only etcd can notice that, by the token.
+            fence = {tenure.key: tenure.token} if self.is_fenced else {}
             try:
-                is_written = self.etcd.put({key: total}, {tenure.key: tenure.token} if self.is_fenced else {})
+                is_written = self.etcd.put({key: total}, revisions=fence)
             except OSError:
                 self.tenure = None  # the write could overwrite later ones, unless those have a new token
                 raise
@@ -149,11 +184,15 @@ class Controller(Holder):
     the lease's duration, by the candidate's own clock.
     """
 
-    _observed_revision, _observed_s = 0, 0.0
+    # The revision of the record that this controller saw last, and when it first saw it.
+    _observed_revision = 0
+    _observed_s = 0.0
 
     def acquire(self) -> Tenure | None:
         token = self._try_acquire_or_renew(is_renewal=False)
-        return Tenure("fence", token) if token else None
+        if not token:
+            return None
+        return Tenure(key=FENCE_KEY, token=token)
 
     def renew(self) -> bool:
         """Like client-go, keep trying until the deadline, even if the record names another leader."""
@@ -167,59 +206,82 @@ class Controller(Holder):
 
     def read(self, tenure: Tenure, key: str) -> int:
         """Use the cache, as controllers do."""
-        return tenure.written[key] if key in tenure.written else super().read(tenure, key)
+        if key in tenure.written:
+            return tenure.written[key]
+        return super().read(tenure, key)
 
     def _try_acquire_or_renew(self, is_renewal: bool) -> int:
         """Replace the record by compare-and-set, unless another holds the lease. Return the new revision, or 0."""
-        old, revision = self.etcd.get("lease")
+        old, revision = self.etcd.get(LEASE_KEY)
         if revision != self._observed_revision:
-            self._observed_revision, self._observed_s = revision, time.monotonic()
-        is_foreign = old is not None and old["holderIdentity"] != self.name
-        if is_foreign and (is_renewal or time.monotonic() < self._observed_s + old["leaseDurationSeconds"]):
-            return 0
+            self._observed_revision = revision
+            self._observed_s = time.monotonic()
+
+        transitions = 0 if old is None else old["leaderTransitions"]
+        if old is not None and old["holderIdentity"] != self.name:
+            has_expired = time.monotonic() >= self._observed_s + old["leaseDurationSeconds"]
+            if is_renewal or not has_expired:
+                return 0
+            transitions += 1
+
         record = {
             "holderIdentity": self.name,
             "leaseDurationSeconds": LEASE_DURATION_S,
             "renewTime": time.time(),
-            "leaderTransitions": old["leaderTransitions"] + is_foreign if old else 0,
+            "leaderTransitions": transitions,
         }
-        fence = {} if is_renewal else {"fence": self.name}
-        return self.etcd.put({"lease": record, **fence}, {"lease": revision})
+        values: dict[str, Any] = {LEASE_KEY: record}
+        if not is_renewal:
+            # The record changes with every renewal, so its revision cannot be the token. This key changes only here.
+            values[FENCE_KEY] = self.name
+        return self.etcd.put(values, revisions={LEASE_KEY: revision})
 
 
 class LockHolder(Holder):
     """Holds etcd's own lock, as `etcdctl lock` does. etcd deletes the lock's key when its lease expires."""
 
-    _lease = ""
+    _lease_id = ""
 
     def acquire(self) -> Tenure | None:
-        self._lease = self.etcd.ask("lease/grant", TTL=LEASE_DURATION_S)["ID"]
-        key = b64decode(self.etcd.ask("lock/lock", name=encode("lock"), lease=self._lease)["key"]).decode()
+        self._lease_id = self.etcd.ask("lease/grant", TTL=LEASE_DURATION_S)["ID"]
+        # While another holds the lock, this request times out, and `compete` tries again.
+        lock = self.etcd.ask("lock/lock", name=encode("lock"), lease=self._lease_id)
+        key = decode(lock["key"])
         _, token = self.etcd.get(key)
-        return Tenure(key, token) if token else None
+        if not token:  # the lease has expired already
+            return None
+        return Tenure(key=key, token=token)
 
     def renew(self) -> bool:
         """Give up at the first doubt. That does not stop an increment that has begun."""
         try:
-            return "TTL" in self.etcd.ask("lease/keepalive", ID=self._lease)["result"]
+            answer = self.etcd.ask("lease/keepalive", ID=self._lease_id)
         except OSError:
             return False
+        return "TTL" in answer["result"]  # the gateway omits a TTL of zero
 
     def read(self, tenure: Tenure, key: str) -> int:
+        """Read from etcd, and take some time before the write, as real work would."""
         number = super().read(tenure, key)
         time.sleep(WORK_S)
         return number
 
 
 class Server(ThreadingTCPServer):
-    allow_reuse_address = daemon_threads = True
+    """Serves each connection on a thread of its own."""
+
+    allow_reuse_address = True  # a restarted holder can listen at once
+    daemon_threads = True
     request_queue_size = 1024  # connections pile up during a pause
     holder: Holder
 
 
 class Handler(BaseHTTPRequestHandler):
+    """Answers `GET /status` and `POST /increment`."""
+
     server: Server
-    protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
+    protocol_version = "HTTP/1.1"  # clients keep their connections
+    disable_nagle_algorithm = True  # else the body would wait until the headers are acknowledged
 
     def handle(self) -> None:
         with suppress(ConnectionError):  # the client has given up
@@ -227,35 +289,49 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         tenure = self.server.holder.tenure
-        self._answer(200, tenure.token if tenure else 0)
+        token = 0 if tenure is None else tenure.token
+        self._answer(HTTPStatus.OK, token)
 
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
-        answer: int | str
         try:
-            status, answer = 200, self.server.holder.increment(**json.loads(body))
+            request = json.loads(body)
+            total = self.server.holder.increment(request["key"], request["number"])
         except RefusedError as error:
-            status, answer = 409, str(error)
+            self._answer(HTTPStatus.CONFLICT, str(error))
         except (OSError, ValueError) as error:
-            status, answer = 500, str(error)
-        self._answer(status, answer)
+            self._answer(HTTPStatus.INTERNAL_SERVER_ERROR, str(error))
+        else:
+            self._answer(HTTPStatus.OK, total)
 
-    def _answer(self, status: int, answer: int | str) -> None:
+    def _answer(self, status: HTTPStatus, answer: int | str) -> None:
         body = json.dumps(answer).encode()
-        self.send_response_only(status)
+        self.send_response_only(status)  # unlike `send_response`, this logs nothing
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
 
 
+HOLDERS = {"kube-controller": Controller, "etcd-lock": LockHolder}
+
+
 def main(settings: Mapping[str, Any]) -> None:
+    """Serve clients and compete for the lease, until killed. `etcd_holders.py` writes the settings."""
     logging.basicConfig(level=logging.INFO, format="%(asctime)s holder: %(message)s")
-    kind = {"kube-controller": Controller, "etcd-lock": LockHolder}[settings["system"]]
-    server = Server((settings["host"], settings["ports"]["holder"]), Handler)
-    server.holder = kind(settings["name"], LocalEtcd(settings["ports"]["client"]), settings["is_fenced"])
+    host = settings["host"]
+    ports = settings["ports"]
+    holder_class = HOLDERS[settings["system"]]
+    holder = holder_class(
+        name=settings["name"],
+        etcd=LocalEtcd(host=host, port=ports["client"]),
+        is_fenced=settings["is_fenced"],
+    )
+    server = Server((host, ports["holder"]), Handler)
+    server.holder = holder
     Thread(target=server.serve_forever, daemon=True).start()
-    server.holder.compete()
+    holder.compete()
 
 
 if __name__ == "__main__":
-    main(json.loads(Path(sys.argv[1]).read_bytes()))
+    settings_file = Path(sys.argv[1])
+    main(json.loads(settings_file.read_bytes()))

@@ -1,6 +1,6 @@
 """MySQL (https://mysql.com) and MariaDB (https://mariadb.org): one primary, and semi-synchronous replicas.
 
-    splitbrain run --system mariadb --workload set --fall-back 1s --nemesis mariadb-fail-over
+    splitbrain run mariadb --workload set --fall-back 1s --nemesis mariadb-fail-over
 
 A commit waits until one replica has received it. If none answers in time, the primary falls back to asynchronous
 replication, and tells no client. Neither product knows which node is the primary. So a promoted node gets a row in its
@@ -13,7 +13,7 @@ import asyncio
 import itertools
 import re
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from typing import Any
 
 import pymysql
@@ -24,10 +24,22 @@ from splitbrain.harness.products.sql import READ_OPTION
 from splitbrain.system_under_test import mysql_family as family
 from splitbrain.system_under_test.mysql_family import OPERATOR_S, POLL_S, Connection, StatementError, ask
 
-FALL_BACK_MS = {"never": 2**32 - 1, "10s": 10_000, "1s": 1000}
+FALL_BACK_MS = {
+    "never": 2**32 - 1,  # the most that the servers accept: 49 days
+    "10s": 10_000,  # the servers' default
+    "1s": 1000,
+}
+FALL_BACK = sb.Option(
+    name="fall_back",
+    default="10s",
+    help="when a commit stops waiting for a replica",
+    choices=tuple(FALL_BACK_MS),
+)
 SERIAL_NUMBERS = itertools.count(1)
 """For terms and server ids. A rebuilt node needs a new id, or it would skip the commits that it made as a primary."""
 UNREPLICATED = "SET sql_log_bin = OFF"
+"""Keeps the statements that follow in this session from the replicas."""
+CREATE_PROMOTION = "CREATE TABLE splitbrain.promotion (term int PRIMARY KEY)"
 STATUS = "SELECT @@read_only AS read_only, @@version AS version, MAX(term) AS term FROM promotion"
 REPLICA_LAGS = "a replica answers from what it has applied so far"
 
@@ -35,23 +47,23 @@ REPLICA_LAGS = "a replica answers from what it has applied so far"
 def list_promises(fail_over: str) -> sb.PromiseTable:
     """Build the promise table of the product whose fail-over fault has this name."""
     return sb.PromiseTable(
-        {
-            "fall_back": tuple(FALL_BACK_MS),
+        {  # the safest value of each option comes first
+            "fall_back": FALL_BACK.choices,
             "read": ("primary", "auto", "replica"),
             "isolation": ("serializable", "repeatable-read", "read-committed"),
         },
-        sb.Break("linearizability transactions", REPLICA_LAGS, read=["replica"]),
-        sb.Break("read-your-writes monotonic-reads", REPLICA_LAGS, read=["auto", "replica"]),
+        sb.Break(guarantees="linearizability transactions", reason=REPLICA_LAGS, read=["replica"]),
+        sb.Break(guarantees="read-your-writes monotonic-reads", reason=REPLICA_LAGS, read=["auto", "replica"]),
         family.WEAK_ISOLATION,
         sb.Break(
-            "durability linearizability transactions",
-            "a primary that hears from no replica acknowledges alone, and these commits are lost in a fail-over",
+            guarantees="durability linearizability transactions",
+            reason="a primary that hears from no replica acknowledges alone, and these commits are lost in a fail-over",
             faults=fail_over,
             fall_back=["10s", "1s"],
         ),
         sb.Break(
-            "linearizability transactions read-your-writes monotonic-reads",
-            "the old primary answers until it is stopped",
+            guarantees="linearizability transactions read-your-writes monotonic-reads",
+            reason="the old primary answers until it is stopped",
             faults=fail_over,
         ),
         faults=[fail_over],
@@ -61,18 +73,42 @@ def list_promises(fail_over: str) -> sb.PromiseTable:
 
 def count_commits(position: str) -> int:
     """Count the commits up to a GTID position: 57 for MariaDB's "0-1-57", and for MySQL's "uuid:1-50,other:1-7"."""
-    return sum(int(last) for last in re.findall(r"(\d+)(?:,|$)", position))
+    # In both notations, each part between commas ends with its number of commits.
+    counts = re.findall(r"(\d+)(?:,|$)", position)
+    return sum(int(count) for count in counts)
+
+
+def connect_if_primary(node: sb.Node, deadline_s: float) -> Connection | None:
+    """Return a client's connection to a node; None if the node is read-only or does not answer."""
+    try:
+        connection = Connection(node, deadline_s)
+    except pymysql.Error:
+        return None
+    with suppress(StatementError):
+        [is_read_only] = connection.execute("SELECT @@read_only").fetchone()
+        if not is_read_only:
+            return connection
+    connection.close()
+    return None
+
+
+async def operate(node: sb.Node, *statements: str) -> list[dict[str, Any]]:
+    """Run one step of a fail-over on a node, and return its rows."""
+    # One second more, so that a statement that waits for `OPERATOR_S` itself can still answer.
+    return await asyncio.to_thread(ask, node, *statements, timeout_s=OPERATOR_S + 1)
 
 
 class SemiSynchronous(family.MysqlClients):
     """A primary with semi-synchronous replicas. The attributes hold what MySQL and MariaDB spell differently.
 
     Attributes:
-        server, install: The server's program, and the command that creates its data folder.
+        server: The server's program.
+        install: The command that creates its data folder.
         settings: Further settings of the server.
         semi_sync: The prefix of the primary's settings for semi-synchronous replication.
-        follow: The statement that points a replica at `{host}`.
-        threads, received: Columns of SHOW REPLICA STATUS: whether the threads run, and the GTID position received.
+        follow: The statement that points a replica at `{host}` and `{port}`.
+        threads: The columns of SHOW REPLICA STATUS that say whether the replica receives and applies.
+        received: The column of SHOW REPLICA STATUS with the GTID position that it has received.
         wait_for: The function that waits until a GTID position is applied, and returns 0 if it is.
         applied: The variable that holds the applied GTID position.
     """
@@ -87,98 +123,138 @@ class SemiSynchronous(family.MysqlClients):
     wait_for: str
     applied: str
 
-    ports, patience = {"client": 3306}, sb.Patience(start_s=120, elect_s=10, recover_s=60)
+    ports = {"client": 3306}
+    patience = sb.Patience(start_s=120, elect_s=10, recover_s=60)
     defaults = {"interval_s": 6.0}  # nothing replaces a killed primary, which takes seconds to recover
-    events = {"up": "ready for connections", "fell-back": "Timeout waiting for reply of binlog"}
-    options = (
-        READ_OPTION,
-        family.ISOLATION,
-        sb.Option("fall_back", "10s", "when a commit stops waiting for a replica", tuple(FALL_BACK_MS)),
-    )
+    events = {
+        "up": "ready for connections",
+        "fell-back": "Timeout waiting for reply of binlog",
+    }
+    options = (READ_OPTION, family.ISOLATION, FALL_BACK)
 
     async def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
-        statements, before = [UNREPLICATED], []
+        """Start read-only. Before the server accepts clients, it runs start.sql, which gives it its role."""
+        before = []
+        statements = [UNREPLICATED]
         if not node.has_data:
-            before = [family.format_command(node, *self.install)]
-            statements += [*family.ACCOUNTS, "CREATE TABLE splitbrain.promotion (term int PRIMARY KEY)"]
-            primary = await self.wait_for_primary(cluster.nodes) if cluster.formed else cluster.nodes[0]
-            if primary is None:
-                raise SetupError(f"{node.name} has no data, and there is no primary to copy it from.")
-            statements += [self._record_promotion()] if primary is node else self._follow(primary)
+            before.append(family.format_command(node, *self.install))
+            statements += await self._set_up_new_node(node, cluster)
+        statements += self._assume_role()
+
         settings = {
             "server_id": next(SERIAL_NUMBERS),
+            # By default the logs are named after the host, whose name may change with a restart.
             "log_bin": "binlog",
             "relay_log": "relay",
-            "sync_binlog": 1,
+            "sync_binlog": 1,  # sync the log at every commit
             # "loose": MySQL has not loaded the plug-in yet when it creates the data folder.
             f"loose_{self.semi_sync}_timeout": FALL_BACK_MS[options["fall_back"]],
             f"loose_{self.semi_sync}_wait_point": "AFTER_SYNC",  # nobody sees a commit while it waits
             **self.settings,
         }
-        command = family.format_command(node, self.server, "--read-only", f"--init-file={node.files}/start.sql")
-        files = family.format_files(node, settings, statements + self._assume_role())
-        return sb.Start(command, files, before, user="mysql")
+        return sb.Start(
+            command=family.format_command(node, self.server, "--read-only", f"--init-file={node.files}/start.sql"),
+            files=family.format_files(node, settings, statements),
+            before=before,
+            user="mysql",  # the server refuses to run as root
+        )
 
     def status(self, node: sb.Node) -> sb.Status:
         server, *sources = ask(node, STATUS, "SHOW REPLICA STATUS")
-        leads, missing = not server["read_only"], ""
-        if not leads and not (sources and all(sources[0][thread] == "Yes" for thread in self.threads)):
-            errors = [source["Last_SQL_Error"] or source["Last_IO_Error"] for source in sources]
-            missing = ": ".join(["it does not follow a primary", *filter(None, errors)])
-        return sb.Status(leads, server["term"] or 0, missing, server["version"].split("-")[0])
+        leads = not server["read_only"]
+        return sb.Status(
+            leads=leads,
+            term=server["term"] or 0,
+            missing="" if leads else self._describe_broken_replication(sources),
+            version=family.parse_version(server["version"]),
+        )
 
     def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> Connection:
-        """Clients try their own node first, so that some of them stay with a primary that is cut off."""
+        """Connect. Clients try their own node first, so that some of them stay with a primary that is cut off."""
         if not writable:
             return Connection(node, deadline_s)
-        for candidate in sorted(node.members.nodes, key=lambda other: other is not node):
-            with suppress(pymysql.Error, StatementError), ExitStack() as cleanup:
-                connection = Connection(candidate, deadline_s)
-                cleanup.callback(connection.close)
-                if not connection.execute("SELECT @@read_only").fetchone()[0]:
-                    cleanup.pop_all()
-                    return connection
+        others = [other for other in node.members.nodes if other is not node]
+        for candidate in [node, *others]:
+            connection = connect_if_primary(candidate, deadline_s)
+            if connection is not None:
+                return connection
         raise OSError("no node takes writes")
 
     async def fail_over(self, cluster: sb.Members, node: sb.Node) -> str:
         """Fail over as an operator would: promote the most advanced replica, and point the others at it."""
-        replicas = [each for each in cluster.nodes if each is not node]
+        replicas = [other for other in cluster.nodes if other is not node]
         commits = await asyncio.gather(*(self._drain(replica) for replica in replicas))
-        chosen = replicas.pop(commits.index(max(commits)))
-        promotion = [UNREPLICATED, self._record_promotion(), *self._assume_role()]
-        await operate(chosen, "STOP REPLICA", "RESET REPLICA ALL", *promotion)
+        most_commits = max(commits)
+        successor = replicas[commits.index(most_commits)]
+
+        stop_following = ["STOP REPLICA", "RESET REPLICA ALL"]
+        promote = [UNREPLICATED, self._record_promotion(), *self._assume_role()]
+        await operate(successor, *stop_following, *promote)
         for replica in replicas:
-            await operate(replica, "STOP REPLICA", *self._follow(chosen))
-        return f"{chosen.name} was promoted with {max(commits)} commits"
+            if replica is not successor:
+                await operate(replica, "STOP REPLICA", *self._follow(successor))
+        return f"{successor.name} was promoted with {most_commits} commits"
 
     async def rejoin(self, cluster: sb.Members, node: sb.Node) -> str:
         """Rebuild the old primary from the new one's binary log, since it may have commits that no other node has."""
-        others = [each for each in cluster.nodes if each is not node]
-        if await self.wait_for_primary(others) is None:
+        others = [other for other in cluster.nodes if other is not node]
+        if await self.wait_for_primary(others) is None:  # the fail-over has failed
             await asyncio.gather(*(operate(other, "START REPLICA") for other in others))
             return "it is still the primary"
         await node.restart(wipe=True)
         async with asyncio.timeout(OPERATOR_S):
-            while (await self.statuses(cluster))[node.name].missing:  # noqa: ASYNC110 (polls the server)
+            while True:
+                statuses = await self.statuses(cluster)
+                if not statuses[node.name].missing:
+                    return "rebuilt as a replica"
                 await asyncio.sleep(POLL_S)
-        return "rebuilt as a replica"
+
+    async def _set_up_new_node(self, node: sb.Node, cluster: sb.Members) -> list[str]:
+        """Return the statements for a node without data. The first node of a new cluster becomes the primary."""
+        primary: sb.Node | None = cluster.nodes[0]
+        if cluster.formed:
+            primary = await self.wait_for_primary(cluster.nodes)
+        if primary is None:
+            raise SetupError(f"{node.name} has no data, and there is no primary to copy it from.")
+        if primary is node:
+            return [*family.ACCOUNTS, CREATE_PROMOTION, self._record_promotion()]
+        return [*family.ACCOUNTS, CREATE_PROMOTION, *self._follow(primary)]
 
     async def _drain(self, replica: sb.Node) -> int:
         """Let a replica apply all that it has acknowledged, and return how many commits it has then."""
         [source] = await operate(replica, "STOP REPLICA IO_THREAD", "SHOW REPLICA STATUS")
-        wait = f"SELECT {self.wait_for}('{source[self.received]}', {OPERATOR_S}) AS code"
-        waited, applied = await operate(replica, wait, f"SELECT @@global.{self.applied} AS position")
+        waited, applied = await operate(
+            replica,
+            f"SELECT {self.wait_for}('{source[self.received]}', {OPERATOR_S}) AS code",
+            f"SELECT @@global.{self.applied} AS position",
+        )
         if waited["code"] != 0:
             raise TimeoutError(f"{replica.name} did not apply its relay log within {OPERATOR_S} s")
         return count_commits(applied["position"])
 
+    def _describe_broken_replication(self, sources: Sequence[Mapping[str, Any]]) -> str:
+        """Say why a replica does not replicate, given its rows of SHOW REPLICA STATUS; "" if it does."""
+        problem = "it does not follow a primary"
+        if not sources:
+            return problem
+        source = sources[0]  # a replica has only one
+        if all(source[thread] == "Yes" for thread in self.threads):
+            return ""
+        error = source["Last_SQL_Error"] or source["Last_IO_Error"]
+        if error:
+            return f"{problem}: {error}"
+        return problem
+
     def _follow(self, primary: sb.Node) -> list[str]:
-        return [self.follow.format(host=primary.host), "START REPLICA"]
+        """Return the statements that make a server replicate from `primary`."""
+        return [self.follow.format(host=primary.host, port=primary.ports["client"]), "START REPLICA"]
 
     def _record_promotion(self) -> str:
+        """Return the statement that marks a server as the primary, with a term above all earlier ones."""
         return f"INSERT INTO splitbrain.promotion VALUES ({next(SERIAL_NUMBERS)})"  # noqa: S608 (a number of our own)
 
     def _assume_role(self) -> list[str]:
+        """Return the statements that make a server take writes, and wait for replicas, if it was ever promoted."""
         return [
             "SET @leads = EXISTS (SELECT * FROM splitbrain.promotion)",
             f"SET GLOBAL {self.semi_sync}_enabled = @leads",
@@ -186,59 +262,77 @@ class SemiSynchronous(family.MysqlClients):
         ]
 
 
-async def operate(node: sb.Node, *statements: str) -> list[dict[str, Any]]:
-    """Run one step of a fail-over on a node, and return its rows."""
-    return await asyncio.to_thread(ask, node, *statements, timeout_s=OPERATOR_S + 1)
-
-
 class Mysql(SemiSynchronous):
+    """MySQL. Debian does not package it, so there is no recipe for an image."""
+
+    name = "mysql"
     summary = "a relational database, with one primary and semi-synchronous replicas"
-    name, version, image = "mysql", "8.4", "mysql:{version}"
-    promises = list_promises("mysql-fail-over")
-    server, install = "mysqld", ("mysqld", "--initialize-insecure")
+    version = "8.4"
+    image = "mysql:{version}"
+    executables = ["mysqld"]
+    promises = list_promises(fail_over="mysql-fail-over")
+
+    server = "mysqld"
+    install = ("mysqld", "--initialize-insecure")  # root gets no password, and can only log in locally
     settings = {
         "plugin_load": '"semisync_source.so;semisync_replica.so"',
-        "loose_rpl_semi_sync_replica_enabled": "ON",
+        "loose_rpl_semi_sync_replica_enabled": "ON",  # a replica acknowledges what it receives
+        # Global transaction ids let a replica find its place in the log of a new primary.
         "gtid_mode": "ON",
         "enforce_gtid_consistency": "ON",
-        "relay_log_recovery": "ON",
-        "replica_net_timeout": 3,
-        "innodb_redo_log_capacity": "16M",
-        "secure_file_priv": "NULL",
-        "loose_mysqlx": "OFF",
+        "relay_log_recovery": "ON",  # after a crash, a replica fetches again what it had not applied
+        "replica_net_timeout": 3,  # seconds of silence until a replica reconnects; the default is 60
+        "innodb_redo_log_capacity": "16M",  # the default of 100 MiB is slow to create
+        "secure_file_priv": "NULL",  # no import and export of files; their default folder may not exist
+        "loose_mysqlx": "OFF",  # the X protocol would listen on a port of its own
     }
     semi_sync = "rpl_semi_sync_source"
+    # A replica that loses its primary tries again every second, for a day.
     follow = (
-        "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '{host}', SOURCE_USER = 'operator', SOURCE_AUTO_POSITION = 1,"
-        " SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 86400"
+        "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '{host}', SOURCE_PORT = {port}, SOURCE_USER = 'operator',"
+        " SOURCE_AUTO_POSITION = 1, SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 86400"
     )
-    threads, received = ("Replica_IO_Running", "Replica_SQL_Running"), "Retrieved_Gtid_Set"
-    wait_for, applied = "WAIT_FOR_EXECUTED_GTID_SET", "gtid_executed"
+    threads = ("Replica_IO_Running", "Replica_SQL_Running")
+    received = "Retrieved_Gtid_Set"
+    wait_for = "WAIT_FOR_EXECUTED_GTID_SET"
+    applied = "gtid_executed"
 
 
 class Mariadb(SemiSynchronous):
+    """MariaDB, which has semi-synchronous replication and global transaction ids built in."""
+
+    name = "mariadb"
     summary = "a fork of MySQL, with one primary and semi-synchronous replicas"
-    name, version, image, versions = "mariadb", "10.11", "mariadb:{version}", family.MARIADB_VERSIONS
-    promises = list_promises("mariadb-fail-over")
-    server, install = "mariadbd", family.MARIADB_INSTALL
+    version = "10.11"
+    image = "mariadb:{version}"
+    versions = family.MARIADB_VERSIONS
+    executables = ["mariadbd", "mariadb-install-db"]
+    promises = list_promises(fail_over="mariadb-fail-over")
+
+    server = "mariadbd"
+    install = family.MARIADB_INSTALL
     settings = {
-        "rpl_semi_sync_slave_enabled": "ON",
+        "rpl_semi_sync_slave_enabled": "ON",  # a replica acknowledges what it receives
         "rpl_semi_sync_slave_kill_conn_timeout": 1,  # STOP REPLICA waits this long for a primary that is cut off
-        "binlog_format": "ROW",
-        "gtid_strict_mode": "ON",
-        "log_slave_updates": "ON",
-        "slave_net_timeout": 3,
-        "innodb_log_file_size": "16M",
+        "binlog_format": "ROW",  # replicas get the changed rows, instead of running the statements again
+        "gtid_strict_mode": "ON",  # a replica whose log has diverged stops with an error
+        "log_slave_updates": "ON",  # a replica logs what it applies, so that it can serve others once it is promoted
+        "slave_net_timeout": 3,  # seconds of silence until a replica reconnects; the default is 60
+        "innodb_log_file_size": "16M",  # the default of 96 MiB is slow to create
     }
     semi_sync = "rpl_semi_sync_master"
+    # A replica that loses its primary tries again every second.
     follow = (
-        "CHANGE MASTER TO MASTER_HOST = '{host}', MASTER_USER = 'operator', MASTER_USE_GTID = slave_pos,"
-        " MASTER_CONNECT_RETRY = 1"
+        "CHANGE MASTER TO MASTER_HOST = '{host}', MASTER_PORT = {port}, MASTER_USER = 'operator',"
+        " MASTER_USE_GTID = slave_pos, MASTER_CONNECT_RETRY = 1"
     )
-    threads, received = ("Slave_IO_Running", "Slave_SQL_Running"), "Gtid_IO_Pos"
-    wait_for, applied = "MASTER_GTID_WAIT", "gtid_slave_pos"
+    threads = ("Slave_IO_Running", "Slave_SQL_Running")
+    received = "Gtid_IO_Pos"
+    wait_for = "MASTER_GTID_WAIT"
+    applied = "gtid_slave_pos"
 
 
-MYSQL, MARIADB = Mysql(), Mariadb()
-MYSQL_FAIL_OVER = sb.fail_over_fault("mysql", Mysql.fail_over, Mysql.rejoin)
-MARIADB_FAIL_OVER = sb.fail_over_fault("mariadb", Mariadb.fail_over, Mariadb.rejoin)
+MYSQL = Mysql()
+MARIADB = Mariadb()
+MYSQL_FAIL_OVER = sb.fail_over_fault(product="mysql", promote=Mysql.fail_over, rejoin=Mysql.rejoin)
+MARIADB_FAIL_OVER = sb.fail_over_fault(product="mariadb", promote=Mariadb.fail_over, rejoin=Mariadb.rejoin)

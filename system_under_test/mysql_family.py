@@ -16,30 +16,43 @@ from splitbrain.harness.products.sql import INSERT, LEVELS
 OPERATOR_S = 30
 """How long an operator waits for one step, as in a fail-over."""
 POLL_S = 0.2
+
 MARIADB_VERSIONS = {"10.11": sb.apt("mariadb-server", "galera-4", "rsync")}
-MARIADB_INSTALL = ("mariadb-install-db", "--skip-test-db", "--skip-name-resolve")
-ISOLATION = sb.Option("isolation", "repeatable-read", "isolation level of transactions", LEVELS)
+"""One image serves both `mariadb` and `galera`. Galera copies a node's data with rsync."""
+MARIADB_INSTALL = (
+    "mariadb-install-db",
+    "--skip-test-db",  # it comes with anonymous accounts, which would match before ours
+    "--skip-name-resolve",
+)
+ISOLATION = sb.Option(
+    name="isolation",
+    default="repeatable-read",  # as in the servers themselves
+    help="isolation level of transactions",
+    choices=LEVELS,
+)
 WEAK_ISOLATION = sb.Break(
-    "transactions",
-    "a transaction may overwrite what another has committed since it read",
+    guarantees="transactions",
+    reason="a transaction may overwrite what another has committed since it read",
     isolation=["repeatable-read", "read-committed"],
 )
 ACCOUNTS = (
-    "CREATE DATABASE IF NOT EXISTS splitbrain COLLATE utf8mb4_bin",
+    "CREATE DATABASE IF NOT EXISTS splitbrain COLLATE utf8mb4_bin",  # keys compare by their bytes
     "CREATE USER IF NOT EXISTS operator, client",
     "GRANT ALL ON *.* TO operator",
     "GRANT ALL ON splitbrain.* TO client",  # with global privileges, clients could write to read-only replicas
 )
 SETTINGS = {
+    # These two paths are relative to the data. The defaults are shared by all servers of a machine.
     "socket": "server.sock",
     "pid_file": "server.pid",
     "skip_name_resolve": "ON",  # the nodes have no reverse DNS, and each connection would wait for it
-    "max_connections": 1000,
+    "max_connections": 1000,  # those of clients that gave up pile up during a pause
     "max_connect_errors": 1_000_000,  # else a server bans the clients that gave up while it was paused
+    # These two keep a server small, so that a machine can run several.
     "performance_schema": "OFF",
     "innodb_buffer_pool_size": "32M",
-    "innodb_lock_wait_timeout": 1,
-    "innodb_use_native_aio": "OFF",
+    "innodb_lock_wait_timeout": 1,  # seconds; a statement should be refused before its client gives up
+    "innodb_use_native_aio": "OFF",  # containers often forbid it, and all servers of a machine share its limit
 }
 REFUSALS = {
     1020: "40001",  # the row has changed since the transaction's snapshot
@@ -56,8 +69,11 @@ class StatementError(Exception):
     """An error of the driver, with the `sqlstate` by which the family `Sql` classifies it; "" leaves that open."""
 
     def __init__(self, error: pymysql.Error) -> None:
-        super().__init__(" ".join(map(str, error.args)))
-        self.sqlstate = REFUSALS.get(error.args[0], "") if error.args else ""
+        super().__init__(" ".join(str(argument) for argument in error.args))
+        self.sqlstate = ""
+        if error.args:
+            error_number = error.args[0]
+            self.sqlstate = REFUSALS.get(error_number, "")
 
 
 def log_in(node: sb.Node, user: str, timeout_s: float) -> Any:
@@ -68,7 +84,7 @@ def log_in(node: sb.Node, user: str, timeout_s: float) -> Any:
         user=user,
         database="splitbrain",
         autocommit=True,
-        ssl_disabled=True,
+        ssl_disabled=True,  # a handshake would slow down every request for a status
         connect_timeout=timeout_s,
         read_timeout=timeout_s,
         write_timeout=timeout_s,
@@ -88,23 +104,38 @@ def ask(node: sb.Node, *statements: str, timeout_s: float = 1.0) -> list[dict[st
 
 def format_files(node: sb.Node, settings: Mapping[str, Any], statements: Sequence[str]) -> dict[str, str]:
     """Build the files of a `node`: its `settings`, and the `statements` that it runs before it accepts clients."""
-    settings = {**SETTINGS, "datadir": f"{node.data}/db", **settings}
+    all_settings = {
+        **SETTINGS,
+        "bind_address": node.host,
+        "port": node.ports["client"],
+        "datadir": f"{node.data}/db",
+        "tmpdir": node.data,  # a server that starts deletes the temporary tables there, also those of other servers
+        **settings,
+    }
+    lines = [f"{name} = {value}\n" for name, value in all_settings.items()]
     return {
-        "my.cnf": "[mysqld]\n" + "".join(f"{name} = {value}\n" for name, value in settings.items()),
+        "my.cnf": "[mysqld]\n" + "".join(lines),
         "start.sql": "".join(f"{statement};\n" for statement in statements),
     }
 
 
 def format_command(node: sb.Node, program: str, *arguments: str) -> list[str]:
     """Build a command line on which `program` reads only the settings of the `node`, and takes further `arguments`."""
-    return [program, f"--defaults-file={node.files}/my.cnf", *arguments]
+    return [program, f"--defaults-file={node.files}/my.cnf", *arguments]  # this flag must come first
+
+
+def parse_version(version: str) -> str:
+    """Return the number in a server's version: "10.11.6" for "10.11.6-MariaDB-log"."""
+    number, _, _ = version.partition("-")
+    return number
 
 
 class Connection:
     """A client's connection, in the shape that the family `Sql` expects."""
 
     def __init__(self, node: sb.Node, timeout_s: float) -> None:
-        self.node, self._driver = node, log_in(node, "client", timeout_s)
+        self.node = node
+        self._driver = log_in(node, "client", timeout_s)
 
     def execute(self, statement: str, parameters: Sequence[Any] | None = None) -> Any:
         """Run a statement, and return its cursor."""
@@ -123,6 +154,7 @@ class MysqlClients(sb.Sql):
     """A product whose clients speak MySQL's dialect."""
 
     crash_log = r"got signal \d+"
+    # The family `Sql` explains these three. Its own are in PostgreSQL's dialect.
     begin = ("SET TRANSACTION ISOLATION LEVEL {level}", "START TRANSACTION")
     upsert = f"{INSERT} ON DUPLICATE KEY UPDATE v = %s, n = n + 1"
     append = f"{INSERT} ON DUPLICATE KEY UPDATE v = CONCAT(TRIM(TRAILING ']' FROM v), ', ', %s, ']'), n = n + 1"
@@ -134,7 +166,9 @@ class MysqlClients(sb.Sql):
         """Ask repeatedly which node leads: it may be starting, or too busy for one request. None if none does."""
         with suppress(TimeoutError):
             async with asyncio.timeout(OPERATOR_S):
-                while (primary := await self.find_primary(nodes)) is None:  # noqa: ASYNC110 (polls the servers)
+                while True:
+                    primary = await self.find_primary(nodes)
+                    if primary is not None:
+                        return primary
                     await asyncio.sleep(POLL_S)
-                return primary
         return None

@@ -1,4 +1,6 @@
-"""NATS JetStream (https://nats.io), through a key-value bucket on all nodes. `splitbrain run --system nats`
+"""NATS JetStream (https://nats.io), through a key-value bucket on all nodes.
+
+    splitbrain run nats
 
 A bucket is a stream with one subject per key. The leader is that stream's leader.
 """
@@ -14,53 +16,129 @@ import nats
 from nats.js.errors import APIError, NoStreamResponseError, NotFoundError
 
 from splitbrain.harness import products as sb
+from splitbrain.harness.base.errors import RemoteError
 
 BUCKET = "splitbrain"
-STREAM, SUBJECTS = f"KV_{BUCKET}", f"$KV.{BUCKET}"
+# JetStream derives these two from the name of the bucket.
+STREAM = f"KV_{BUCKET}"
+SUBJECT_PREFIX = f"$KV.{BUCKET}."
 REPLICAS_MAX = 5
+"""JetStream allows no more for a stream."""
 CREATE_TRIES = 60
-NO_STREAM, WRONG_LAST_SEQUENCE = 10059, (10071, 10164)
-"""Error codes of JetStream."""
-SYNC = 'find "$1" -exec sync {} + || sync -f "$1"'
-"""Syncs a folder's files; if one of them vanishes meanwhile, its whole file system."""
-FRESH = "linearizability read-your-writes monotonic-reads"
+CREATE_PAUSE_S = 0.5
+# Error codes of JetStream.
+NO_STREAM = 10059
+WRONG_LAST_SEQUENCE = (10071, 10164)
+
+READ = sb.Option(
+    name="read",
+    default="direct",
+    help="who serves reads: the leader, or any replica (direct)",
+    choices=("leader", "direct"),
+)
+FSYNC = sb.Option(
+    name="fsync",
+    default="2m",
+    help="how often data is synced to disk (sync_interval)",
+    choices=("always", "2m"),
+)
+PROMISES = sb.PromiseTable(
+    {"read": READ.choices, "fsync": FSYNC.choices},
+    sb.Break(
+        guarantees="durability linearizability read-your-writes monotonic-reads",
+        reason="writes are acknowledged before they are on disk",
+        faults="power",
+        fsync=["2m"],
+    ),
+    sb.stale_reads(read=["direct"]),
+    sb.Break(
+        guarantees="linearizability read-your-writes monotonic-reads",
+        reason="a leader answers reads without asking whether it was replaced",
+        faults="partition pause",
+    ),
+)
+
+
+def format_address(node: sb.Node, port: str) -> str:
+    """Format the named port of a node as "host:number"."""
+    return f"{node.host}:{node.ports[port]}"
 
 
 async def dial(node: sb.Node) -> Any:
-    """Connect to this node only. The driver has no setting for fewer than two attempts."""
-    url = f"nats://{node.host}:{node.ports['client']}"
-    return await nats.connect(url, allow_reconnect=False, max_reconnect_attempts=1, reconnect_time_wait=0)
+    """Connect to this node only."""
+    return await nats.connect(
+        f"nats://{format_address(node, 'client')}",
+        allow_reconnect=False,  # else the driver moves to another node, and sends what it has buffered
+        # The driver has no setting for fewer than two attempts to connect.
+        max_reconnect_attempts=1,
+        reconnect_time_wait=0,
+    )
 
 
 async def create_bucket(jetstream: Any, replicas: int) -> None:
-    """Keep trying: a new cluster refuses until its leader has heard from every node."""
-    for tries_left in reversed(range(CREATE_TRIES)):
+    """Create the bucket and write to it. Keep trying: a new cluster refuses until its leader has heard every node."""
+    for attempt in range(1, CREATE_TRIES + 1):
         try:
+            # `direct` only allows replicas to answer. Each read says whether they may.
             bucket = await jetstream.create_key_value(bucket=BUCKET, replicas=replicas, direct=True)
             await bucket.put("ready", b"true")
             return
         except nats.errors.Error:
-            if not tries_left:
+            if attempt == CREATE_TRIES:
                 raise
-            await asyncio.sleep(0.5)
+            await asyncio.sleep(CREATE_PAUSE_S)
+
+
+async def sync_data(node: sb.Node) -> None:
+    """Force everything in a node's data folder to disk."""
+    try:
+        await node.run("find", node.data, "-exec", "sync", "{}", "+", timeout_s=60)
+    except RemoteError:
+        # The server removed a file meanwhile. Syncing the whole file system cannot fail that way, but takes longer.
+        await node.run("sync", "-f", node.data, timeout_s=60)
+
+
+def find_leader(node: sb.Node, jetstream: Mapping[str, Any]) -> str | None:
+    """Return the name of the leader that a node knows, given its report on JetStream."""
+    if len(node.members.nodes) == 1:  # a single server runs no Raft
+        return node.name
+    if not node.members.formed:  # there is no stream yet, only the Raft group that manages all streams
+        group = jetstream["meta_cluster"]
+    else:
+        streams = []
+        for account in jetstream.get("account_details", ()):
+            streams += account.get("stream_detail", [])
+        if not streams:
+            return None
+        group = streams[0]["cluster"]  # the bucket is the only stream
+    leader: str | None = group.get("leader")
+    return leader
 
 
 class Store:
-    """A connection to one node. A key's version is the sequence number of its last message."""
+    """A connection to one node. A key's version is the sequence number of its last message.
+
+    Attributes:
+        direct: Whether any replica may answer a read, instead of the leader alone.
+    """
 
     def __init__(self, connection: Any, direct: bool, deadline_s: float) -> None:
-        self.jetstream, self.direct = connection.jetstream(timeout=deadline_s), direct
-        self.close = connection.close
+        self.connection = connection
+        self.jetstream = connection.jetstream(timeout=deadline_s)
+        self.direct = direct
 
     async def get(self, key: str) -> tuple[str | None, int]:
-        return await self.read(key, self.direct)
+        """Read as `--read` says."""
+        return await self.read(key, direct=self.direct)
 
     async def get_latest(self, key: str) -> tuple[str | None, int]:
+        """Read from the leader, before an update."""
         return await self.read(key, direct=False)
 
     async def read(self, key: str, direct: bool) -> tuple[str | None, int]:
+        """Return the last message on the key's subject, and its sequence number."""
         try:
-            message = await self.jetstream.get_msg(STREAM, subject=f"{SUBJECTS}.{key}", direct=direct)
+            message = await self.jetstream.get_msg(STREAM, subject=SUBJECT_PREFIX + key, direct=direct)
         except NotFoundError as error:
             if error.err_code == NO_STREAM:  # says nothing about the key
                 raise
@@ -68,9 +146,11 @@ class Store:
         return message.data.decode(), message.seq
 
     async def put(self, key: str, text: str, version: int | None = None) -> int | None:
-        headers = None if version is None else {"Nats-Expected-Last-Subject-Sequence": str(version)}
+        headers = None
+        if version is not None:
+            headers = {"Nats-Expected-Last-Subject-Sequence": str(version)}
         try:
-            acknowledgement = await self.jetstream.publish(f"{SUBJECTS}.{key}", text.encode(), headers=headers)
+            acknowledgement = await self.jetstream.publish(SUBJECT_PREFIX + key, text.encode(), headers=headers)
         except NoStreamResponseError as error:  # the node had nobody to deliver the message to
             raise sb.Refused("the stream has no leader") from error
         except APIError as error:
@@ -79,59 +159,70 @@ class Store:
             raise
         return int(acknowledgement.seq)
 
+    async def close(self) -> None:
+        await self.connection.close()
+
 
 class Nats(sb.KeyValue):
+    """A cluster of NATS servers with JetStream."""
+
+    name = "nats"
     summary = "a key-value bucket of NATS JetStream, on Raft"
-    name, version, data, image = "nats", "2.10.27", "/data", "nats:{version}-alpine"
+    version = "2.10.27"
+    image = "nats:{version}-alpine"  # the plain image lacks `find` and `sync`, which `prepare` runs
+    data = "/data"
     versions = {"2.10.27": sb.apt("nats-server", suite="trixie")}
+    executables = ["nats-server"]
+
     ports = {"client": 4222, "peer": 6222, "monitor": 8222}
+    # JetStream calls an election after four to nine seconds of silence.
     patience = sb.Patience(start_s=90, elect_s=10, recover_s=60)
     events = {"elected": "JetStream cluster new stream leader"}
-    options = (
-        sb.Option("read", "direct", "who serves reads: the leader, or any replica (direct)", ("leader", "direct")),
-        sb.Option("fsync", "2m", "how often data is synced to disk (sync_interval)", ("always", "2m")),
-    )
-    promises = sb.PromiseTable(
-        {option.name: option.choices for option in options},
-        sb.Break(f"durability {FRESH}", "writes are acknowledged before they are on disk", "power", fsync=["2m"]),
-        sb.stale_reads(read=["direct"]),
-        sb.Break(FRESH, "a leader answers reads without asking whether it was replaced", "partition pause"),
-    )
+
+    options = (READ, FSYNC)
+    promises = PROMISES
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
+        """Start a server. Its configuration format accepts JSON."""
         settings = {
-            "server_name": node.name,
-            "port": node.ports["client"],
-            "http_port": node.ports["monitor"],
+            "server_name": node.name,  # `status` finds the leader by this name
+            "listen": format_address(node, "client"),
+            "http": format_address(node, "monitor"),
             "jetstream": {"store_dir": node.data, "sync_interval": options["fsync"]},
         }
-        if len(cluster.nodes) > 1:
-            routes = [f"nats://{peer.host}:{peer.ports['peer']}" for peer in cluster.nodes]
-            settings["cluster"] = {"name": "splitbrain", "port": node.ports["peer"], "routes": routes}
-        files = {"nats.conf": json.dumps(settings, indent=2)}
-        return sb.Start(["nats-server", "--config", f"{node.files}/nats.conf"], files)
+        if len(cluster.nodes) > 1:  # with this section, a single server would wait for a second one
+            settings["cluster"] = {
+                "name": "splitbrain",
+                "listen": format_address(node, "peer"),
+                "routes": [f"nats://{format_address(peer, 'peer')}" for peer in cluster.nodes],
+            }
+        return sb.Start(
+            command=["nats-server", "--config", f"{node.files}/nats.conf"],
+            files={"nats.conf": json.dumps(settings, indent=2)},
+        )
 
     def status(self, node: sb.Node) -> sb.Status:
-        """Report on the stream's Raft group; until the stream exists, on the group that manages all streams."""
-        http = sb.Http(node, 1, "monitor")
-        health, state, server = (http.get(path)[1] for path in ("/healthz", "/jsz?streams=true", "/varz"))
-        streams = [each for account in state.get("account_details", ()) for each in account.get("stream_detail", ())]
-        if len(node.members.nodes) == 1:
-            leader = node.name
-        elif node.members.formed:
-            leader = streams[0]["cluster"].get("leader") if streams else ""
-        else:
-            leader = state["meta_cluster"].get("leader")
-        return sb.Status(leader == node.name, missing=health.get("error", ""), version=server["version"])
+        """Ask the server's monitoring port."""
+        http = sb.Http(node, timeout_s=1, port="monitor")
+        _, health = http.get("/healthz")
+        _, jetstream = http.get("/jsz?streams=true")
+        _, server = http.get("/varz")
+        return sb.Status(
+            leads=find_leader(node, jetstream) == node.name,
+            missing=health.get("error", ""),
+            version=server["version"],
+        )
 
     async def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
         """Create the bucket and sync its files. A power failure should hit writes, not the creation of the bucket."""
+        replicas = min(len(cluster.nodes), REPLICAS_MAX)
         async with await dial(cluster.nodes[0]) as connection:
-            await create_bucket(connection.jetstream(), min(len(cluster.nodes), REPLICAS_MAX))
-        await asyncio.gather(*(node.run("sh", "-c", SYNC, "sync", node.data, timeout_s=60) for node in cluster.nodes))
+            await create_bucket(connection.jetstream(), replicas)
+        await asyncio.gather(*(sync_data(node) for node in cluster.nodes))
 
     async def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
-        return Store(await dial(node), options["read"] == "direct", deadline_s)
+        connection = await dial(node)
+        return Store(connection, direct=options["read"] == "direct", deadline_s=deadline_s)
 
 
 SYSTEM = Nats()

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness import products as sb
-from splitbrain.system_under_test.postgres import ACCESS, STANDBY_LAGS, WEAK_ISOLATION, PostgresClients
+from splitbrain.system_under_test.postgres import ACCESS_RULES, STANDBY_LAGS, WEAK_ISOLATION, PostgresClients
 
 PROGRAMS = ("patroni", "postgresql-15", "python3-psycopg2", "python3-etcd", "etcd-server")
 MODES = ("async", "sync")
@@ -78,7 +78,7 @@ class Patroni(PostgresClients):
                 "listen": "0.0.0.0:5432",
                 "connect_address": f"{node.host}:5432",
                 "data_dir": f"{node.data}/db",
-                "pg_hba": ACCESS.splitlines(),
+                "pg_hba": list(ACCESS_RULES),
                 "authentication": {each: {"username": "postgres"} for each in ("superuser", "replication", "rewind")},
             },
         }

@@ -1,4 +1,6 @@
-"""skeleton: what it is, in a few words. `splitbrain run --system skeleton`
+"""skeleton: what it is, in a few words.
+
+    splitbrain run skeleton
 
 This file tests Redis, with one primary and its replicas. Replace the Redis parts with those of your product, from top
 to bottom; it runs after every step. docs/writing-a-system.md in the source of splitbrain explains each part.
@@ -8,43 +10,84 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Mapping
+from contextlib import closing
 from typing import Any
 
 from splitbrain.harness import products as sb
 
-WRITE_IF_SAME = """if (redis.call('get', KEYS[1]) or '') ~= ARGV[2] then return 0 end
-redis.call('set', KEYS[1], ARGV[1]) return 1"""
+READ = sb.Option(
+    name="read",
+    default="primary",
+    help="which node serves reads",
+    choices=("primary", "replica"),
+)
+"""An option of your own. It becomes the flag --read, and reaches `start` and `connect` as `options["read"]`."""
+
+WRITE_IF_SAME = """
+if (redis.call('get', KEYS[1]) or '') ~= ARGV[2] then return 0 end
+redis.call('set', KEYS[1], ARGV[1])
+return 1
+"""
+"""A compare-and-set, in Lua: Redis runs a script atomically. Its arguments are the new text and the expected one."""
 
 
 class Connection:
     """One connection to one node. Use your product's client library instead, and turn its retries off."""
 
     def __init__(self, node: sb.Node, timeout_s: float) -> None:
-        self.socket = socket.create_connection((node.host, node.ports["client"]), timeout_s)
+        self.socket = socket.create_connection((node.host, node.ports["client"]), timeout=timeout_s)
         self.answers = self.socket.makefile("rb")
 
     def ask(self, *words: str) -> str | None:
-        """Send a command and return its answer, in the protocol of Redis."""
-        parts = [f"${len(word.encode())}\r\n{word}\r\n" for word in words]
-        self.socket.sendall(f"*{len(words)}\r\n{''.join(parts)}".encode())
+        """Send a command and return its answer.
+
+        Raises:
+            Refused: The command did not happen and never will. After any other error, it may have happened.
+        """
+        # The protocol of Redis: the number of words, and then each word after its length.
+        request = f"*{len(words)}\r\n"
+        for word in words:
+            request += f"${len(word.encode())}\r\n{word}\r\n"
+        self.socket.sendall(request.encode())
+        return self.read_answer()
+
+    def read_answer(self) -> str | None:
+        """Read one answer. Its first character says what kind it is."""
         line = self.answers.readline().decode()
-        kind, rest = line[:1], line[1:].strip()
         if not line.endswith("\n"):
             raise OSError("the server closed the connection")
-        if kind == "-":  # an error reply: Redis did not run the command
+        kind = line[0]
+        rest = line[1:].strip()
+        if kind == "-":  # an error: Redis did not run the command
             raise sb.Refused(rest)
-        if kind != "$":
+        if kind != "$":  # a word or a number
             return rest
-        return None if rest == "-1" else self.answers.read(int(rest) + 2)[:-2].decode()
+        length = int(rest)  # of the text on the next line
+        if length == -1:  # there is no such key
+            return None
+        content = self.answers.read(length + len(b"\r\n"))
+        if len(content) < length:
+            raise OSError("the server closed the connection")
+        return content[:length].decode()
+
+    def close(self) -> None:
+        self.answers.close()
+        self.socket.close()
 
 
 class Store:
-    """One client's connections. Reads go to the node `reader`, and writes to the primary."""
+    """One client's connections. Reads go to the node `reader`, and writes to the primary.
+
+    Attributes:
+        served_by: The node that carried out the last operation. The history records it.
+    """
 
     def __init__(self, reader: sb.Node, primary: sb.Node, timeout_s: float) -> None:
-        self.reader, self.primary, self.timeout_s = reader, primary, timeout_s
-        self.connections: dict[str, Connection] = {}
+        self.reader = reader
+        self.primary = primary
+        self.timeout_s = timeout_s
         self.served_by = reader.name
+        self.connections: dict[str, Connection] = {}
 
     def get(self, key: str) -> tuple[str | None, str]:
         """Return the text and its version. Redis has no versions, so the text serves as its version."""
@@ -57,15 +100,18 @@ class Store:
         return text, text or ""
 
     def put(self, key: str, text: str, version: str | None = None) -> bool | None:
-        """Write. With a version: only if the key still has it, and otherwise return None."""
+        """Write. With a version, write only if the key still has it, and otherwise return None."""
         if version is None:
-            return self.ask(self.primary, "SET", key, text) == "OK"
-        return self.ask(self.primary, "EVAL", WRITE_IF_SAME, "1", key, text, version) == "1" or None
+            self.ask(self.primary, "SET", key, text)
+            return True
+        answer = self.ask(self.primary, "EVAL", WRITE_IF_SAME, "1", key, text, version)  # "1": the number of keys
+        if answer == "1":
+            return True
+        return None
 
     def close(self) -> None:
-        """Close the connections."""
         for connection in self.connections.values():
-            connection.socket.close()
+            connection.close()
 
     def ask(self, node: sb.Node, *words: str) -> str | None:
         """Send a command to a node, and connect first if necessary."""
@@ -81,33 +127,67 @@ class Store:
 class Skeleton(sb.KeyValue):
     """The system under test."""
 
+    name = "skeleton"
     summary = "what it is, in a few words"
-    name, version, data, image = "skeleton", "7.0", "/data", "redis:{version}"
-    versions = {"7.0": sb.apt("redis-server")}  # how to build the image where no container registry answers
-    ports, patience = {"client": 6379}, sb.Patience(start_s=30, elect_s=5, recover_s=15)
-    has_versions = False
-    options = (sb.Option("read", "primary", "which node serves reads", ("primary", "replica")),)
-    promises = sb.PromiseTable({"read": options[0].choices}, sb.stale_reads(read=["replica"]))
+    version = "7.0"
+    image = "redis:{version}"  # the official image, for --on docker
+    data = "/data"  # where a container has its volume
+    versions = {"7.0": sb.apt("redis-server")}  # how to build an image where no container registry answers
+    executables = ["redis-server"]  # what must be installed for --on local and --on ssh
+
+    # Name every port here, and take the numbers from `node.ports`: nodes that share a machine get other ones.
+    ports = {"client": 6379}
+    # How long the cluster may take to start, to replace its leader, and to recover after the last fault.
+    patience = sb.Patience(start_s=30, elect_s=5, recover_s=15)
+
+    options = (READ,)
+    has_versions = False  # True if `put` returns a number that orders all writes, such as a log index
+    # Every guarantee is promised, apart from the breaks that are listed here.
+    promises = sb.PromiseTable(
+        {"read": READ.choices},
+        sb.stale_reads(read=["replica"]),
+    )
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
-        """How a node starts: the first one leads, and the others follow it."""
-        words = ["redis-server", "--port", str(node.ports["client"]), "--dir", node.data, "--protected-mode", "no"]
-        words += ["--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0"]
+        """Say how a node starts: the first one leads, and the others follow it."""
+        settings = {
+            "bind": node.host,
+            "port": str(node.ports["client"]),
+            "dir": node.data,
+            "protected-mode": "no",  # else a server without a password takes connections from loopback only
+            # Log every write, and sync the log before the write is acknowledged.
+            "appendonly": "yes",
+            "appendfsync": "always",
+            "repl-diskless-sync-delay": "0",  # by default a full copy waits 5 s for further replicas
+        }
+        command = ["redis-server"]
+        for name, value in settings.items():
+            command += [f"--{name}", value]
         primary = cluster.nodes[0]
-        follow = ["--replicaof", primary.host, str(primary.ports["client"])]
-        return sb.Start(words if node is primary else [*words, *follow])
+        if node is not primary:
+            command += ["--replicaof", primary.host, str(primary.ports["client"])]
+        return sb.Start(command=command)
 
     def status(self, node: sb.Node) -> sb.Status:
-        """What a node reports about itself. An exception means that it does not answer."""
-        lines = (Connection(node, 1.0).ask("INFO") or "").splitlines()
-        facts = dict(line.split(":", 1) for line in lines if ":" in line)
-        missing = "" if facts.get("master_link_status", "up") == "up" else "it does not follow the primary"
-        return sb.Status(facts["role"] == "master", missing=missing, version=facts["redis_version"])
+        """Say what a node reports about itself. An exception means that it does not answer."""
+        with closing(Connection(node, timeout_s=1.0)) as connection:
+            info = connection.ask("INFO") or ""
+        facts = {}
+        for line in info.splitlines():  # such as "role:master"
+            name, _, value = line.partition(":")
+            facts[name] = value
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Any:
-        """A client of the node. It reads there with `--read replica`, and otherwise from the primary."""
+        leads = facts["role"] == "master"
+        missing = ""  # what keeps the node from serving; the test begins once nothing does
+        if not leads and facts["master_link_status"] != "up":
+            missing = "it does not follow the primary"
+        return sb.Status(leads=leads, missing=missing, version=facts["redis_version"])
+
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
+        """Return the connections of a client whose own node is `node`. It reads there with `--read replica`."""
         primary = node.members.nodes[0]
-        return Store(node if options["read"] == "replica" else primary, primary, deadline_s)
+        reader = node if options["read"] == "replica" else primary
+        return Store(reader=reader, primary=primary, timeout_s=deadline_s)
 
 
 SYSTEM = Skeleton()

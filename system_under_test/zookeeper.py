@@ -1,4 +1,6 @@
-"""Apache ZooKeeper (https://zookeeper.apache.org), with one znode per key. `splitbrain run --system zookeeper`
+"""Apache ZooKeeper (https://zookeeper.apache.org), with one znode per key.
+
+    splitbrain run zookeeper
 
 A client has a separate session with each node that it asks, so ZooKeeper's order within a session does not span nodes.
 """
@@ -14,25 +16,54 @@ from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
 
 from splitbrain.harness import products as sb
 
-READS = ("quorum", "sync", "local")
-MAIN = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
-SMALL_JVM = ("-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData")
-CLASS_PATH = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar:lib/*:/conf"
-"""Debian's jars, and those in the working directory of the official image."""
-SCRIPT = """
-[ -e "$1/myid" ] || { echo "$2" >"$1/myid" && sync "$1/myid" "$1"; }
-shift 2
-exec "$@"
-"""
+MAIN_CLASS = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+DEBIAN_JAR = "/usr/share/java/zookeeper.jar"
+CLASS_PATH = (
+    # Java skips the entries that do not exist. First Debian's, with a logger that writes to stderr:
+    DEBIAN_JAR,
+    "/usr/share/java/slf4j-simple.jar",
+    # Then those of the official image, which starts in ZooKeeper's own folder:
+    "lib/*",
+    "/conf",
+)
+SMALL_JVM = (
+    "-Xmx128m",
+    # A JVM that lives for a minute gains nothing from a concurrent collector or the optimizing compiler.
+    "-XX:+UseSerialGC",
+    "-XX:TieredStopAtLevel=1",
+    "-XX:-UsePerfData",  # no statistics file in /tmp
+)
+ANY_VERSION = -1
+"""As the expected version of a znode, this matches every one."""
+
+READ = sb.Option(
+    name="read",
+    default="local",
+    help="what precedes a read: a write (quorum), sync, or nothing (local)",
+    choices=("quorum", "sync", "local"),
+)
+PROMISES = sb.PromiseTable(
+    {"read": READ.choices},
+    sb.stale_reads(read=["local"]),
+    sb.Break(
+        guarantees="linearizability read-your-writes monotonic-reads",
+        reason="sync does not ask a majority, so a replaced leader may still answer",
+        faults="partition pause",
+        read=["sync"],
+    ),
+)
 
 
 class Store:
     """A session with one node. A key's version is its znode's plus one, so that 0 can mean that there is none."""
 
     def __init__(self, session: Any, read: str, deadline_s: float) -> None:
-        self.session, self.read, self.deadline_s = session, read, deadline_s
+        self.session = session
+        self.read = read
+        self.deadline_s = deadline_s
 
     def get(self, key: str) -> tuple[str | None, int]:
+        """Read as `--read` says."""
         if self.read == "quorum":
             return self.get_latest(key)
         if self.read == "sync":
@@ -45,18 +76,32 @@ class Store:
         return self.get_local(key)
 
     def get_local(self, key: str) -> tuple[str | None, int]:
+        """Read what the node has, which may be stale."""
         try:
-            data, stat = self.wait(self.session.get_async(f"/{key}"))
+            content, stat = self.wait(self.session.get_async(f"/{key}"))
         except NoNodeError:
             return None, 0
-        return data.decode(), stat.version + 1
+        return content.decode(), stat.version + 1
 
     def put(self, key: str, text: str, version: int | None = None) -> int | None:
-        if version is None:  # if both fail, another client created the znode in between
-            return self.update(key, text, -1) or self.create(key, text) or self.put(key, text)
-        return self.update(key, text, version - 1) if version else self.create(key, text)
+        if version is None:
+            return self.overwrite(key, text)
+        if version == 0:
+            return self.create(key, text)
+        return self.update(key, text, znode_version=version - 1)
+
+    def overwrite(self, key: str, text: str) -> int:
+        """Write whether the znode exists or not. ZooKeeper has no single request for that."""
+        while True:
+            version = self.update(key, text, znode_version=ANY_VERSION)
+            if version is None:
+                version = self.create(key, text)
+            if version is not None:
+                return version
+            # Another client created the znode between the two requests. Neither has written, so start over.
 
     def create(self, key: str, text: str) -> int | None:
+        """Create the key's znode, and return its version; None if it exists."""
         try:
             self.wait(self.session.create_async(f"/{key}", text.encode()))
         except NodeExistsError:
@@ -64,7 +109,7 @@ class Store:
         return 1
 
     def update(self, key: str, text: str, znode_version: int) -> int | None:
-        """Write `text` to `key` if its znode exists and has `znode_version`; -1 matches any."""
+        """Write to the key's znode, and return the new version; None unless it exists and has `znode_version`."""
         try:
             stat = self.wait(self.session.set_async(f"/{key}", text.encode(), znode_version))
         except (BadVersionError, NoNodeError):
@@ -72,6 +117,7 @@ class Store:
         return int(stat.version) + 1
 
     def wait(self, request: Any) -> Any:
+        """Return the answer to a request. Only the driver's asynchronous calls can have a timeout."""
         return request.get(timeout=self.deadline_s)
 
     def close(self) -> None:
@@ -80,70 +126,88 @@ class Store:
 
 
 def parse_status(answer: str) -> sb.Status:
-    """Read the answer to the command srvr. The upper half of a zxid is the leader's generation."""
-    facts = dict(line.split(": ", 1) for line in answer.splitlines() if ": " in line)
+    """Read the answer to the command srvr, which has lines such as "Mode: leader"."""
+    facts = {}
+    for line in answer.splitlines():
+        name, _, value = line.partition(": ")
+        facts[name] = value
     if "Mode" not in facts:
         return sb.Status(leads=False, missing="it is not part of a quorum")
-    version = facts["Zookeeper version"].partition("-")[0]
-    return sb.Status(facts["Mode"] in ("leader", "standalone"), int(facts["Zxid"], 16) >> 32, version=version)
+    version, _, _build = facts["Zookeeper version"].partition("-")
+    return sb.Status(
+        leads=facts["Mode"] in ("leader", "standalone"),
+        term=int(facts["Zxid"], 16) >> 32,  # the upper half of a transaction's id is the leader's generation
+        version=version,
+    )
+
+
+def configure(node: sb.Node, cluster: sb.Members) -> str:
+    """Write zoo.cfg. The servers are numbered from 1, in the order of the nodes."""
+    settings = {
+        "dataDir": node.data,
+        "clientPortAddress": node.host,
+        "clientPort": node.ports["client"],
+        "tickTime": 500,  # milliseconds; the usual 2000 would outlast short faults
+        "initLimit": 20,  # ticks for a follower to catch up with a new leader
+        "syncLimit": 6,  # ticks of silence after which leader and follower give each other up
+        "maxClientCnxns": 0,  # no limit per address: all clients come from one
+        "preAllocSize": 1024,  # KiB by which the log grows; the default of 64 MiB would fill a small disk
+        "admin.enableServer": "false",  # it would listen on port 8080 of every interface
+    }
+    for number, peer in enumerate(cluster.nodes, start=1):
+        settings[f"server.{number}"] = f"{peer.host}:{peer.ports['peer']}:{peer.ports['election']}"
+    return "".join(f"{name}={value}\n" for name, value in settings.items())
 
 
 class ZooKeeper(sb.KeyValue):
+    """An ensemble of ZooKeeper, in which every server votes."""
+
+    name = "zookeeper"
     summary = "a coordination service on the protocol Zab"
-    name, version, data, image = "zookeeper", "3.8.0", "/data", "zookeeper:{version}"
+    version = "3.8.0"
+    image = "zookeeper:{version}"
+    data = "/data"
     versions = {"3.8.0": sb.apt("libzookeeper-java", "default-jre-headless")}
+    executables = ["java", DEBIAN_JAR]
+
     ports = {"client": 2181, "peer": 2888, "election": 3888}
     patience = sb.Patience(start_s=120, elect_s=8, recover_s=90)
-    crash_log = "Severe unrecoverable error|java.lang.OutOfMemoryError"
     events = {
         "elected": "LEADING - LEADER ELECTION TOOK",
         "deposed": r"Shutdown called\. For the reason",
     }
-    has_versions = False
-    options = (sb.Option("read", "local", "what precedes a read: a write (quorum), sync, or nothing (local)", READS),)
-    promises = sb.PromiseTable(
-        {"read": READS},
-        sb.stale_reads(read=["local"]),
-        sb.Break(
-            "linearizability read-your-writes monotonic-reads",
-            "sync does not ask a majority, so a replaced leader may still answer",
-            faults="partition pause",
-            read=["sync"],
-        ),
-    )
+    crash_log = "Severe unrecoverable error|java.lang.OutOfMemoryError"
+
+    options = (READ,)
+    has_versions = False  # each znode counts its own versions, so they do not order writes to different keys
+    promises = PROMISES
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
-        settings = {
-            "dataDir": node.data,
-            "clientPort": node.ports["client"],
-            "tickTime": 500,
-            "initLimit": 20,
-            "syncLimit": 6,
-            "maxClientCnxns": 0,  # all clients come from one address
-            "preAllocSize": 1024,  # KiB
-            "admin.enableServer": "false",
-        }
-        for number, peer in enumerate(cluster.nodes, 1):
-            settings[f"server.{number}"] = f"{peer.host}:{peer.ports['peer']}:{peer.ports['election']}"
+        number = cluster.nodes.index(node) + 1
         files = {
-            "zoo.cfg": "".join(f"{name}={value}\n" for name, value in settings.items()),
+            "zoo.cfg": configure(node, cluster),
+            "myid": f"{number}\n",
             # ZooKeeper looks up the name of every address. With this file, Java does not wait for a name server.
             "hosts": "".join(f"{peer.host} {peer.name}\n" for peer in cluster.nodes),
         }
-        java = ["java", *SMALL_JVM, f"-Djdk.net.hosts.file={node.files}/hosts", "-cp", CLASS_PATH]
-        my_id = str(cluster.nodes.index(node) + 1)
-        return sb.Start(["sh", "-c", SCRIPT, "node", node.data, my_id, *java, MAIN, f"{node.files}/zoo.cfg"], files)
+        # A server reads its number from the data folder. Sync it, so that a power failure does not take it away.
+        before = []
+        if not node.has_data:
+            before.append(["cp", f"{node.files}/myid", node.data])
+            before.append(["sync", f"{node.data}/myid", node.data])
+        java = ["java", *SMALL_JVM, f"-Djdk.net.hosts.file={node.files}/hosts", "-cp", ":".join(CLASS_PATH)]
+        return sb.Start(command=[*java, MAIN_CLASS, f"{node.files}/zoo.cfg"], files=files, before=before)
 
     def status(self, node: sb.Node) -> sb.Status:
-        with socket.create_connection((node.host, node.ports["client"]), 1) as connection:
-            connection.sendall(b"srvr")
+        with socket.create_connection((node.host, node.ports["client"]), timeout=1) as connection:
+            connection.sendall(b"srvr")  # the only four-letter command that is allowed by default
             with connection.makefile(encoding="utf-8") as answer:
                 return parse_status(answer.read())
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
         session = KazooClient(f"{node.host}:{node.ports['client']}")  # it reconnects, but never repeats a request
-        session.start(deadline_s / 2)  # a session that came after the deadline would never be closed
-        return Store(session, options["read"], deadline_s)
+        session.start(timeout=deadline_s / 2)  # a session that came after the deadline would never be closed
+        return Store(session, read=options["read"], deadline_s=deadline_s)
 
 
 SYSTEM = ZooKeeper()

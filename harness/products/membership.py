@@ -15,7 +15,7 @@ class Elastic(System):
     """Implements `ChangesMembers` of `harness.interfaces.protocols`."""
 
     def list_members(self, leader: Node) -> Any:
-        """Ask the leader for the members, and return each member's id by its host."""
+        """Ask the leader for the members, and return the names of their nodes, in any collection."""
         raise NotImplementedError
 
     def remove_member(self, leader: Node, node: Node) -> Any:
@@ -31,8 +31,8 @@ class Elastic(System):
         leader, members = await self.leader(cluster), self.members_of(cluster)
         if leader is None:
             return None
-        hosts = await call(self.list_members, members[leader])
-        return tuple(node.name for node in members.nodes if node.host in hosts)
+        names = await call(self.list_members, members[leader])
+        return tuple(node.name for node in members.nodes if node.name in names)
 
     async def remove_node(self, cluster: Cluster, node: str) -> str | None:
         """Remove a member. Returns None, or the reason why it failed."""

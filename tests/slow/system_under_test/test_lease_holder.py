@@ -92,7 +92,7 @@ def test_a_lock_that_expires_during_the_work_stops_only_a_fenced_write(clock, is
 
 
 def test_a_write_without_an_answer_is_indeterminate_for_the_client_and_ends_the_tenure(clock):
-    def time_out(*_):
+    def time_out(values, revisions):
         raise TimeoutError("etcd is silent")
 
     with lease_holder.Server(("127.0.0.1", 0), lease_holder.Handler) as server, ThreadPoolExecutor(1) as threads:

@@ -24,7 +24,8 @@ class FakeNode:
     """Records what is done to it."""
 
     def __init__(self, name: str) -> None:
-        self.name = self.host = name
+        self.name = name
+        self.host = "shared"
         self.ports = {"client": 2379, "peer": 2380}
         self.actions: list[Any] = []
 
@@ -40,19 +41,19 @@ class FakeProduct(Elastic):
     name = "club"
 
     def __init__(self) -> None:
-        self.hosts = {"n1": 1, "n2": 2}
+        self.ids = {"n1": 1, "n2": 2}
 
     def status(self, node: Any) -> Status:
         return Status(leads=node.name == "n1")
 
     def list_members(self, leader: Any) -> dict[str, int]:
-        return self.hosts
+        return self.ids
 
     def remove_member(self, leader: Any, node: Any) -> None:
-        del self.hosts[node.host]
+        del self.ids[node.name]
 
     def add_member(self, leader: Any, node: Any) -> None:
-        self.hosts[node.host] = 3
+        self.ids[node.name] = 3
 
 
 def test_a_removed_member_comes_back_without_its_data() -> None:
@@ -69,7 +70,7 @@ def test_a_removed_member_comes_back_without_its_data() -> None:
 def test_a_member_defragments_its_database() -> None:
     node: Any = FakeNode("n1")
     asyncio.run(ETCD.defragment(Members((node,)), node))
-    assert node.actions == [("etcdctl", "--endpoints=http://n1:2379", "defrag")]
+    assert node.actions == [("etcdctl", "--endpoints=http://shared:2379", "defrag")]
 
 
 @pytest.mark.parametrize("is_over", [False, True])

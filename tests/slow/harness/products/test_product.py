@@ -158,9 +158,9 @@ def test_etcd_listens_where_its_ports_say() -> None:
     nodes = tuple(Address(name, name, {"client": 1, "peer": 2}) for name in ("n1", "n2"))
     words = ETCD.start(nodes[0], Members(nodes), {}).command
     assert {word for word in words if "://" in word} == {
-        "--listen-client-urls=http://0.0.0.0:1",
+        "--listen-client-urls=http://n1:1",
         "--advertise-client-urls=http://n1:1",
-        "--listen-peer-urls=http://0.0.0.0:2",
+        "--listen-peer-urls=http://n1:2",
         "--initial-advertise-peer-urls=http://n1:2",
         "--initial-cluster=n1=http://n1:2,n2=http://n2:2",
     }
