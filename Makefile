@@ -17,6 +17,9 @@ INSTALL = $(PIP) install --quiet --require-hashes --only-binary :all: --no-deps
 COMPILE := $(BIN)/uv pip compile --quiet --no-config --system-certs --no-emit-index-url \
 	--universal --fork-strategy fewest --python-version 3.11 --generate-hashes --custom-compile-command "make lock"
 
+# `make test` installs only these of the extra `dev`, which spares a newcomer the linters and the browser's driver.
+FOR_FAST_TESTS := clingo hypothesis pytest pytest-xdist pyyaml
+
 # Hundreds of tests start a process. Without the bytecode cache, each of them would compile everything again.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -124,6 +127,11 @@ $(VENV)/.locked: requirements.lock $(BIN)/python
 
 $(VENV)/.installed: pyproject.toml $(VENV)/.locked
 	@$(PIP) install --quiet --no-build-isolation --no-deps --editable .
+	@touch $@
+
+$(VENV)/.testing: requirements-test.lock $(VENV)/.installed
+	@echo "Installing what requirements-test.lock names into $(VENV)"
+	@$(INSTALL) -r requirements-test.lock
 	@touch $@
 
 $(VENV)/.developing: requirements-dev.lock $(VENV)/.installed

@@ -228,8 +228,12 @@ def test_both_locks_agree() -> None:
     assert run.keys() - both == {canonicalize_name(Requirement(r).name) for r in PROJECT["build-system"]["requires"]}
 
 
+def test_the_fast_tests_get_the_same_versions_as_the_others() -> None:
+    assert pins("requirements-test.lock").items() <= pins("requirements-dev.lock").items()
+
+
 def test_the_locks_name_no_address() -> None:
-    for lock in ("requirements.lock", "requirements-dev.lock"):
+    for lock in ("requirements.lock", "requirements-dev.lock", "requirements-test.lock"):
         text = (ROOT / lock).read_text(encoding="utf-8")
         assert "://" not in text
         assert "--index" not in text and "--find-links" not in text
