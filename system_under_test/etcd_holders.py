@@ -1,32 +1,34 @@
 """Applications that rely on etcd to be the only active one: Kubernetes' leader election, and etcd's lock.
 
-    splitbrain run --system kube-controller
-    splitbrain run --system etcd-lock --fencing on
+    splitbrain run kube-controller
+    splitbrain run etcd-lock --fencing on
 
-Each node runs etcd and `lease_holder.py`. The leader is the node whose application holds the lease, whoever leads etcd.
-The default faults, `kube-controller-pause` and `etcd-lock-pause`, pause the application alone; all others hit the
-whole node.
+Each node runs two programs: `etcd`, and the application `holder`, which is `lease_holder.py`. The leader is the node
+whose application holds the lease, whoever leads etcd. The default faults, `kube-controller-pause` and
+`etcd-lock-pause`, pause the application alone; all others hit the whole node unless `--target` names a program.
 """
 
 from __future__ import annotations
 
-import asyncio
 import dataclasses
 import json
 from collections.abc import Mapping
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
 from splitbrain.harness import products as sb
-from splitbrain.system_under_test.etcd import Etcd, Store, ask
+from splitbrain.harness.faults.fault import FaultKind
+from splitbrain.harness.faults.process import PAUSE
+from splitbrain.system_under_test.etcd import Etcd, Store
 
 PROGRAM = Path(__file__).with_name("lease_holder.py")
-FENCING = sb.Option("fencing", "off", "whether etcd refuses the writes of a holder that was replaced", ("on", "off"))
-START = 'python3 "$1/lease_holder.py" "$1/settings.json" & echo $! >/run/holder.pid; shift; exec "$@"'
-SIGNAL = (
-    'read pid </run/holder.pid && kill -"$1" $pid && until grep "^State:.[$2]" /proc/$pid/status; do sleep 0.1; done'
+FENCING = sb.Option(
+    name="fencing",
+    default="off",
+    help="whether etcd refuses the writes of a holder that was replaced",
+    choices=("on", "off"),
 )
-"""Sends the signal $1 to the application, and waits until the kernel shows one of the states $2."""
 
 
 class HolderStore(Store):
@@ -34,36 +36,66 @@ class HolderStore(Store):
 
     def __init__(self, node: sb.Node, deadline_s: float) -> None:
         super().__init__(node, serializable=False, deadline_s=deadline_s)
-        self.holder = sb.Http(node, deadline_s, "holder")
+        self.holder = sb.Http(node, timeout_s=deadline_s, port="holder")
 
     def increment(self, key: str, number: int) -> int:
+        """Add `number` to a counter, and return the sum."""
         status, answer = self.holder.post("/increment", {"key": key, "number": number})
-        if status != 200:
-            raise (sb.Refused if status == 409 else OSError)(answer)
-        return int(answer)
+        if status == HTTPStatus.OK:
+            return int(answer)
+        if status == HTTPStatus.CONFLICT:  # the application wrote nothing
+            raise sb.Refused(answer)
+        raise OSError(answer)
+
+    def close(self) -> None:
+        self.holder.close()
+        super().close()
 
 
 class EtcdWithHolder(Etcd):
+    """etcd with an application beside each member. `lease_holder.py` chooses its algorithm by the system's name."""
+
     image = ""  # etcd's official image has no Python
     versions = {"3.5.16": sb.apt("etcd-server", "python3", suite="trixie")}
-    ports, patience = {**Etcd.ports, "holder": 8080}, sb.Patience(start_s=60, elect_s=8, recover_s=30)
-    events = {"elected": "acquired the lease", "deposed": "lost the lease"}
+    programs = ("etcd", "holder")
+    executables = ["etcd", "python3"]
+
+    ports = {**Etcd.ports, "holder": 8080}
+    # A new holder has to wait for the old lease to run out, and perhaps for an election of etcd before that.
+    patience = sb.Patience(start_s=60, elect_s=8, recover_s=30)
+    events = {
+        "elected": "acquired the lease",
+        "deposed": "lost the lease",
+    }
+
     options = (FENCING,)
-    operations, reads_ranges, has_versions = frozenset({"increment", "read"}), False, False
+    operations = frozenset({"increment", "read"})
+    reads_ranges = False
+    has_versions = False  # the application does not report the revisions of its writes
 
     def __init__(self, name: str, summary: str, workload: str) -> None:
-        self.name, self.summary = name, summary
-        self.defaults = {"workload": workload, "nemesis": (f"{name}-pause",), "duration_s": 8.0, "rate": 40.0}
-        reason = "a lease can run out before its holder knows, and etcd still takes the holder's writes"
+        self.name = name
+        self.summary = summary
+        self.defaults = {
+            "workload": workload,
+            "nemesis": (f"{name}-pause",),
+            "duration_s": 8.0,  # the lease of 3 s runs out, and the next holder has time to write
+            "rate": 40.0,
+        }
         self.promises = sb.PromiseTable(
             {"fencing": FENCING.choices},
-            sb.Break("linearizability unique-ids", reason, f"partition kill pause {name}-pause", fencing=["off"]),
+            sb.Break(
+                guarantees="linearizability unique-ids",
+                reason="a lease can run out before its holder knows, and etcd still takes the holder's writes",
+                faults=f"partition kill pause {name}-pause",
+                fencing=["off"],
+            ),
             workloads=["ids"],
             guarantees=["linearizability", "unique-ids"],
         )
 
-    def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
-        etcd = super().start(node, cluster, options)
+    def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> Any:
+        """Start both programs at once. The application keeps asking until its etcd answers."""
         settings = {
             "system": self.name,
             "name": node.name,
@@ -71,32 +103,46 @@ class EtcdWithHolder(Etcd):
             "ports": dict(node.ports),
             "is_fenced": options["fencing"] == "on",
         }
-        command = ["sh", "-c", START, "start", node.files, *etcd.command]
-        return sb.Start(command, {PROGRAM.name: PROGRAM, "settings.json": json.dumps(settings)})
+        holder = sb.Start(
+            command=["python3", f"{node.files}/{PROGRAM.name}", f"{node.files}/settings.json"],
+            files={PROGRAM.name: PROGRAM, "settings.json": json.dumps(settings)},
+        )
+        return {"etcd": super().start(node, cluster, options), "holder": holder}
 
     def status(self, node: sb.Node) -> sb.Status:
-        _, token = sb.Http(node, 1, "holder").get("/status")
+        """Report who holds the lease. A later holder has a higher fencing token, so the token serves as the term."""
+        _, token = sb.Http(node, timeout_s=1, port="holder").get("/status")
         etcd = super().status(node)
-        return dataclasses.replace(etcd, leads=token > 0, term=token, version=f"on etcd {etcd.version}")
+        return sb.Status(
+            leads=token > 0,
+            term=token,
+            missing=etcd.missing,
+            version=f"on etcd {etcd.version}",
+        )
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
         return HolderStore(node, deadline_s)
 
 
-async def pause(_product: Etcd, _cluster: sb.Members, node: sb.Node) -> str:
-    """Stop the application on `node`, and show that its etcd goes on."""
-    state = await node.run("sh", "-c", SIGNAL, "signal", "STOP", "T", timeout_s=30)
-    await asyncio.to_thread(ask, sb.Http(node, 10), "maintenance/status")
-    return f"its etcd answers, and the application has {state}"
+def define_pause(system: EtcdWithHolder, summary: str) -> FaultKind:
+    """Define the fault that pauses the application that holds the lease, while its etcd carries on."""
+    return dataclasses.replace(
+        PAUSE,
+        summary=summary,
+        needs={*PAUSE.needs, f"system {system.name}"},
+        target="leader:holder",
+    )
 
 
-async def resume(_product: Etcd, _cluster: sb.Members, node: sb.Node) -> str:
-    """Let the application on `node` carry on."""
-    state = await node.run("sh", "-c", SIGNAL, "signal", "CONT", "RS", timeout_s=30)
-    return f"the application has {state}"
-
-
-CONTROLLER = EtcdWithHolder("kube-controller", "controllers that elect a leader in etcd as Kubernetes' do", "ids")
-LOCK = EtcdWithHolder("etcd-lock", "processes that increment counters under a lock of etcd", "counter")
-PAUSE_CONTROLLER = sb.product_fault(CONTROLLER.name, "the leading controller is paused", pause, resume, target="leader")
-PAUSE_LOCK_HOLDER = sb.product_fault(LOCK.name, "the holder of the lock is paused", pause, resume, target="leader")
+CONTROLLER = EtcdWithHolder(
+    name="kube-controller",
+    summary="controllers that elect a leader in etcd as Kubernetes' do",
+    workload="ids",
+)
+LOCK = EtcdWithHolder(
+    name="etcd-lock",
+    summary="processes that increment counters under a lock of etcd",
+    workload="counter",
+)
+PAUSE_CONTROLLER = define_pause(CONTROLLER, summary="the leading controller is paused")
+PAUSE_LOCK_HOLDER = define_pause(LOCK, summary="the holder of the lock is paused")

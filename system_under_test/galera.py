@@ -1,140 +1,278 @@
 """MariaDB Galera Cluster (https://galeracluster.com): every node takes writes, and all certify them in one order.
 
-    splitbrain run --system galera --workload txn --nemesis none
+    splitbrain run galera --workload txn --nemesis none
 
 Only the nodes of the primary component serve, which needs a majority. Galera has no leader, so `--target leader` means
-the first member of that component. galera.sh runs the server of a node.
+the first member of that component. A node starts as its service unit would start it: it recovers the position of its
+last commit first, and it is started again if it exits.
 """
 
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Mapping
 from contextlib import suppress
-from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.base.errors import SetupError
+from splitbrain.harness.base.errors import RemoteError, SetupError
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.products.sql import SqlStore
 from splitbrain.system_under_test import mysql_family as family
 
-SCRIPT = Path(__file__).with_suffix(".sh")
-PROVIDER_OPTIONS = (
-    "gcache.size=16M",
-    "evs.keepalive_period=PT0.5S",
-    "evs.suspect_timeout=PT2S",  # the default of 5 s outlasts most faults
-    "evs.inactive_timeout=PT6S",
-    "gmcast.time_wait=PT1S",
-    "pc.wait_prim_timeout=PT120S",
-)
+PROVIDER = "/usr/lib/galera/libgalera_smm.so"
+PROVIDER_OPTIONS = {
+    "gcache.size": "16M",  # recent writes, for nodes that return; the default of 128 MiB is slow to create
+    # Times are in ISO 8601: PT2S is two seconds.
+    "evs.keepalive_period": "PT0.5S",
+    "evs.suspect_timeout": "PT2S",  # the others drop a silent node; the default of 5 s outlasts most faults
+    "evs.inactive_timeout": "PT6S",  # they do so even if they do not all agree; three times the above, as by default
+    "gmcast.time_wait": "PT1S",  # until a node that was dropped may connect again
+    "pc.wait_prim_timeout": "PT120S",  # a starting node that finds no primary component exits after this time
+}
 SELF_HEALING_S = 15
 """How long the nodes get after the last fault to restore the primary component by themselves."""
+RECOVERY_S = 60
+"""How long InnoDB may take to recover after a kill."""
+SAVED_STATE = "db/grastate.dat"
+"""Galera's file with the id of the cluster. It has the last commit only after a clean shutdown."""
+FOUNDER_MARK = "bootstrap"
+"""A file in the data folder. At its next start, this node founds the primary component instead of looking for one."""
+
+SYNC_WAIT = sb.Option(
+    name="sync_wait",
+    default="off",
+    help="whether a node catches up before each statement",
+    choices=("on", "off"),
+)
+ROUTE = sb.Option(
+    name="route",
+    default="own",
+    help="whether each client uses its own node, or all use the first",
+    choices=("own", "first"),
+)
 PROMISES = sb.PromiseTable(
-    {
+    {  # the safest value of each option comes first
         "route": ("first", "own"),
         "sync_wait": ("on", "off"),
         "isolation": ("serializable", "repeatable-read", "read-committed"),
     },
     sb.stale_reads(route=["own"], sync_wait=["off"]),
     family.WEAK_ISOLATION,
-    sb.Break("transactions", "nodes certify only what a transaction wrote, not what it read", route=["own"]),
+    sb.Break(
+        guarantees="transactions",
+        reason="nodes certify only what a transaction wrote, not what it read",
+        route=["own"],
+    ),
     workloads=("register", "session", "txn"),
 )
 
 
-class Galera(family.MysqlClients):
-    summary = "MariaDB in a cluster where every node takes writes"
-    name, version, image, versions = "galera", "10.11", "mariadb:{version}", family.MARIADB_VERSIONS
-    promises = PROMISES
-    ports, patience = {"client": 3306, "peer": 4567}, sb.Patience(start_s=180, elect_s=10, recover_s=120)
-    # Once a majority has died, nothing serves until all nodes are back. Frequent faults would never allow that.
-    defaults = {"target": "one", "interval_s": 7.0}
-    events = {"up": "Synchronized with group", "non-primary": "Received NON-PRIMARY"}
-    options = (
-        family.ISOLATION,
-        sb.Option("sync_wait", "off", "whether a node catches up before each statement", ("on", "off")),
-        sb.Option("route", "own", "whether each client uses its own node, or all use the first", ("own", "first")),
-    )
+class Position(NamedTuple):
+    """The last commit that a node has: the id of its cluster, and the number of the commit."""
 
-    async def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
-        """The first node founds the cluster, and the others copy its data."""
-        settings = {
-            "binlog_format": "ROW",
-            "innodb_autoinc_lock_mode": 2,
-            "innodb_log_file_size": "16M",
-            "wsrep_on": "ON",
-            "wsrep_provider": "/usr/lib/galera/libgalera_smm.so",
-            "wsrep_provider_options": f'"{";".join(PROVIDER_OPTIONS)}"',
-            "wsrep_cluster_address": f"gcomm://{','.join(each.host for each in cluster.nodes)}",
-            "wsrep_node_name": node.name,
-            "wsrep_node_address": node.host,
-            "wsrep_sst_method": "rsync",
-        }
-        before = []
-        if node is cluster.nodes[0] and not cluster.formed and not node.has_data:
-            before = [family.format_command(node, *family.MARIADB_INSTALL), ["touch", f"{node.data}/bootstrap"]]
-        elif not cluster.formed:  # nodes that meet before the founder is up are slow to merge with it
-            await self.wait_for_primary(cluster.nodes[:1])
-        files = family.format_files(node, settings, ["SET wsrep_on = OFF", *family.ACCOUNTS])
-        return sb.Start(call_script(node, "serve"), {**files, SCRIPT.name: SCRIPT}, before, user="mysql")
-
-    def status(self, node: sb.Node) -> sb.Status:
-        rows = family.ask(node, "SHOW STATUS LIKE 'wsrep%'", "SHOW VARIABLES LIKE 'version'")
-        state = {row["Variable_name"].removeprefix("wsrep_"): row["Value"] for row in rows}
-        version, missing = state["version"].split("-")[0], ""
-        if state["cluster_status"] != "Primary":
-            return sb.Status(leads=False, missing="it is outside the primary component", version=version)
-        if state["local_state_comment"] != "Synced":
-            missing = f"its state is {state['local_state_comment']}"
-        elif int(state["cluster_size"]) < len(node.members.nodes):
-            missing = "not every node has joined it"
-        return sb.Status(state["local_index"] == "0", int(state["cluster_conf_id"]), missing, version)
-
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> SqlStore:
-        """Reads go where writes go."""
-        return super().connect(node, {**options, "read": "primary"}, deadline_s)
-
-    def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> family.Connection:
-        connection = family.Connection(node if options["route"] == "own" else node.members.nodes[0], deadline_s)
-        if options["sync_wait"] == "on":
-            connection.execute("SET wsrep_sync_wait = 7")  # a bit each for reads, updates and inserts
-        return connection
-
-    async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
-        """Bootstrap the cluster again if the faults have left it without a primary component."""
-        members, loop = self.members_of(cluster), asyncio.get_running_loop()
-        deadline_s = loop.time() + timeout_s
-        while members.formed and deadline_s - loop.time() > 2 * SELF_HEALING_S:
-            with suppress(SetupError):
-                return await super().wait_ready(cluster, options, SELF_HEALING_S)
-            await self.check_servers(cluster)
-            if not any(status.term for status in (await self.statuses(members)).values()):
-                await bootstrap(members)
-                break
-        return await super().wait_ready(cluster, options, round(deadline_s - loop.time()))
+    cluster_id: str
+    commit: int
 
 
-def call_script(node: sb.Node, action: str) -> list[str]:
-    """Build the command line of an action of galera.sh."""
-    return ["sh", f"{node.files}/{SCRIPT.name}", action, node.data]
+NO_POSITION = Position(cluster_id="00000000-0000-0000-0000-000000000000", commit=-1)
+"""A node with this position gets a full copy of another node's data."""
+
+
+def format_address(node: sb.Node, port: str) -> str:
+    """Format the named port of a node as "host:number"."""
+    return f"{node.host}:{node.ports[port]}"
+
+
+def choose_settings(node: sb.Node, cluster: sb.Members) -> dict[str, Any]:
+    """Return the settings that make a server a member of the cluster."""
+    provider_options = {
+        **PROVIDER_OPTIONS,
+        "gmcast.listen_addr": f"tcp://{format_address(node, 'peer')}",
+        "ist.recv_addr": format_address(node, "catch-up"),
+    }
+    provider_text = ";".join(f"{name}={value}" for name, value in provider_options.items())
+    peers = ",".join(format_address(peer, "peer") for peer in cluster.nodes)
+    return {
+        # Galera requires these two: it replicates rows, and applies them in parallel.
+        "binlog_format": "ROW",
+        "innodb_autoinc_lock_mode": 2,
+        "innodb_log_file_size": "16M",  # the default of 96 MiB is slow to create and to copy
+        "wsrep_on": "ON",
+        "wsrep_provider": PROVIDER,
+        "wsrep_provider_options": f'"{provider_text}"',
+        "wsrep_cluster_address": f"gcomm://{peers}",
+        "wsrep_node_name": node.name,
+        "wsrep_node_address": format_address(node, "peer"),
+        "wsrep_sst_method": "rsync",  # how a node gets a full copy; the other methods need an account
+        "wsrep_sst_receive_address": format_address(node, "copy"),
+    }
+
+
+async def read_file(node: sb.Node, name: str) -> str | None:
+    """Return the text of a file in the node's data folder; None if there is no such file."""
+    try:
+        return await node.run("cat", f"{node.data}/{name}", timeout_s=family.OPERATOR_S)
+    except RemoteError as error:
+        if error.status is None:  # a timeout says nothing about the file
+            raise
+        return None
+
+
+async def recover_position(node: sb.Node, saved_state: str | None) -> Position:
+    """Find the last commit of a node whose server is down. After a kill, only InnoDB's recovery knows it.
+
+    Args:
+        saved_state: The text of the node's `SAVED_STATE`, if it has that file.
+    """
+    if saved_state is None or NO_POSITION.cluster_id in saved_state:  # the data is missing, or half copied
+        return NO_POSITION
+    try:
+        log = await node.run(*family.format_command(node, "mariadbd", "--wsrep-recover"), timeout_s=RECOVERY_S)
+    except RemoteError as error:
+        if error.status is None:
+            raise
+        return NO_POSITION  # the data is damaged
+    recovered = re.search(r"Recovered position: ([0-9a-f-]+):(-?\d+)", log)
+    if recovered is None:
+        return NO_POSITION
+    return Position(cluster_id=recovered[1], commit=int(recovered[2]))
 
 
 async def bootstrap(cluster: sb.Members) -> None:
     """Recover as Galera's manual says: stop all servers, and found the cluster again on the most advanced node."""
 
-    async def hold(node: sb.Node) -> int:
-        await node.run("touch", f"{node.data}/hold")
-        await node.restart()
-        position = await node.run(*call_script(node, "position"), timeout_s=60)
-        return int(position.rpartition(":")[2])
+    async def stop(node: sb.Node) -> int:
+        """Stop a node, and return the number of its last commit."""
+        await node.kill()
+        # With this file, the node could restore the old primary component beside the new one.
+        await node.run("rm", "-f", f"{node.data}/db/gvwstate.dat", timeout_s=family.OPERATOR_S)
+        saved_state = await read_file(node, SAVED_STATE)
+        position = await recover_position(node, saved_state)
+        return position.commit
 
-    commits = await asyncio.gather(*map(hold, cluster.nodes))
+    commits = await asyncio.gather(*(stop(node) for node in cluster.nodes))
     founder = cluster.nodes[commits.index(max(commits))]
-    await founder.run("touch", f"{founder.data}/bootstrap")
-    for node in cluster.nodes:  # with gvwstate.dat, the others could restore the old component beside the new one
-        await node.run("rm", "-f", f"{node.data}/db/gvwstate.dat", f"{node.data}/hold")
+    await founder.run("touch", f"{founder.data}/{FOUNDER_MARK}", timeout_s=family.OPERATOR_S)
+    await founder.start()
+    await asyncio.gather(*(node.start() for node in cluster.nodes if node is not founder))
+
+
+class Galera(family.MysqlClients):
+    """MariaDB with the Galera library on every node."""
+
+    name = "galera"
+    summary = "MariaDB in a cluster where every node takes writes"
+    version = "10.11"
+    image = "mariadb:{version}"
+    versions = family.MARIADB_VERSIONS
+    executables = ["mariadbd", "mariadb-install-db", "rsync", PROVIDER]
+
+    # A node that returns receives the writes that it missed on "catch-up" (IST), or all data on "copy" (SST).
+    ports = {"client": 3306, "peer": 4567, "catch-up": 4568, "copy": 4444}
+    patience = sb.Patience(start_s=180, elect_s=10, recover_s=120)
+    # Once a majority has died, nothing serves until all nodes are back. Frequent faults would never allow that.
+    defaults = {"target": "one", "interval_s": 7.0}
+    events = {
+        "up": "Synchronized with group",
+        "non-primary": "Received NON-PRIMARY",
+    }
+
+    options = (family.ISOLATION, SYNC_WAIT, ROUTE)
+    promises = PROMISES
+
+    async def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
+        """Start a server. The first node founds a new cluster, and the others copy its data."""
+        first = cluster.nodes[0]
+        before = [["mkdir", "-p", f"{node.data}/db"]]
+        position = NO_POSITION
+        is_founder = False
+        if node.has_data:
+            saved_state = await read_file(node, SAVED_STATE)
+            position = await recover_position(node, saved_state)
+            is_founder = await read_file(node, FOUNDER_MARK) is not None
+            if is_founder:
+                before.append(["rm", f"{node.data}/{FOUNDER_MARK}"])
+            if is_founder and saved_state is not None:
+                # Galera lets only the node that left last found a cluster. `bootstrap` has compared their commits.
+                allow = "s/^safe_to_bootstrap: 0/safe_to_bootstrap: 1/"
+                before.append(["sed", "-i", allow, f"{node.data}/{SAVED_STATE}"])
+        elif not cluster.formed and node is first:
+            is_founder = True
+            before.append(family.format_command(node, *family.MARIADB_INSTALL))
+        elif not cluster.formed:
+            await self.wait_for_primary([first])  # nodes that meet before the founder is up are slow to merge with it
+
+        arguments = [
+            f"--init-file={node.files}/start.sql",
+            f"--wsrep-start-position={position.cluster_id}:{position.commit}",
+        ]
+        if is_founder:
+            arguments.append("--wsrep-new-cluster")
+        statements = ["SET wsrep_on = OFF", *family.ACCOUNTS]  # each node runs them for itself, without replication
+        return sb.Start(
+            command=family.format_command(node, "mariadbd", *arguments),
+            files=family.format_files(node, choose_settings(node, cluster), statements),
+            before=before,
+            user="mysql",  # the server refuses to run as root
+            working_directory=node.data,
+            restarts=True,  # a server exits on purpose when a transfer of data breaks off
+        )
+
+    def status(self, node: sb.Node) -> sb.Status:
+        rows = family.ask(node, "SHOW STATUS LIKE 'wsrep%'", "SHOW VARIABLES LIKE 'version'")
+        state = {}
+        for row in rows:
+            name = row["Variable_name"].removeprefix("wsrep_")
+            state[name] = row["Value"]
+        version = family.parse_version(state["version"])
+        if state["cluster_status"] != "Primary":
+            return sb.Status(leads=False, missing="it is outside the primary component", version=version)
+
+        missing = ""
+        if state["local_state_comment"] != "Synced":
+            missing = f"its state is {state['local_state_comment']}"
+        elif int(state["cluster_size"]) < len(node.members.nodes):
+            missing = "not every node has joined it"
+        return sb.Status(
+            leads=state["local_index"] == "0",
+            term=int(state["cluster_conf_id"]),  # grows with every change of the component's members
+            missing=missing,
+            version=version,
+        )
+
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> SqlStore:
+        """Connect so that reads go where writes go: there are no replicas."""
+        return super().connect(node, {**options, "read": "primary"}, deadline_s)
+
+    def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> family.Connection:
+        server = node if options["route"] == "own" else node.members.nodes[0]
+        connection = family.Connection(server, deadline_s)
+        if options["sync_wait"] == "on":
+            connection.execute("SET wsrep_sync_wait = 7")  # a bit each for reads, updates and inserts
+        return connection
+
+    async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
+        """Wait as usual, but bootstrap the cluster again if the faults have left it without a primary component."""
+        members = self.members_of(cluster)
+        loop = asyncio.get_running_loop()
+        deadline_s = loop.time() + timeout_s
+        # Each round lets the cluster heal by itself, as long as there would still be time for a bootstrap afterwards.
+        while members.formed and deadline_s - loop.time() > 2 * SELF_HEALING_S:
+            with suppress(SetupError):
+                await super().wait_ready(cluster, options, timeout_s=SELF_HEALING_S)
+                return
+            await self.check_servers(cluster)
+            if not await self.has_primary_component(members):
+                await bootstrap(members)
+                break
+        await super().wait_ready(cluster, options, timeout_s=round(deadline_s - loop.time()))
+
+    async def has_primary_component(self, members: sb.Members) -> bool:
+        """Whether any node is in a primary component. Only such nodes report a term."""
+        statuses = await self.statuses(members)
+        return any(status.term > 0 for status in statuses.values())
 
 
 SYSTEM = Galera()

@@ -1,8 +1,9 @@
 """PostgreSQL under Patroni (https://patroni.readthedocs.io), with etcd on the same nodes.
 
-    splitbrain run --system patroni --nemesis partition --target leader --duration 30 --time-limit 60
+    splitbrain run patroni --nemesis partition --target leader --duration 30 --time-limit 60
 
-Three programs share a node: etcd, Patroni, and the PostgreSQL that Patroni starts. A fault hits all of them.
+Each node runs two programs, `etcd` and `patroni`. Patroni starts PostgreSQL itself, so that is part of the program
+`patroni`. A fault hits both programs, unless its target names one, as `--target leader:etcd` does.
 """
 
 from __future__ import annotations
@@ -12,96 +13,190 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness import products as sb
-from splitbrain.system_under_test.postgres import ACCESS_RULES, STANDBY_LAGS, WEAK_ISOLATION, PostgresClients
+from splitbrain.system_under_test.postgres import (
+    ACCESS_RULES,
+    SHARED_MEMORY_MIB,
+    STANDBY_LAGS,
+    SUPERUSER,
+    WEAK_ISOLATION,
+    PostgresClients,
+)
 
-PROGRAMS = ("patroni", "postgresql-15", "python3-psycopg2", "python3-etcd", "etcd-server")
-MODES = ("async", "sync")
+PACKAGES = ("patroni", "postgresql-15", "python3-psycopg2", "python3-etcd", "etcd-server")
 ETCD_SECTIONS = {"v2": "etcd", "v3": "etcd3"}
-ETCD, REST, TTL_S = 2379, 8008, 20
-SCRIPT = """
-etcd --name "$1" --data-dir "$3/etcd" --initial-cluster "$4" --initial-cluster-state new --enable-v2 \
-    --listen-peer-urls "http://$2:2380" --initial-advertise-peer-urls "http://$2:2380" \
-    --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls "http://$2:2379" &
-exec patroni "$5"
-"""
+"""The section of Patroni's configuration that selects each version of etcd's API."""
+
+REPLICATION = sb.Option(
+    name="replication",
+    default="async",
+    help="whether a commit waits for a standby: Patroni's synchronous_mode",
+    choices=("async", "sync"),
+)
+ETCD_API = sb.Option(
+    name="etcd_api",
+    default="v3",
+    help="the API of etcd that Patroni uses",
+    choices=tuple(ETCD_SECTIONS),
+)
+PROMISES = sb.PromiseTable(
+    {  # the safest value of each option comes first
+        "replication": ("sync", "async"),
+        "read": ("primary", "auto", "replica"),
+        "isolation": ("serializable", "repeatable-read", "read-committed"),
+    },
+    sb.Break(
+        guarantees="durability linearizability transactions read-your-writes monotonic-reads",
+        reason="the primary acknowledges alone, and unreplicated commits are lost when a standby takes over",
+        faults="partition kill pause",
+        replication=["async"],
+    ),
+    sb.Break(guarantees="linearizability transactions", reason=STANDBY_LAGS, read=["replica"]),
+    sb.Break(guarantees="read-your-writes monotonic-reads", reason=STANDBY_LAGS, read=["auto", "replica"]),
+    WEAK_ISOLATION,
+)
+
+
+def format_address(node: sb.Node, port: str) -> str:
+    """Format the named port of a node as "host:number"."""
+    return f"{node.host}:{node.ports[port]}"
+
+
+def format_etcd_command(node: sb.Node, cluster: sb.Members) -> list[str]:
+    """Build the command line of the node's member of etcd, in which Patroni keeps its leader lock."""
+    client_url = f"http://{format_address(node, 'etcd')}"
+    peer_url = f"http://{format_address(node, 'peer')}"
+    members = [f"{peer.name}=http://{format_address(peer, 'peer')}" for peer in cluster.nodes]
+    return [
+        "etcd",
+        f"--name={node.name}",
+        f"--data-dir={node.data}/etcd",
+        f"--listen-client-urls={client_url}",
+        f"--advertise-client-urls={client_url}",
+        f"--listen-peer-urls={peer_url}",
+        # A member that has data ignores these three.
+        f"--initial-advertise-peer-urls={peer_url}",
+        f"--initial-cluster={','.join(members)}",
+        "--initial-cluster-state=new",
+        "--enable-v2",  # for --etcd-api v2; it is off by default
+    ]
+
+
+def configure_cluster(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings that the first leader stores in etcd, for all nodes."""
+    return {
+        # The leader lock lasts for `ttl` seconds, and Patroni accepts no less than 20. It requires
+        # loop_wait + 2 * retry_timeout <= ttl, so that a leader that is cut off steps down before its lock expires.
+        "ttl": 20,
+        "loop_wait": 2,  # seconds between two renewals of the lock
+        "retry_timeout": 5,  # seconds for which a failed request to etcd is repeated
+        "maximum_lag_on_failover": 1024**3,  # bytes; so many that a standby may take over however far it lags
+        "synchronous_mode": options["replication"] == "sync",
+        "postgresql": {
+            "use_pg_rewind": True,  # a replaced primary discards its last commits, and follows the new one
+            "parameters": {
+                "wal_log_hints": "on",  # pg_rewind needs it
+                "wal_keep_size": 512,  # MiB; a standby that was away still finds the log that it missed
+            },
+        },
+    }
+
+
+def configure_patroni(node: sb.Node, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the contents of a node's patroni.yml."""
+    etcd_section = ETCD_SECTIONS[options["etcd_api"]]
+    account = {"username": SUPERUSER}
+    return {
+        "scope": "splitbrain",  # the name of the cluster
+        "name": node.name,
+        "restapi": {
+            "listen": format_address(node, "rest"),
+            "connect_address": format_address(node, "rest"),
+        },
+        etcd_section: {"host": format_address(node, "etcd")},
+        "bootstrap": {
+            "dcs": configure_cluster(options),
+            "initdb": [{"encoding": "UTF8"}, {"locale": "C"}],  # keys sort by their bytes
+        },
+        "postgresql": {
+            "listen": format_address(node, "client"),
+            "connect_address": format_address(node, "client"),
+            "data_dir": f"{node.data}/db",
+            "pg_hba": list(ACCESS_RULES),
+            "authentication": {"superuser": account, "replication": account, "rewind": account},
+            # By default these two are in folders that all nodes of a machine share.
+            "pgpass": f"{node.data}/pgpass",
+            "parameters": {"unix_socket_directories": ""},
+        },
+    }
 
 
 class Patroni(PostgresClients):
-    summary = "PostgreSQL whose primary is chosen by Patroni and etcd"
-    name, version, data = "patroni", "3.0", "/var/lib/postgresql"
-    versions = {"3.0": sb.apt(*PROGRAMS, path="/usr/lib/postgresql/15/bin")}
-    ports, patience = {"client": 5432, "rest": REST, "peer": 2380}, sb.Patience(start_s=240, elect_s=40, recover_s=60)
-    events = {"elected": "promoted self to leader", "deposed": "demoted self"}
-    options = (
-        *sb.Sql.options,
-        sb.Option("replication", "async", "whether a commit waits for a standby: Patroni's synchronous_mode", MODES),
-        sb.Option("etcd_api", "v3", "the API of etcd that Patroni uses", tuple(ETCD_SECTIONS)),
-    )
-    promises = sb.PromiseTable(
-        {
-            "replication": MODES[::-1],
-            "read": ("primary", "auto", "replica"),
-            "isolation": ("serializable", "repeatable-read", "read-committed"),
-        },
-        sb.Break(
-            "durability linearizability transactions read-your-writes monotonic-reads",
-            "the primary acknowledges alone, and unreplicated commits are lost when a standby takes over",
-            faults="partition kill pause",
-            replication=["async"],
-        ),
-        sb.Break("linearizability transactions", STANDBY_LAGS, read=["replica"]),
-        sb.Break("read-your-writes monotonic-reads", STANDBY_LAGS, read=["auto", "replica"]),
-        WEAK_ISOLATION,
-    )
+    """PostgreSQL, whose primary is the node that holds a lock in etcd."""
 
-    def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
-        """Start etcd and Patroni. The configuration is written as JSON, which is valid YAML."""
-        peers = ",".join(f"{each.name}=http://{each.host}:2380" for each in cluster.nodes)
-        words = [node.name, node.host, node.data, peers, f"{node.files}/patroni.yml"]
-        settings = {
-            "scope": "splitbrain",
-            "name": node.name,
-            "restapi": {"listen": f"0.0.0.0:{REST}", "connect_address": f"{node.host}:{REST}"},
-            ETCD_SECTIONS[options["etcd_api"]]: {"host": f"127.0.0.1:{ETCD}"},
-            "bootstrap": {
-                "dcs": {
-                    "ttl": TTL_S,
-                    "loop_wait": 2,
-                    "retry_timeout": 5,
-                    "maximum_lag_on_failover": 1 << 30,
-                    "synchronous_mode": options["replication"] == "sync",
-                    "postgresql": {"use_pg_rewind": True, "parameters": {"wal_log_hints": "on", "wal_keep_size": 512}},
-                },
-                "initdb": [{"encoding": "UTF8"}, {"locale": "C"}],
-            },
-            "postgresql": {
-                "listen": "0.0.0.0:5432",
-                "connect_address": f"{node.host}:5432",
-                "data_dir": f"{node.data}/db",
-                "pg_hba": list(ACCESS_RULES),
-                "authentication": {each: {"username": "postgres"} for each in ("superuser", "replication", "rewind")},
-            },
-        }
-        files = {"patroni.yml": json.dumps(settings)}
-        return sb.Start(["sh", "-c", SCRIPT, "node", *words], files, user="postgres", shared_memory_mib=128)
+    name = "patroni"
+    summary = "PostgreSQL whose primary is chosen by Patroni and etcd"
+    version = "3.0"
+    data = "/var/lib/postgresql"
+    # There is no official image.
+    versions = {"3.0": sb.apt(*PACKAGES, path="/usr/lib/postgresql/15/bin")}
+    programs = ("etcd", "patroni")
+    executables = ["etcd", "patroni", "postgres", "initdb", "pg_ctl", "pg_basebackup", "pg_rewind"]
+    search_path = ("/usr/lib/postgresql/*/bin",)  # Debian keeps the server's programs off PATH
+
+    # "client" is PostgreSQL's, "rest" is Patroni's, and the other two are etcd's.
+    ports = {"client": 5432, "rest": 8008, "etcd": 2379, "peer": 2380}
+    # A fail-over begins only when the leader lock has expired, after up to 20 s.
+    patience = sb.Patience(start_s=240, elect_s=40, recover_s=60)
+    events = {
+        "elected": "promoted self to leader",
+        "deposed": "demoted self",
+    }
+
+    options = (*sb.Sql.options, REPLICATION, ETCD_API)
+    promises = PROMISES
+
+    def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> dict[str, sb.Start]:
+        """Start both programs at once. Patroni waits for etcd by itself."""
+        user = "postgres"  # PostgreSQL refuses to run as root, and both programs share the data folder
+        etcd = sb.Start(command=format_etcd_command(node, cluster), user=user)
+        patroni = sb.Start(
+            command=["patroni", f"{node.files}/patroni.yml"],
+            files={"patroni.yml": json.dumps(configure_patroni(node, options))},  # JSON is valid YAML
+            user=user,
+            shared_memory_mib=SHARED_MEMORY_MIB,
+        )
+        return {"etcd": etcd, "patroni": patroni}
 
     def status(self, node: sb.Node) -> sb.Status:
         """Ask Patroni's REST API."""
-        _, answer = sb.Http(node, 1, "rest").get("/patroni")
-        leads, state = answer["role"] in ("master", "primary"), answer["state"]
-        missing = "" if state == "running" else f"PostgreSQL is {state}"
-        if leads and len(answer.get("replication", ())) < len(node.members.nodes) - 1:
-            missing = "not every standby follows"
-        elif leads and not node.members.formed and self._lacks_synchronous_standby(node):
-            missing = "no standby is synchronous yet"
-        return sb.Status(leads, int(answer.get("timeline", 0)), missing, answer["patroni"]["version"])
+        _, answer = sb.Http(node, timeout_s=1, port="rest").get("/patroni")
+        leads = answer["role"] in ("master", "primary")  # Patroni 4 says "primary"
+        followers = answer.get("replication", ())
 
-    def _lacks_synchronous_standby(self, leader: sb.Node) -> bool:
-        """In synchronous mode, Patroni cannot fail over until it has chosen a standby. A test must wait for that."""
-        http = sb.Http(leader, 1, "rest")
-        if not http.get("/config")[1].get("synchronous_mode"):
-            return False
-        return all(member["role"] != "sync_standby" for member in http.get("/cluster")[1]["members"])
+        missing = ""
+        if leads and len(followers) < len(node.members.nodes) - 1:
+            missing = "not every standby follows"
+        elif leads and not node.members.formed and lacks_synchronous_standby(node):
+            missing = "no standby is synchronous yet"
+        elif answer["state"] != "running":
+            missing = f"PostgreSQL is {answer['state']}"
+        return sb.Status(
+            leads=leads,
+            term=int(answer.get("timeline", 0)),
+            missing=missing,
+            version=answer["patroni"]["version"],
+        )
+
+
+def lacks_synchronous_standby(leader: sb.Node) -> bool:
+    """Whether Patroni is in synchronous mode, and has not chosen its standby yet. Until then it cannot fail over."""
+    http = sb.Http(leader, timeout_s=1, port="rest")
+    _, settings = http.get("/config")
+    if not settings.get("synchronous_mode"):
+        return False
+    _, cluster = http.get("/cluster")
+    roles = [member["role"] for member in cluster["members"]]
+    return "sync_standby" not in roles
 
 
 SYSTEM = Patroni()

@@ -1,7 +1,10 @@
-"""Redis with Sentinel (https://redis.io). `splitbrain run --system redis`
+"""Redis with Sentinel (https://redis.io).
 
-Each node runs a server and a Sentinel, so a fault hits both. A client asks the Sentinel of its own node for the primary
-before every command. In a partition, there are thus clients on both sides.
+    splitbrain run redis
+
+Each node runs two programs, `server` and `sentinel`. A fault hits both, unless its target names one, as
+`--target leader:server` does. A client asks the Sentinel of its own node for the primary before every command. In a
+partition, there are thus clients on both sides.
 """
 
 from __future__ import annotations
@@ -16,71 +19,115 @@ from redis.retry import Retry
 from splitbrain.harness import products as sb
 
 GROUP = "splitbrain"
+"""The name under which the Sentinels know the primary and its replicas."""
 WAIT_MS = 1000
-SCRIPT = """
-cd "$1" || exit
-[ -e sentinel.conf ] || { cp "$2/redis.conf" "$2/sentinel.conf" . && sync redis.conf sentinel.conf .; }
-redis-server ./sentinel.conf --sentinel &
-exec redis-server ./redis.conf
-"""
-"""Both programs record a fail-over in their configuration files, so these are copied to the volume, once."""
+"""How long a write waits for replicas, with `--replication wait`."""
 SET_IF_SAME = """
 if (redis.call('get', KEYS[1]) or '') ~= ARGV[2] then return false end
 return redis.call('set', KEYS[1], ARGV[1])
 """
-LOST = "durability linearizability read-your-writes monotonic-reads"
+"""A compare-and-set, in Lua: Redis runs a script atomically. Its arguments are the new text and the expected one."""
+
+REPLICATION = sb.Option(
+    name="replication",
+    default="async",
+    help="wait: a write counts once a majority has it (WAIT)",
+    choices=("wait", "async"),
+)
+FSYNC = sb.Option(
+    name="fsync",
+    default="everysec",
+    help="when the log is synced to disk (appendfsync)",
+    choices=("always", "everysec", "no"),
+)
+BROKEN_BY_LOST_WRITES = "durability linearizability read-your-writes monotonic-reads"
+PROMISES = sb.PromiseTable(
+    {"replication": REPLICATION.choices, "fsync": FSYNC.choices},
+    sb.Break(
+        guarantees=BROKEN_BY_LOST_WRITES,
+        reason="writes are acknowledged before they are on disk",
+        faults="power",
+        fsync=["everysec", "no"],
+    ),
+    sb.Break(
+        guarantees=BROKEN_BY_LOST_WRITES,
+        reason="a replaced primary keeps serving, and Sentinel may promote a replica that lacks writes, even with WAIT",
+        faults="partition kill pause power",
+    ),
+)
 
 
 def dial(node: sb.Node, port: str, timeout_s: float) -> Any:
     """Open one connection to the named `port` of `node`. It sends each command once, and waits `timeout_s`."""
     return redis.Redis(
-        node.host,
-        node.ports[port],
+        host=node.host,
+        port=node.ports[port],
         socket_timeout=timeout_s,
         socket_connect_timeout=timeout_s,
-        retry=Retry(NoBackoff(), 0),
+        retry=Retry(NoBackoff(), retries=0),  # a retry could write twice
         single_connection_client=True,  # WAIT covers the writes of its own connection only
         decode_responses=True,
-        protocol=2,
+        protocol=2,  # the version that every server speaks
     )
 
 
 class Store:
-    """One client's connections. Redis has no versions, so a text serves as its own version."""
+    """One client's connections. Redis has no versions, so a text serves as its own version.
+
+    Attributes:
+        replicas: How many replicas must confirm a write.
+        served_by: The node that carried out the last operation.
+    """
 
     def __init__(self, node: sb.Node, replicas: int, deadline_s: float) -> None:
-        self.node, self.replicas, self.deadline_s = node, replicas, deadline_s
-        self.connections: dict[tuple[str, str], Any] = {}
+        self.node = node
+        self.replicas = replicas
+        self.deadline_s = deadline_s
         self.served_by = node.name
+        self.connections: dict[tuple[str, str], Any] = {}  # by the names of node and port
 
     def get(self, key: str) -> tuple[str | None, str]:
-        text = self.find_primary().get(key)
+        text = self.connect_to_primary().get(key)
         return text, text or ""
 
     def put(self, key: str, text: str, version: str | None = None) -> bool | None:
-        primary = self.find_primary()
+        primary = self.connect_to_primary()
         try:
-            written = primary.set(key, text) if version is None else primary.eval(SET_IF_SAME, 1, key, text, version)
+            if version is None:
+                is_written = primary.set(key, text)
+            else:
+                number_of_keys = 1
+                is_written = primary.eval(SET_IF_SAME, number_of_keys, key, text, version)
         except (redis.ReadOnlyError, redis.BusyLoadingError) as error:
             raise sb.Refused(str(error)) from error
-        if not written:
+        if not is_written:
             return None
-        if self.replicas and (confirmed := primary.wait(self.replicas, WAIT_MS)) < self.replicas:
-            raise OSError(f"{confirmed} of {self.replicas} replicas confirmed the write")
+        if self.replicas:
+            confirmed = primary.wait(self.replicas, WAIT_MS)
+            if confirmed < self.replicas:
+                # The primary has the write and may keep it, so this is no refusal.
+                raise OSError(f"{confirmed} of {self.replicas} replicas confirmed the write")
         return True
 
     def close(self) -> None:
         while self.connections:
-            self.connections.popitem()[1].close()
+            _, connection = self.connections.popitem()
+            connection.close()
 
-    def find_primary(self) -> Any:
-        """Return a connection to the server that the Sentinel names, if that server agrees that it is the primary."""
+    def connect_to_primary(self) -> Any:
+        """Return a connection to the server that the Sentinel names, if that server agrees that it is the primary.
+
+        Raises:
+            Refused: There is no such server. The client's command has not been sent yet.
+        """
         self.served_by = self.node.name
         try:
-            host = self.connect(self.node, "sentinel").sentinel_master(GROUP)["ip"]
-            primary = next(node for node in self.node.members.nodes if node.host == host)
+            group = self.connect(self.node, port="sentinel").sentinel_master(GROUP)
+            primary = self.node.members.find(group["ip"], group["port"])
+            if primary is None:
+                raise sb.Refused(f"the Sentinel names {group['ip']}:{group['port']}, which is no node")
             self.served_by = primary.name
-            connection = self.connect(primary, "client")
+            connection = self.connect(primary, port="client")
             role = connection.role()[0]
         except redis.RedisError as error:
             self.close()
@@ -90,75 +137,130 @@ class Store:
         return connection
 
     def connect(self, node: sb.Node, port: str) -> Any:
+        """Return the connection to the named port of a node, and open it if there is none."""
         if (node.name, port) not in self.connections:
             self.connections[node.name, port] = dial(node, port, self.deadline_s)
         return self.connections[node.name, port]
 
 
-class Redis(sb.KeyValue):
-    summary = "Redis whose primary is chosen by Sentinel"
-    name, version, data, image = "redis", "7.0.15", "/data", "redis:{version}"
-    versions = {"7.0.15": sb.apt("redis-server")}
-    ports = {"client": 6379, "sentinel": 26379}
-    patience = sb.Patience(start_s=60, elect_s=8, recover_s=75)  # after a pause, a Sentinel does nothing for 30 s
-    crash_log = "REDIS BUG REPORT START"
-    events = {"elected": "MASTER MODE enabled", "deposed": "Before turning into a replica"}
-    has_versions = False
-    options = (
-        sb.Option("replication", "async", "wait: a write counts once a majority has it (WAIT)", ("wait", "async")),
-        sb.Option("fsync", "everysec", "when the log is synced to disk (appendfsync)", ("always", "everysec", "no")),
-    )
-    promises = sb.PromiseTable(
-        {option.name: option.choices for option in options},
-        sb.Break(LOST, "writes are acknowledged before they are on disk", "power", fsync=["everysec", "no"]),
-        sb.Break(
-            LOST,
-            "a replaced primary keeps serving, and Sentinel may promote a replica that lacks writes, even with WAIT",
-            faults="partition kill pause power",
-        ),
-    )
+def format_address(node: sb.Node) -> str:
+    """Format the address of a node's server as the configuration files expect it."""
+    return f"{node.host} {node.ports['client']}"
 
-    def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
-        first = cluster.nodes[0]
-        primary = f"{first.host} {first.ports['client']}"
-        server = [
-            f"port {node.ports['client']}",
-            "protected-mode no",
-            "appendonly yes",
-            f"appendfsync {options['fsync']}",
-            "repl-diskless-sync-delay 0",
-        ]
-        if node is not first:
-            server.append(f"replicaof {primary}")
-        sentinel = [
-            f"port {node.ports['sentinel']}",
-            f"sentinel monitor {GROUP} {primary} {len(cluster.nodes) // 2 + 1}",
-            f"sentinel down-after-milliseconds {GROUP} 2000",
-            f"sentinel failover-timeout {GROUP} 3000",
-            # Sentinel would discover the replicas by itself, but looks only every ten seconds.
-            *(f"sentinel known-replica {GROUP} {each.host} {each.ports['client']}" for each in cluster.nodes[1:]),
-        ]
-        files = {"redis.conf": "\n".join(server), "sentinel.conf": "\n".join(sentinel)}
-        return sb.Start(["sh", "-c", SCRIPT, "node", node.data, node.files], files)
+
+def configure_server(node: sb.Node, cluster: sb.Members, fsync: str) -> str:
+    """Write redis.conf for a new cluster, in which the first node is the primary."""
+    lines = [
+        f"bind {node.host}",
+        f"port {node.ports['client']}",
+        "protected-mode no",  # else a server without a password takes connections from loopback only
+        "appendonly yes",  # log every write; by default Redis only takes a snapshot now and then
+        f"appendfsync {fsync}",
+        "repl-diskless-sync-delay 0",  # by default a full copy waits 5 s for further replicas
+    ]
+    primary = cluster.nodes[0]
+    if node is not primary:
+        lines.append(f"replicaof {format_address(primary)}")
+    return "\n".join(lines)
+
+
+def configure_sentinel(node: sb.Node, cluster: sb.Members) -> str:
+    """Write sentinel.conf for a new cluster, in which the first node is the primary."""
+    primary, *replicas = cluster.nodes
+    majority = len(cluster.nodes) // 2 + 1
+    lines = [
+        f"bind {node.host}",
+        f"port {node.ports['sentinel']}",
+        f"sentinel monitor {GROUP} {format_address(primary)} {majority}",  # so many must agree that it is down
+        # With the defaults of 30 s and 3 min, no fault of a test would last long enough to cause a fail-over.
+        f"sentinel down-after-milliseconds {GROUP} 2000",
+        f"sentinel failover-timeout {GROUP} 3000",
+    ]
+    # Sentinel would discover the replicas by itself, but looks only every ten seconds.
+    for replica in replicas:
+        lines.append(f"sentinel known-replica {GROUP} {format_address(replica)}")
+    return "\n".join(lines)
+
+
+class Redis(sb.KeyValue):
+    """A primary and its replicas, with a Sentinel beside each."""
+
+    name = "redis"
+    summary = "Redis whose primary is chosen by Sentinel"
+    version = "7.0.15"
+    image = "redis:{version}"
+    data = "/data"
+    versions = {"7.0.15": sb.apt("redis-server")}
+    programs = ("server", "sentinel")
+    executables = ["redis-server"]
+
+    ports = {"client": 6379, "sentinel": 26379}
+    # After a pause, a Sentinel distrusts its clock and does nothing for 30 s.
+    patience = sb.Patience(start_s=60, elect_s=8, recover_s=75)
+    events = {
+        "elected": "MASTER MODE enabled",
+        "deposed": "Before turning into a replica",
+    }
+    crash_log = "REDIS BUG REPORT START"
+
+    options = (REPLICATION, FSYNC)
+    has_versions = False
+    promises = PROMISES
+
+    def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> dict[str, sb.Start]:
+        files = {
+            "redis.conf": configure_server(node, cluster, fsync=options["fsync"]),
+            "sentinel.conf": configure_sentinel(node, cluster),
+        }
+        # Both programs record a fail-over in their configuration files. So they get copies in the data folder, once,
+        # and these are synced, so that a power failure does not take them away.
+        before = []
+        if not node.has_data:
+            originals = [f"{node.files}/{name}" for name in files]
+            copies = [f"{node.data}/{name}" for name in files]
+            before.append(["cp", *originals, node.data])
+            before.append(["sync", *copies, node.data])
+        server = sb.Start(
+            command=["redis-server", f"{node.data}/redis.conf"],
+            files=files,
+            before=before,
+            working_directory=node.data,  # Redis keeps its log and its snapshots there
+        )
+        sentinel = sb.Start(
+            command=["redis-server", f"{node.data}/sentinel.conf", "--sentinel"],
+            working_directory=node.data,
+        )
+        return {"server": server, "sentinel": sentinel}
 
     def status(self, node: sb.Node) -> sb.Status:
+        """Report what the server says about itself, and whether its Sentinel agrees."""
         with dial(node, "client", 1) as server, dial(node, "sentinel", 1) as sentinel:
-            facts, group = server.info(), sentinel.sentinel_master(GROUP)
-        leads, version = facts["role"] == "master", facts["redis_version"]
-        if group["ip"] != facts.get("master_host", node.host):
-            return sb.Status(leads, 0, "its Sentinel names another primary", version)
+            info = server.info()
+            group = sentinel.sentinel_master(GROUP)
+        leads = info["role"] == "master"
+        version = info["redis_version"]
+
+        # A primary names no other: it is the primary that it knows.
+        known_host = info.get("master_host", node.host)
+        known_port = info.get("master_port", node.ports["client"])
+        if (group["ip"], group["port"]) != (known_host, known_port):
+            # Term 0 ranks a replaced primary below its successor.
+            return sb.Status(leads=leads, term=0, missing="its Sentinel names another primary", version=version)
+
         missing = ""
-        if not leads and facts["master_link_status"] != "up":
+        if not leads and info["master_link_status"] != "up":
             missing = "it does not follow the primary"
         elif group["flags"] != "master":
             missing = f"its Sentinel flags the primary as {group['flags']}"
         elif group["num-other-sentinels"] < len(node.members.nodes) - 1:
             missing = "its Sentinel does not know all others"
-        return sb.Status(leads, group["config-epoch"], missing, version)
+        return sb.Status(leads=leads, term=group["config-epoch"], missing=missing, version=version)
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
-        replicas = len(node.members.nodes) // 2 if options["replication"] == "wait" else 0
-        return Store(node, replicas, deadline_s)
+        replicas = 0
+        if options["replication"] == "wait":
+            replicas = len(node.members.nodes) // 2  # with the primary, these are a majority
+        return Store(node, replicas=replicas, deadline_s=deadline_s)
 
 
 SYSTEM = Redis()

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import AsyncMock, MagicMock
+from unittest.mock import MagicMock
 
 import pymysql
 import pytest
 
+from splitbrain.harness.base.errors import RemoteError
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
 from splitbrain.system_under_test import galera, mysql, mysql_family
@@ -86,11 +87,85 @@ def test_a_fail_over_promotes_the_most_advanced_replica(product, behind, ahead, 
     assert product.follow.format(host="n3", port=3306) in sent["n2"] and "RESET REPLICA ALL" in sent["n3"]
 
 
-def test_galera_is_bootstrapped_from_its_most_advanced_node() -> None:
-    nodes = tuple(AsyncMock(data="/data", run=AsyncMock(return_value=f"af-8e:{last}\n")) for last in (9, 10, -1))
-    asyncio.run(galera.bootstrap(Members(nodes)))
-    bootstrapped = [any("/data/bootstrap" in call.args for call in node.run.call_args_list) for node in nodes]
-    assert bootstrapped == [False, True, False]
+class GaleraNode:
+    """A node whose data folder is a dict, and whose server recovers up to `last_commit`; None: its data is damaged."""
+
+    host = "db"
+    data = "/data"
+    files = "/files"
+    ports = galera.SYSTEM.ports
+    has_data = False  # as at its first start: this is measured only when a node starts
+
+    def __init__(self, name: str, last_commit: int | None, cluster_id: str = "af-8e") -> None:
+        self.name = name
+        self.last_commit = last_commit
+        self.is_running = True
+        self.contents = {"/data/db/grastate.dat": f"uuid: {cluster_id}\n", "/data/db/gvwstate.dat": ""}
+        self.members = Members(())
+        self.started: Any = None
+
+    async def run(self, program: str, *arguments: str, timeout_s: float = 10.0) -> str:
+        assert not self.is_running, "a second server must not open the data of a running one"
+        path = arguments[-1]
+        if program == "touch":
+            self.contents[path] = ""
+        elif program == "rm":
+            self.contents.pop(path, None)
+        elif program == "cat" and path in self.contents:
+            return self.contents[path]
+        elif program == "mariadbd" and self.last_commit is not None:
+            return f"[Note] WSREP: Recovered position: af-8e:{self.last_commit},0-1-7\n"
+        else:
+            raise RemoteError(self.name, program, 1)
+        return ""
+
+    async def kill(self) -> None:
+        self.is_running = False
+
+    async def start(self) -> None:
+        self.has_data = True
+        self.started = await galera.SYSTEM.start(self, self.members, {})
+        for command in self.started.before:
+            if command[0] == "rm":
+                await self.run(*command)
+        self.is_running = True
+
+
+def galera_cluster(*nodes: Any) -> Members:
+    cluster = Members(nodes, formed=True)
+    for node in nodes:
+        node.members = cluster
+    return cluster
+
+
+def restart(node: GaleraNode) -> list[str]:
+    """Kill and start a node, and return its command line."""
+    asyncio.run(node.kill())
+    asyncio.run(node.start())
+    return list(node.started.command)
+
+
+def test_galera_is_bootstrapped_once_from_its_most_advanced_node() -> None:
+    nodes = [GaleraNode("n1", last_commit=9), GaleraNode("n2", last_commit=10), GaleraNode("n3", last_commit=None)]
+    asyncio.run(galera.bootstrap(galera_cluster(*nodes)))
+    assert ["--wsrep-new-cluster" in node.started.command for node in nodes] == [False, True, False]
+    assert not any("/data/db/gvwstate.dat" in node.contents for node in nodes)
+    assert "--wsrep-new-cluster" not in restart(nodes[1]), "a second cluster would diverge from the first"
+
+
+@pytest.mark.parametrize(
+    ("last_commit", "cluster_id", "position"),
+    [
+        (57, "af-8e", "af-8e:57"),
+        (None, "af-8e", f"{galera.NO_POSITION.cluster_id}:-1"),
+        (57, galera.NO_POSITION.cluster_id, f"{galera.NO_POSITION.cluster_id}:-1"),
+    ],
+    ids=["intact", "damaged", "half-copied"],
+)
+def test_a_galera_node_resumes_from_its_last_commit_only_if_its_data_is_whole(last_commit, cluster_id, position):
+    node = GaleraNode("n1", last_commit, cluster_id)
+    galera_cluster(node)
+    assert f"--wsrep-start-position={position}" in restart(node)
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from splitbrain.harness.products.key_value import KeyValueClient
 from splitbrain.system_under_test import redis
 
 MEMBERS = members_at({f"n{number}": (f"host{number}", 6379) for number in (1, 2, 3)}, redis.SYSTEM.ports)
-GROUP = {"ip": "host2", "flags": "master", "num-other-sentinels": 2, "config-epoch": 4}
+GROUP = {"ip": "host2", "port": 6379, "flags": "master", "num-other-sentinels": 2, "config-epoch": 4}
 
 
 @pytest.fixture
@@ -62,3 +62,12 @@ def test_a_replaced_primary_is_unhealthy_and_older_than_its_successor(server) ->
     old, new = redis.SYSTEM.status(MEMBERS["n1"]), redis.SYSTEM.status(MEMBERS["n2"])
     assert (old.missing, new.missing) == ("its Sentinel names another primary", "")
     assert old.term < new.term
+
+
+def test_nodes_that_share_a_host_are_told_apart_by_their_ports(server) -> None:
+    members = members_at({"n1": ("host2", 6378), "n2": ("host2", 6379)}, redis.SYSTEM.ports)
+    store = redis.Store(members["n1"], replicas=0, deadline_s=600)
+    store.get("k")
+    assert store.served_by == "n2"
+    server.info.return_value = {"role": "master", "redis_version": "7.0.15"}
+    assert redis.SYSTEM.status(members["n1"]).missing == "its Sentinel names another primary"
