@@ -14,6 +14,7 @@ from splitbrain.harness.cli import planning
 from splitbrain.harness.faults.catalogue import validate_names
 from splitbrain.harness.plan import Plan
 from tests.support import ROOT
+from tests.support.any_machine import pretend_docker_works
 
 ENTRIES = read_entries()
 
@@ -28,7 +29,10 @@ def plan_of(arguments: str) -> Plan:
 
 
 @pytest.mark.parametrize("entry", ENTRIES, ids=lambda entry: entry.name)
-def test_a_control_is_another_configuration_under_the_same_workload_and_faults(entry: Entry) -> None:
+def test_a_control_is_another_configuration_under_the_same_workload_and_faults(
+    entry: Entry, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pretend_docker_works(monkeypatch)
     run, control = plan_of(entry.run), plan_of(entry.control)
     assert (run.system, run.options) != (control.system, control.options)
     for setting in ("workload", "nemesis", "target", "duration_s"):
