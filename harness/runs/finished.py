@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.base import output
-from splitbrain.harness.history.verdict import Anomaly, flat
+from splitbrain.harness.history.verdict import Anomaly, Outcome, flat
 from splitbrain.harness.runs.scenario.play import Playback
 
 if TYPE_CHECKING:
@@ -69,17 +69,24 @@ class FinishedRun:
                 anomalies += verdict.anomalies
         return sorted(anomalies, key=lambda each: (len(each.ops), len(each.sentence), each.guarantee, each.name))
 
-    def assert_valid(self, *, or_untested: bool = False) -> None:
-        """Raise AssertionError unless the run is valid: it tested something, and every guarantee held.
-
-        Args:
-            or_untested: Also accept a run that proves nothing. This is for a shrunk plan: once the bug is fixed, the
-                system may refuse its only read.
-        """
+    def assert_valid(self) -> None:
+        """Raise AssertionError unless the run is valid: it tested something, and every guarantee held."""
         __tracebackhide__ = True  # pytest shows the caller instead
+        self._assert_outcome_in("valid")
+
+    def assert_no_violation(self) -> None:
+        """Raise AssertionError if the run broke a guarantee or did not reach its end. It need not prove anything.
+
+        This is for a shrunk plan, which has too few operations to be valid. Any other test wants `assert_valid`.
+        """
+        __tracebackhide__ = True
+        self._assert_outcome_in("valid", "untested", "inconclusive")
+
+    def _assert_outcome_in(self, *accepted: Outcome) -> None:
+        __tracebackhide__ = True
         result = self.result
         outcome = "interrupted" if result.interrupted else result.outcome
-        if outcome == "valid" or (or_untested and outcome == "untested"):
+        if outcome in accepted:
             return
         lines = [f"{outcome}: {result.headline}"]
         if result.reason:

@@ -24,8 +24,9 @@ PLAN = {plan}
 
 
 def {name}():
-    # These few operations are all that the bug needs. A correct system may refuse some, so the run may be untested.
-    run_plan(PLAN).assert_valid(or_untested=True)
+    # These operations suffice to show the bug, but not to prove a correct system valid: it may even refuse them.
+    # So this test complements those that call assert_valid() on whole runs.
+    run_plan(PLAN).assert_no_violation()
 '''
 
 

@@ -72,11 +72,11 @@ def test_any_other_run_fails_with_its_reason(fields, system, message):
     finished = run_plan(SHORT | fields, system=system)
     with pytest.raises(AssertionError, match=message):
         finished.assert_valid()
-    if finished.result.outcome == "untested":
-        finished.assert_valid(or_untested=True)
+    if finished.result.outcome in ("untested", "inconclusive"):
+        finished.assert_no_violation()
     else:
         with pytest.raises(AssertionError):
-            finished.assert_valid(or_untested=True)
+            finished.assert_no_violation()
 
 
 class Recording(Observer):
