@@ -16,10 +16,11 @@ from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
+from splitbrain.workloads.protocol import Workload
 
 
 @dataclass(frozen=True)
-class IdsWorkload:
+class IdsWorkload(Workload):
     """Generates ids by incrementing a counter."""
 
     name: str = "ids"

@@ -20,6 +20,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.streams import Random
+from splitbrain.workloads.protocol import Workload
 
 STEPS_MAX: Final = 4
 NEW_CONSUMER_SHARE: Final = 0.002
@@ -69,7 +70,7 @@ class LogOps:
 
 
 @dataclass(frozen=True)
-class KafkaWorkload:
+class KafkaWorkload(Workload):
     """Producers and consumers of four logs."""
 
     name: str = "kafka"

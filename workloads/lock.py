@@ -20,6 +20,7 @@ from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.workloads.keys import keys_of
+from splitbrain.workloads.protocol import Workload
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +103,7 @@ class LockOps:
 
 
 @dataclass(frozen=True)
-class LockWorkload:
+class LockWorkload(Workload):
     """Acquires and releases locks with fencing tokens."""
 
     name: str = "lock"

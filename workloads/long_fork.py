@@ -16,6 +16,7 @@ from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
+from splitbrain.workloads.protocol import Workload
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +53,7 @@ class Groups:
 
 
 @dataclass(frozen=True)
-class LongForkWorkload:
+class LongForkWorkload(Workload):
     """Writes each key of a group once, while reading the whole group."""
 
     name: str = "long-fork"

@@ -12,6 +12,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.workloads.keys import RotatingKeys, final_reads
+from splitbrain.workloads.protocol import Workload
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +67,7 @@ def object_options(noun: str, ops_per_key: int, reads: Option) -> tuple[Option, 
 
 
 @dataclass(frozen=True)
-class ObjectWorkload:
+class ObjectWorkload(Workload):
     """A workload of one kind of object, which starts empty. At the end, every worker reads every object once.
 
     Attributes:
@@ -86,7 +87,7 @@ class ObjectWorkload:
     value: int | None = None
 
     @property
-    def operations(self) -> frozenset[str]:
+    def operations(self) -> frozenset[str]:  # type: ignore[override]  # nobody assigns it
         return frozenset({self.change, self.read})
 
     def header(self, plan: Plan) -> Header:

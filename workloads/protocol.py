@@ -22,39 +22,37 @@ class Streamed(Protocol):
         """Create new streaming checkers for one run."""
 
 
-class Workload(Protocol):
-    """A way to use the system, together with the promises that it tests.
+class Workload:
+    """A way to use the system, together with the promises that it tests. Each workload is a subclass.
 
-    Two attributes are optional, and false by default:
-
-    - `sets_pace`: its generator keeps to the plan's rate by itself.
-    - `reads_ranges`: its transactions read ranges of keys, so the system must support that.
+    Attributes:
+        name: As registered.
+        summary: One line for a list.
+        operations: The `f` values that the system's clients must understand.
+        options: Its command-line options.
+        sets_pace: Whether its generator keeps to the plan's rate by itself.
+        reads_ranges: Whether its transactions read ranges of keys, so that the system must support that.
     """
 
-    @property
-    def name(self) -> str:
-        """As registered."""
-
-    @property
-    def summary(self) -> str:
-        """One line for a list."""
-
-    @property
-    def operations(self) -> frozenset[str]:
-        """The `f` values that the system's clients must understand."""
-
-    @property
-    def options(self) -> tuple[Option, ...]:
-        """Its command-line options."""
+    name: str
+    summary: str
+    operations: frozenset[str]
+    options: tuple[Option, ...]
+    sets_pace: bool = False
+    reads_ranges: bool = False
 
     def header(self, plan: Plan) -> Header:
         """What the operations mean: goes into the history's first line."""
+        raise NotImplementedError
 
     def generator(self, plan: Plan) -> Generator:
         """Client operations of the main phase. The controller applies the rate and the time limit."""
+        raise NotImplementedError
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Reads after everything is healed and quiet, without which a lost update stays invisible."""
+        raise NotImplementedError
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         """Create the checkers that judge the history."""
+        raise NotImplementedError

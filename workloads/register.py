@@ -18,6 +18,7 @@ from splitbrain.harness.history.validate import is_pair
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.workloads.keys import RotatingKeys, final_reads
+from splitbrain.workloads.protocol import Workload
 
 if TYPE_CHECKING:  # `splitbrain run --help` loads this workload, and should not wait for NumPy and the checkers
     from splitbrain.checkers.protocol import Checker
@@ -83,7 +84,7 @@ def _observed_value(event: Op) -> tuple[int | None] | None:
 
 
 @dataclass(frozen=True)
-class RegisterWorkload:
+class RegisterWorkload(Workload):
     """Reads, writes and compare-and-sets on rotating keys."""
 
     name: str = "register"

@@ -29,6 +29,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.workloads.keys import RotatingKeys, final_reads
+from splitbrain.workloads.protocol import Workload
 
 GUARANTEES: Final = (RYW, MR)
 WRITING_VISITS: Final = 0.75
@@ -114,7 +115,7 @@ class SessionOps:
 
 
 @dataclass(frozen=True)
-class SessionWorkload:
+class SessionWorkload(Workload):
     """Sessions that write a key and read it back from other nodes."""
 
     name: str = "session"

@@ -45,7 +45,7 @@ class SetRemoveWorkload(ObjectWorkload):
     """Ends by looking up every element that was changed."""
 
     @property
-    def operations(self) -> frozenset[str]:
+    def operations(self) -> frozenset[str]:  # type: ignore[override]  # nobody assigns it
         return frozenset({*CHANGES, "contains"})
 
     def generator(self, plan: Plan) -> Generator:

@@ -25,6 +25,7 @@ from splitbrain.harness.history.scans import WRITES
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.workloads.keys import RotatingKeys
+from splitbrain.workloads.protocol import Workload
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +77,7 @@ class TxnOps:
 
 
 @dataclass(frozen=True)
-class TxnWorkload:
+class TxnWorkload(Workload):
     """Implements `Workload` and `Streamed`."""
 
     name: str = "txn"

@@ -22,6 +22,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.streams import Random
+from splitbrain.workloads.protocol import Workload
 
 KEYS: Final = tuple(f"k{number}" for number in range(10))
 CATCH_UP_S: Final = 30.0
@@ -147,7 +148,7 @@ class WatchOps:
 
 
 @dataclass(frozen=True)
-class WatchWorkload:
+class WatchWorkload(Workload):
     """Writes and watch streams on ten keys."""
 
     name: str = "watch"

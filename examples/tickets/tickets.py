@@ -22,6 +22,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
+from splitbrain.workloads.protocol import Workload
 
 COUNTER = "tickets"
 
@@ -107,7 +108,7 @@ def describe_duplicate(ticket: int, owner: Buyer, other: Buyer) -> Anomaly:
 
 
 @dataclass(frozen=True)
-class TicketsWorkload:
+class TicketsWorkload(Workload):
     """What `splitbrain run --workload tickets` uses."""
 
     name: str = "tickets"

@@ -67,11 +67,9 @@ def summary(plugin: object) -> str:
     return " ".join(text.split())
 
 
-def _select_version(system: Any, version: str) -> Any:
+def _select_version(plugin: Any, version: str) -> Any:
     """Return the product in the version that follows its name, as in "etcd@3.5"."""
-    if not hasattr(system, "at"):
-        raise PlanError(f"The system {system.name!r} has no versions to choose from.")
-    return system.at(version)
+    return plugin.at(version)
 
 
 @cache  # reading the metadata of everything installed takes milliseconds, and a run asks several times

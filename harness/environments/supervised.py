@@ -22,7 +22,7 @@ from typing import Any, Final, Generic, Literal, Self, TypeVar
 from splitbrain.harness.base.calls import call
 from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.interfaces.product_protocol import SERVER, Members, Start, is_listening
-from splitbrain.harness.interfaces.protocols import Clocks, Disks, Net, Processes, ProcessState
+from splitbrain.harness.interfaces.protocols import Cluster, Net, ProcessState
 from splitbrain.harness.interfaces.system import System
 
 Action = Literal["kill", "stop", "pause", "resume"]
@@ -440,13 +440,11 @@ class NodeProcesses:
         return await self._nodes[node].state(self._program)
 
 
-class SupervisedCluster(Generic[NodeType]):
+class SupervisedCluster(Cluster, Generic[NodeType]):
     """What the clusters of supervised nodes have in common. A subclass collects the logs.
 
     Attributes:
         by_name: The nodes.
-        members: The nodes as the system sees them.
-        faulty_port: The port that the fault `port` cuts.
     """
 
     def __init__(self, nodes: Mapping[str, NodeType], members: Members, net: Net | None, faulty_port: int) -> None:
@@ -455,9 +453,7 @@ class SupervisedCluster(Generic[NodeType]):
         self.members = members
         self.faulty_port = faulty_port
         self.net = net
-        self.processes: Processes | None = NodeProcesses(nodes)
-        self.clocks: Clocks | None = None
-        self.disks: Disks | None = None
+        self.processes = NodeProcesses(nodes)
 
     def address(self, node: str) -> tuple[str, int]:
         return self.by_name[node].host, self.by_name[node].ports["client"]

@@ -20,7 +20,6 @@ from splitbrain.harness.history.circumstances import OLD_LEADER, Situation
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.interfaces.product_protocol import GoesOffline
 from splitbrain.harness.interfaces.protocols import Cluster, RunsPrograms
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
@@ -170,7 +169,7 @@ def _build_scene(
     """What a fault has to know about the cluster and the other faults in force."""
     held = _nodes_hit_by(other for other in others if other.kind.holds)
     offline = _nodes_hit_by(other for other in others if other.context.kind == "power")
-    if held and isinstance(cluster, GoesOffline):
+    if held:
         offline |= cluster.offline
     return Scene(leader, held, offline, roles, taken)
 

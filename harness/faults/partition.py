@@ -14,7 +14,6 @@ from typing import Final
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
 from splitbrain.harness.faults.shapes import Shape, draw, exactly
 from splitbrain.harness.faults.targets import Scene, resolve, resolve_cuts
-from splitbrain.harness.interfaces.product_protocol import NamesPorts
 from splitbrain.harness.interfaces.protocols import Cut, CutsPorts, Net, ProbesPorts
 
 HEAL_RETRIES: Final = 5
@@ -128,7 +127,7 @@ class PortNet:
     def __init__(self, context: FaultContext) -> None:
         self._net, self._random = context.interface(CutsPorts), context.random
         cluster = context.cluster
-        self._port = cluster.faulty_port if isinstance(cluster, NamesPorts) else cluster.address(cluster.nodes[0])[1]
+        self._port = cluster.faulty_port or cluster.address(cluster.nodes[0])[1]
 
     async def cut(self, cuts: Iterable[Cut]) -> None:
         await self._net.cut_port(cuts, self._port, reset=self._random.random() < 0.5)

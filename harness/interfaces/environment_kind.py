@@ -9,17 +9,18 @@ Code asks for a property, such as `is_simulated`, and never compares an environm
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 from dataclasses import dataclass
 from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Any, Literal, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Any, Literal
 
-from splitbrain.harness.base import registry
+from splitbrain.harness.base import clock, registry
 from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.interfaces.progress import Tell, say_nothing
 from splitbrain.harness.interfaces.protocols import Simulated
 
 if TYPE_CHECKING:
-    import asyncio
     from collections.abc import Mapping, Sequence
     from contextlib import AbstractAsyncContextManager
 
@@ -28,19 +29,23 @@ if TYPE_CHECKING:
     from splitbrain.harness.plan import Setting
 
 
-class Environment(Protocol):
-    """A place where nodes run."""
+class Environment:
+    """A place where nodes run. Each environment is a subclass.
 
-    @property
-    def name(self) -> str:
-        """The name of its entry point."""
+    Attributes:
+        name: The name of its entry point.
+        options: Its command-line options. `cluster` receives their values together with the system's.
+        tell: Receives progress reports while a cluster is prepared; building images takes minutes.
+    """
+
+    name: str = ""
+    options: tuple[Option, ...] = ()
+    tell: Tell = staticmethod(say_nothing)
 
     @property
     def faults(self) -> frozenset[str]:
         """Its fault interfaces ("net", "processes", "clocks", "disks") and their names in CAPABILITIES."""
-
-    def new_event_loop(self) -> asyncio.AbstractEventLoop:
-        """The loop on which cluster, clients, interpreter and nemesis of one run all live."""
+        return frozenset()
 
     def cluster(
         self, system: System, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
@@ -50,21 +55,22 @@ class Environment(Protocol):
         `options` has the system's and the environment's options by name. `run_id` labels what is created.
         Raises InfrastructureError with what could not be provisioned and what to do about it.
         """
-
-    def now_ns(self) -> int:
-        """Monotonic nanoseconds on this environment's clock (virtual on `sim`)."""
-
-
-@runtime_checkable
-class Preflighted(Protocol):
-    """An environment that can check its prerequisites before a run."""
+        raise NotImplementedError
 
     def preflight(self, system: System) -> None:
         """Check quickly whether it can run the system here, without starting anything.
 
         Raises:
-            InfrastructureError: what is missing and what to do about it.
+            InfrastructureError: What is missing, and what to do about it.
         """
+
+    def new_event_loop(self) -> asyncio.AbstractEventLoop:
+        """The loop on which cluster, clients, interpreter and nemesis of one run all live."""
+        return asyncio.new_event_loop()
+
+    def now_ns(self) -> int:
+        """Monotonic nanoseconds on this environment's clock (virtual on `sim`)."""
+        return clock.monotonic_ns()
 
 
 @dataclass(frozen=True)

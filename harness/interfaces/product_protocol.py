@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, Protocol, runtime_checkable
+from typing import Final, Protocol
 
 from splitbrain.harness.base.errors import InfrastructureError
 
@@ -156,71 +156,6 @@ class Members:
             if node.host == host and port in node.ports.values():
                 return node
         return None
-
-
-@runtime_checkable
-class HasMembers(Protocol):
-    """A cluster that keeps one `Members` for the whole run."""
-
-    members: Members
-
-
-@runtime_checkable
-class ReportsExits(Protocol):
-    """A cluster that notices when a server ends by itself."""
-
-    async def exited(self, node: str) -> str | None:
-        """The exit code and last log lines of a server that is not running; None while it runs."""
-        ...
-
-
-@runtime_checkable
-class HasImage(Protocol):
-    """A cluster whose servers run a container image."""
-
-    image: Image
-
-
-@runtime_checkable
-class NamesPorts(Protocol):
-    """A cluster whose servers listen on several ports."""
-
-    faulty_port: int
-    """The port that the fault `port` cuts."""
-
-
-@runtime_checkable
-class TailsLogs(Protocol):
-    """A cluster whose logs can be read while it runs."""
-
-    nodes: tuple[str, ...]
-
-    def log_tail(self, node: str) -> str:
-        """The end of a server's log. Called from another thread, and may block."""
-
-
-@runtime_checkable
-class HasOldData(Protocol):
-    """A cluster that ran before, and keeps what was written then."""
-
-    key_prefix: str
-    """Keeps the keys of this run apart from those of earlier runs."""
-
-
-@runtime_checkable
-class HasAliases(Protocol):
-    """A cluster whose servers know each other by other names than "n1" and "n2"."""
-
-    aliases: Mapping[str, Sequence[str]]
-    """The other names of each node."""
-
-
-@runtime_checkable
-class GoesOffline(Protocol):
-    """A cluster in which a node has no network while its server is stopped."""
-
-    offline: set[str]
-    """The nodes that have no network now."""
 
 
 @dataclass

@@ -1,6 +1,7 @@
 """The protocols through which environments, systems, clients and faults work together.
 
-Nothing here is subclassed: code asks for a capability (`Simulated`, `Net`, ...), never for a class.
+Facts are attributes with defaults, of the base classes `Cluster`, `Environment` and `System`. What can be done is a
+protocol: code asks for a capability (`Simulated`, `Net`, ...), never for a class.
 
     Environment ──enters──▶ Cluster ──offers──▶ Net, Processes, Clocks, Disks      (fault interfaces; None where absent)
     System ──opens───▶ Client  ──answers─▶ Op                                  (one per process)
@@ -12,13 +13,15 @@ Each interface has a real and a simulated implementation; the same tests run on 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Set
 from pathlib import Path
+from types import MappingProxyType
 from typing import Any, Final, Literal, Protocol, runtime_checkable
 
 import msgspec
 
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.product_protocol import Image, Members
 from splitbrain.harness.randomness.streams import Random, Streams
 
 # ── clients ──────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -269,34 +272,47 @@ CAPABILITIES: Final[Mapping[str, type]] = {
 """Capabilities by the name that faults use to require them."""
 
 
-class Cluster(Protocol):
-    """Nodes that are up, with the system installed and started on them."""
+class Cluster:
+    """Nodes that are up, with the system started on them. Each environment has a subclass.
 
-    @property
-    def nodes(self) -> tuple[str, ...]:
-        """Names, in order."""
+    Attributes:
+        nodes: Names, in order.
+        net, processes, clocks, disks: The fault interfaces; None where the environment lacks one.
+        members: The nodes as the system sees them, for the whole run; None in the simulation.
+        image: What the servers run in; None if the harness did not choose an image.
+        faulty_port: The port that the fault `port` cuts; 0 for the client port.
+        key_prefix: Keeps the keys of this run apart from those of earlier runs; "" for a cluster that is new.
+        aliases: The names by which the servers know each node, if they are not "n1" and "n2".
+        offline: The nodes that have no network now, because their server is stopped.
+    """
 
-    @property
-    def net(self) -> Net | None:
-        """None where the environment lacks it."""
-
-    @property
-    def processes(self) -> Processes | None:
-        """None where the environment lacks it."""
-
-    @property
-    def clocks(self) -> Clocks | None:
-        """None where the environment lacks it."""
-
-    @property
-    def disks(self) -> Disks | None:
-        """None where the environment lacks it."""
+    nodes: tuple[str, ...] = ()
+    net: Net | None = None
+    processes: Processes | None = None
+    clocks: Clocks | None = None
+    disks: Disks | None = None
+    members: Members | None = None
+    image: Image | None = None
+    faulty_port: int = 0
+    key_prefix: str = ""
+    aliases: Mapping[str, Sequence[str]] = MappingProxyType({})
+    offline: Set[str] = frozenset()
 
     def address(self, node: str) -> tuple[str, int]:
         """Host and port where a client reaches the node's server."""
+        raise NotImplementedError
 
     async def collect_logs(self, folder: Path) -> None:
         """Write every node's logs to `folder/<node>/`. For an unreachable node, write a note instead of raising."""
+        raise NotImplementedError
+
+    async def exited(self, node: str) -> str | None:
+        """The exit code and last log lines of a node's programs that do not run; None if all run, or nobody knows."""
+        return None
+
+    def log_tail(self, node: str) -> str:
+        """The end of a server's log; "" if it cannot be read during the run. Called from another thread."""
+        return ""
 
 
 @runtime_checkable

@@ -31,13 +31,9 @@ from splitbrain.harness.base.errors import PlanError, SetupError, nearest
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.interfaces.product_protocol import (
     SERVER,
-    HasImage,
-    HasMembers,
-    HasOldData,
     Members,
     Node,
     Patience,
-    ReportsExits,
     Status,
     is_listening,
     members_at,
@@ -244,7 +240,7 @@ class System:
         """Whether `form` is to be called. Servers that somebody else has started may be a cluster already."""
         if not self._overrides("form"):
             return False
-        if isinstance(cluster, HasOldData):
+        if cluster.key_prefix:
             return bool(await self.find_missing(cluster))
         return True
 
@@ -285,12 +281,12 @@ class System:
         Raises:
             SetupError: The user asked for one version, and another is installed.
         """
-        if not isinstance(cluster, HasMembers):
+        if cluster.members is None:
             return {}  # the simulation runs our own code
         statuses = await self.statuses(cluster.members)
         versions = sorted({status.version for status in statuses.values() if status.version})
         known = {"product": self.name, "version": ", ".join(versions)}
-        if isinstance(cluster, HasImage):
+        if cluster.image is not None:
             known["image"] = cluster.image.name
             known["digest"] = cluster.image.digest
         elif not versions:
@@ -301,7 +297,7 @@ class System:
 
     def members_of(self, cluster: Cluster) -> Members:
         """The nodes of a cluster, as this system sees them."""
-        if isinstance(cluster, HasMembers):
+        if cluster.members is not None:
             return cluster.members
         members = members_at({node: cluster.address(node) for node in cluster.nodes}, self.ports)
         members.formed = True
@@ -326,8 +322,8 @@ class System:
 
     async def check_servers(self, cluster: Cluster) -> None:
         """Raise SetupError, with the exit status and the last log lines, if a program has ended by itself."""
-        if not isinstance(cluster, ReportsExits):
-            return
+        if cluster.members is None:
+            return  # the simulation reports crashes itself, and a task here would change its order of events
         exits = await asyncio.gather(*(cluster.exited(node) for node in cluster.nodes))
         reasons = [reason for reason in exits if reason is not None]
         if reasons:

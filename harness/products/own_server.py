@@ -20,7 +20,7 @@ from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.product_protocol import HasAliases, Members, Node, Patience, Start, is_listening
+from splitbrain.harness.interfaces.product_protocol import Members, Node, Patience, Start, is_listening
 from splitbrain.harness.interfaces.protocols import Cluster, Option
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
@@ -178,7 +178,7 @@ class OwnServer(System):
         addresses = _addresses(self.members_of(cluster))
         lines = dict.fromkeys(fill_in(self.settings["leader_command"], node, addresses) for node in addresses)
         answers = await asyncio.gather(*(_run("--leader-command", line, LEADER_COMMAND_S) for line in lines))
-        aliases = cluster.aliases if isinstance(cluster, HasAliases) else {}
+        aliases = cluster.aliases
         taken = {alias for names in aliases.values() for alias in names}  # the user's "n1" may be our "n2"
         names = {
             node: [*{node} - taken, host, format_address(host, port), *aliases.get(node, ())]

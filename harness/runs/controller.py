@@ -43,7 +43,6 @@ from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT
 from splitbrain.harness.history.recorder import Recorder
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.options import own_options
-from splitbrain.harness.interfaces.product_protocol import HasOldData
 from splitbrain.harness.interfaces.protocols import Client, Cluster, Traced
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
@@ -325,7 +324,7 @@ class Controller:
         options = self.settings | {"deadline_s": self.plan.op_timeout_s}
         seed = streams.stream(f"client/{process}").getrandbits(32)
         client = self.system.client(cluster, home, options, seed)
-        return FreshKeys(client, cluster.key_prefix) if isinstance(cluster, HasOldData) else client
+        return FreshKeys(client, cluster.key_prefix) if cluster.key_prefix else client
 
     def _create_player(self, scenario: Scenario, recorder: Recorder, cluster: Cluster, streams: Streams) -> Player:
         return Player(
@@ -400,7 +399,7 @@ def _main_phase(plan: Plan, workload: Workload, faults: Sequence[PlannedFault], 
         work = main_script(plan.operations, plan.concurrency)
     else:
         work = workload.generator(plan)
-        if not getattr(workload, "sets_pace", False):
+        if not workload.sets_pace:
             work = stagger(1.0 / plan.rate, work)
     script: Generator = FaultScript.of(faults, plan.combine) if faults else None
     if steering is not None:

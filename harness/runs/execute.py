@@ -30,7 +30,6 @@ from splitbrain.harness.environments.simulation.environment import SimEnvironmen
 from splitbrain.harness.environments.simulation.recording import MESSAGES
 from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.environment_kind import Preflighted
 from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
 from splitbrain.harness.runs import cost
 from splitbrain.harness.runs.client_logs import logged_to
@@ -151,8 +150,7 @@ def _drive(controller: Controller, processor_limit_s: float | None) -> Failure |
     error: Exception | None = None
     with logged_to(controller.run.path / "clients.log", warn), limit_processor_time(processor_limit_s) as limit:
         try:
-            if isinstance(controller.environment, Preflighted):
-                controller.environment.preflight(controller.system)
+            controller.environment.preflight(controller.system)
             controller.execute()
         except (UnsupportedWorkloadError, ScenarioError) as mistake:
             controller.run.log("failed", reason=str(mistake))

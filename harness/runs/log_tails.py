@@ -7,20 +7,20 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from splitbrain.harness.interfaces.product_protocol import TailsLogs
+from splitbrain.harness.interfaces.protocols import Cluster
 
 PAUSE_S: Final = 0.5
 
 
 @contextmanager
-def following_logs(show: Callable[[str, str], None]) -> Iterator[Callable[[object], None]]:
+def following_logs(show: Callable[[str, str], None]) -> Iterator[Callable[[Cluster], None]]:
     """Yield a function that takes the cluster. From then on, `show` is called with each node and its last line."""
-    clusters: list[object] = []
+    clusters: list[Cluster] = []
     ended = threading.Event()
 
     def follow() -> None:
         while not ended.wait(PAUSE_S):
-            if clusters and isinstance(cluster := clusters[0], TailsLogs):
+            for cluster in clusters:
                 for node in cluster.nodes:
                     with suppress(Exception):  # the server may just have been removed; its last line stays
                         if tail := cluster.log_tail(node).strip():

@@ -21,6 +21,7 @@ from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Verdict
 from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.runs import suites
 
 if TYPE_CHECKING:
@@ -172,7 +173,7 @@ def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[
     yield "Judge it again, without running", f"splitbrain check {path}"
 
 
-def current_versions(system: object) -> dict[str, str]:
+def current_versions(system: System) -> dict[str, str]:
     """Return the versions of splitbrain and Python, and the commits of code that runs from a git checkout."""
     code = Path(getattr(sys.modules.get(type(system).__module__), "__file__", None) or __file__)
     own, commit = _describe_commit(Path(__file__)), _describe_commit(code)

@@ -13,7 +13,7 @@ import copy
 import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
@@ -26,7 +26,6 @@ from splitbrain.harness.interfaces.arguments import flag
 from splitbrain.harness.interfaces.environment_kind import (
     Environment,
     EnvironmentKind,
-    Preflighted,
     all_environments,
     environment_traits,
     find_environment,
@@ -53,6 +52,7 @@ if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Checker
     from splitbrain.workloads.protocol import Workload
 
+Base = TypeVar("Base")
 MOST: Final = {"nodes": 100, "concurrency": 1_000, "rate": 100_000, "time_limit_s": 7 * 86_400}
 """The largest numbers that a plan may have. With more, one process cannot keep up, and the run seems to hang."""
 ABOVE_ZERO: Final = (
@@ -220,15 +220,15 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
         PlanError: A field or a name is unknown, or a field has the wrong type.
     """
     if isinstance(plan, Plan):
-        system = system or registry.load("systems", plan.system)
+        system = _require_subclass(system or registry.load("systems", plan.system), System)
     else:
         name = system.name if system is not None else _choose_system(plan)
-        system = system or registry.load("systems", name)
+        system = _require_subclass(system or registry.load("systems", name), System)
         names = {"system": name} if workload is None else {"system": name, "workload": workload.name}
         plan = build_plan({**_find_defaults(system), **names, **plan})
-    assert system is not None
-    workload = workload or registry.load("workloads", plan.workload)
-    assert workload is not None
+    from splitbrain.workloads.protocol import Workload
+
+    workload = _require_subclass(workload or registry.load("workloads", plan.workload), Workload)
     environment = find_environment(plan.on)
 
     system_options = tuple(system.options)
@@ -246,6 +246,14 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
         system_options=named_apart(system_options, system.name, workload.options),
         environment_options=named_apart(environment.options, plan.on, [*workload.options, *system_options]),
     )
+
+
+def _require_subclass(plugin: object, base: type[Base]) -> Base:
+    """Refuse a system or a workload that would lack the defaults of its base class."""
+    if not isinstance(plugin, base):
+        name = plugin.__name__ if isinstance(plugin, type) else type(plugin).__name__
+        raise PlanError(f"Expected an instance of a subclass of {base.__module__}.{base.__name__}, but got {name}.")
+    return plugin
 
 
 def _choose_system(fields: Fields) -> str:
@@ -369,7 +377,7 @@ def _check_fit(test: Test) -> None:
         raise PlanError(
             f"The {plan.workload} workload needs the operation {missing[0]}, which {plan.system} doesn't support."
         )
-    if getattr(workload, "reads_ranges", False) and not test.system.reads_ranges:
+    if workload.reads_ranges and not test.system.reads_ranges:
         raise PlanError(f"The {plan.workload} workload needs range reads, which {plan.system} doesn't support.")
     if plan.stop_on_violation and not isinstance(workload, Streamed):
         raise PlanError(f"The {plan.workload} workload is only judged after the run: leave out --stop-on-violation.")
@@ -402,9 +410,7 @@ def _check_environment(test: Test) -> None:
 
 
 def _preflight(test: Test) -> None:
-    environment = test.build_environment()
-    if isinstance(environment, Preflighted):
-        environment.preflight(test.system)
+    test.build_environment().preflight(test.system)
 
 
 def _suggest_options(test: Test) -> str:

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from splitbrain.harness.environments.progress import ReportsProgress
 from splitbrain.harness.generator.steering import Steering
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.environment_kind import Environment
@@ -57,8 +56,7 @@ class _Display(Observer):
         self.panel = LivePanel(self._plan, environment.now_ns, header=header, quiet=self._quiet)
         self._cleanup.enter_context(self.panel)
         self._cleanup.enter_context(answering(self.panel.under_way, self._plan.concurrency, self.panel.say))
-        if isinstance(environment, ReportsProgress):
-            environment.tell = self.panel.news
+        environment.tell = self.panel.news
 
     def on_phase(self, name: str) -> None:
         self.panel.phase(name)

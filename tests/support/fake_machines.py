@@ -9,12 +9,12 @@ from typing import Any
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.faults.fault import end_repeated
-from splitbrain.harness.interfaces.protocols import LinkShape
+from splitbrain.harness.interfaces.protocols import Cluster, LinkShape
 
 NODES = ("n1", "n2", "n3")
 
 
-class FakeMachines:
+class FakeMachines(Cluster):
     """All fault interfaces of three machines. The methods named in `ignored` have no effect."""
 
     nodes = NODES

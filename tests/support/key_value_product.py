@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Mapping
-from types import MappingProxyType, SimpleNamespace
+from types import MappingProxyType
 from typing import Any
 
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.products import KeyValue
 from tests.support import idle_time
+from tests.support.clusters import ClusterAt
 
 NODES = ("n1", "n2")
 
@@ -70,7 +71,7 @@ class FakeProduct(KeyValue):
         return self.kind(self.table)
 
 
-CLUSTER: Any = SimpleNamespace(nodes=NODES, address=lambda node: (f"host-of-{node}", 1))
+CLUSTER: Any = ClusterAt({node: (f"host-of-{node}", 1) for node in NODES})
 
 
 def invoke_all(table: Table, *ops: Op, kind: type[Store] = Store, deadline_s: float = 120.0) -> list[Op]:

@@ -31,7 +31,7 @@ from splitbrain.harness.environments.docker.paths import ThreadedRemote, enter, 
 from splitbrain.harness.environments.docker.rules import Faults
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
-from splitbrain.harness.interfaces.protocols import Clocks, Disks, Net, Processes, ProcessState
+from splitbrain.harness.interfaces.protocols import Cluster, Net, Processes, ProcessState
 
 HELPER: Final = (Path(__file__).parent / "helper.sh").read_text(encoding="utf-8")
 READY: Final = f"until [ -e {HEARD_FOLDER}/../listening ]; do sleep 0.05; done"
@@ -214,8 +214,8 @@ class UserProcesses:
         await self._threads.run(partial(self._containers[node].ask, action, **arguments))
 
 
-class ComposeCluster:
-    """Implements `Cluster`, and `GoesOffline`, `HasAliases`, `HasMembers`, `HasOldData` and `NamesPorts`."""
+class ComposeCluster(Cluster):
+    """Containers that the user has started."""
 
     def __init__(
         self, client: DockerClient, containers: Mapping[str, UserContainer], ports: Mapping[str, int], run_id: str
@@ -230,8 +230,6 @@ class ComposeCluster:
         self.offline = processes.stopped
         self.net: Net | None = self.helpers
         self.processes: Processes | None = processes
-        self.clocks: Clocks | None = None
-        self.disks: Disks | None = None
         self._client, self._containers, self._port = client, containers, ports["client"]
 
     def address(self, node: str) -> tuple[str, int]:

@@ -21,7 +21,6 @@ from typing import Any, Final
 
 from docker import DockerClient
 
-from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.environments.compose.containers import (
     ComposeCluster,
@@ -33,7 +32,7 @@ from splitbrain.harness.environments.compose.guard import end_guard, start_guard
 from splitbrain.harness.environments.docker.containers import RUN_LABEL
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
-from splitbrain.harness.environments.progress import Tell, say_nothing
+from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import Cluster, Option, capabilities
 from splitbrain.harness.interfaces.system import System
 
@@ -44,23 +43,15 @@ OPTIONS: Final = (
 )
 
 
-class ComposeEnvironment:
-    """Implements `Environment`, `Tunable` and `Counted` of `harness.interfaces.protocols`."""
+class ComposeEnvironment(Environment):
+    """Also implements `Tunable` and `Counted` of `harness.interfaces.protocols`."""
 
     name = "compose"
     faults = frozenset({"net", "processes"}) | capabilities(HelperNet, UserProcesses)
     options = OPTIONS
-    tell: Tell
 
     def __init__(self, base_image: str | None) -> None:
         self.base_image = base_image or os.environ.get("SPLITBRAIN_BASE_IMAGE") or None
-        self.tell = say_nothing
-
-    def new_event_loop(self) -> asyncio.AbstractEventLoop:
-        return asyncio.new_event_loop()
-
-    def now_ns(self) -> int:
-        return clock.monotonic_ns()
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
         """Refuse services that do not run, that belong to several projects, or that another run is testing."""

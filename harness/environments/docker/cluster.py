@@ -20,11 +20,7 @@ from splitbrain.harness.interfaces.protocols import Clocks, Disks, Net, Processe
 
 
 class DockerCluster(SupervisedCluster[DockerNode]):
-    """Containers, which this machine reaches directly at their own addresses.
-
-    Attributes:
-        image: What the programs run in.
-    """
+    """Containers, which this machine reaches directly at their own addresses."""
 
     def __init__(
         self,

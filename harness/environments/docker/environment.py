@@ -15,7 +15,6 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequenc
 from contextlib import ExitStack, asynccontextmanager
 from typing import Any, Final
 
-from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.availability import OPTIONS, lacking, refused
 from splitbrain.harness.environments.docker.clocks import DockerClocks
@@ -27,7 +26,7 @@ from splitbrain.harness.environments.docker.processes import DockerProcesses
 from splitbrain.harness.environments.docker.product_images import Images
 from splitbrain.harness.environments.docker.provision import Provision
 from splitbrain.harness.environments.docker.threads import Threads
-from splitbrain.harness.environments.progress import Tell, say_nothing
+from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.interfaces.protocols import Cluster, capabilities
 from splitbrain.harness.interfaces.system import System
@@ -35,8 +34,8 @@ from splitbrain.harness.interfaces.system import System
 PREFLIGHT_S: Final = 10.0
 
 
-class DockerEnvironment:
-    """Implements `Environment` of `harness.interfaces.protocols`.
+class DockerEnvironment(Environment):
+    """Also implements `Tunable` of `harness.interfaces.protocols`.
 
     Args:
         base_image: The base of all built images. Defaults to SPLITBRAIN_BASE_IMAGE, then to Debian.
@@ -48,17 +47,8 @@ class DockerEnvironment:
     )
     options = OPTIONS
 
-    tell: Tell
-
     def __init__(self, base_image: str | None) -> None:
         self.base_image = base_image or os.environ.get("SPLITBRAIN_BASE_IMAGE") or None
-        self.tell = say_nothing
-
-    def new_event_loop(self) -> asyncio.AbstractEventLoop:
-        return asyncio.new_event_loop()
-
-    def now_ns(self) -> int:
-        return clock.monotonic_ns()
 
     def preflight(self, system: System) -> None:
         """Raise InfrastructureError if no engine answers."""

@@ -28,7 +28,7 @@ from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker import node_image
 from splitbrain.harness.environments.docker.engine import plain
-from splitbrain.harness.environments.progress import Tell, say_nothing
+from splitbrain.harness.interfaces.progress import Tell, say_nothing
 
 DEFAULT_BASE: Final = "debian:bookworm-slim"
 MADE_BASE: Final = "splitbrain-base:bookworm"

@@ -28,8 +28,8 @@ from splitbrain.harness.environments.docker.images import (
     pull,
     tag_of,
 )
-from splitbrain.harness.environments.progress import Tell
 from splitbrain.harness.interfaces.product_protocol import Image
+from splitbrain.harness.interfaces.progress import Tell
 from splitbrain.harness.interfaces.system import Recipe, System
 
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.archive.store import MISSING_LOG
-from splitbrain.harness.base import clock, commands
+from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.availability import ON_QUEUE, no_queue
 from splitbrain.harness.environments.docker.network import IptablesNet
@@ -28,17 +28,17 @@ from splitbrain.harness.environments.local.node import LocalNode, require_instal
 from splitbrain.harness.environments.server import read_tail
 from splitbrain.harness.environments.supervised import NodeProcesses, SupervisedCluster, start_nodes
 from splitbrain.harness.faults.catalogue import general_faults
-from splitbrain.harness.interfaces.protocols import Cluster, Option, capabilities
+from splitbrain.harness.interfaces.environment_kind import Environment
+from splitbrain.harness.interfaces.protocols import Cluster, capabilities
 from splitbrain.harness.interfaces.system import System
 
 LOOPBACK = "127.0.0.1"
 
 
-class LocalEnvironment:
-    """Implements `Environment`, `Preflighted` and `Tunable` of `harness.interfaces`."""
+class LocalEnvironment(Environment):
+    """Also implements `Tunable` of `harness.interfaces.protocols`."""
 
     name = "local"
-    options: tuple[Option, ...] = ()
 
     def __init__(self) -> None:
         self.no_net = missing()
@@ -66,12 +66,6 @@ class LocalEnvironment:
     def enter_namespace(self) -> None:
         """Become root of a namespace, if that is possible and needed."""
         enter_user_namespace()
-
-    def new_event_loop(self) -> asyncio.AbstractEventLoop:
-        return asyncio.new_event_loop()
-
-    def now_ns(self) -> int:
-        return clock.monotonic_ns()
 
     def preflight(self, system: System) -> None:
         """Raise SetupError if this machine lacks an executable of the system."""

@@ -2,31 +2,24 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.product_protocol import members_at
-from splitbrain.harness.interfaces.protocols import Clocks, Cluster, Disks, Net, Option, Processes
+from splitbrain.harness.interfaces.protocols import Cluster, Option
 from splitbrain.harness.interfaces.system import System
 
 
-class RunningEnvironment:
-    """Implements `Environment`, `Tunable` and `Counted` of `harness.interfaces.protocols`."""
+class RunningEnvironment(Environment):
+    """Also implements `Tunable` and `Counted` of `harness.interfaces.protocols`."""
 
     name = "running"
     faults = frozenset[str]()
     options = (Option("addresses", "", "running: HOST:PORT of each server, with commas"),)
-
-    def new_event_loop(self) -> asyncio.AbstractEventLoop:
-        return asyncio.new_event_loop()
-
-    def now_ns(self) -> int:
-        return clock.monotonic_ns()
 
     def count(self, options: Mapping[str, Any]) -> int:
         return len(parse_addresses(options["addresses"]))
@@ -45,13 +38,8 @@ class RunningEnvironment:
         yield RunningCluster(addresses, system.ports, f"{run_id}-")
 
 
-class RunningCluster:
-    """Implements the protocols `Cluster`, `HasMembers` and `HasOldData`."""
-
-    net: Net | None = None
-    processes: Processes | None = None
-    clocks: Clocks | None = None
-    disks: Disks | None = None
+class RunningCluster(Cluster):
+    """Servers of which only the addresses are known."""
 
     def __init__(self, addresses: Mapping[str, tuple[str, int]], ports: Mapping[str, int], key_prefix: str) -> None:
         self.nodes, self.key_prefix, self._addresses = tuple(addresses), key_prefix, addresses

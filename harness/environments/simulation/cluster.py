@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from splitbrain.harness.environments.simulation.fault_interfaces import SimClocks, SimDisks, SimNet, SimProcesses
 from splitbrain.harness.environments.simulation.node import SimNode
-from splitbrain.harness.interfaces.protocols import Clocks, Cut, Disks, Net, Processes, Simulated
+from splitbrain.harness.interfaces.protocols import Clocks, Cluster, Cut, Disks, Net, Processes, Simulated
 
 if TYPE_CHECKING:
     from splitbrain.harness.environments.simulation.loop import SimLoop
@@ -21,8 +21,8 @@ START_SPREAD_NS: Final = 20_000_000
 """Nodes start at random times within this interval."""
 
 
-class SimCluster:
-    """Implements `harness.interfaces.protocols.Cluster` and `ObservesNodes`."""
+class SimCluster(Cluster):
+    """Simulated hosts. Also implements `ObservesNodes` of `harness.interfaces.protocols`."""
 
     def __init__(self, loop: SimLoop, system: Simulated, names: Sequence[str], options: Mapping[str, Any]) -> None:
         self.nodes = tuple(names)
@@ -63,7 +63,6 @@ class SimCluster:
         return self._hosts[node].observe()
 
     def log_tail(self, node: str) -> str:
-        """See `harness.interfaces.product_protocol.TailsLogs`."""
         return "".join(self._hosts[node].lines[-1:])
 
     async def collect_logs(self, folder: Path) -> None:

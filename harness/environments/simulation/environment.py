@@ -27,12 +27,13 @@ from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.recording import EVENTS_MAX, MESSAGES_MAX, Recording
 from splitbrain.harness.environments.simulation.world import World, read_world
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.interfaces.protocols import Cluster, Option, Simulated, capabilities
+from splitbrain.harness.interfaces.environment_kind import Environment
+from splitbrain.harness.interfaces.protocols import Cluster, Simulated, capabilities
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.randomness.streams import Streams
 
 
-class SimEnvironment:
+class SimEnvironment(Environment):
     """Implements `harness.interfaces.protocols.Environment`, `Traced` and `ConfiguresWorld`.
 
     Attributes (may be changed until the loop is created):
@@ -42,7 +43,6 @@ class SimEnvironment:
     """
 
     name = "sim"
-    options: tuple[Option, ...] = ()
     faults = frozenset({"net", "processes", "disks", "clocks"}) | capabilities(
         SimNet, SimProcesses, SimDisks, SimClocks
     )

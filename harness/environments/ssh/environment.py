@@ -19,13 +19,13 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
-from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.ssh.fleet import Fleet
 from splitbrain.harness.environments.ssh.login import Access
 from splitbrain.harness.environments.ssh.machines import Machine, parse_machine, read_machines
 from splitbrain.harness.environments.supervised import NodeProcesses
+from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import Cluster, Option, capabilities
 from splitbrain.harness.interfaces.system import System
 
@@ -43,18 +43,12 @@ OPTIONS: Final = (
 )
 
 
-class SshEnvironment:
-    """Implements `Environment`, `Tunable` and `Counted` of `harness.interfaces.protocols`."""
+class SshEnvironment(Environment):
+    """Also implements `Tunable` and `Counted` of `harness.interfaces.protocols`."""
 
     name = "ssh"
     faults = frozenset({"net", "processes"}) | capabilities(IptablesNet, NodeProcesses)
     options = OPTIONS
-
-    def new_event_loop(self) -> asyncio.AbstractEventLoop:
-        return asyncio.new_event_loop()
-
-    def now_ns(self) -> int:
-        return clock.monotonic_ns()
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
         """The problem with the list of machines or the SSH configuration; None if there is none."""

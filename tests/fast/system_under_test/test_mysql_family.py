@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from types import SimpleNamespace
 from typing import Any
 from unittest.mock import MagicMock
 
@@ -14,9 +13,10 @@ from splitbrain.harness.base.errors import RemoteError
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
 from splitbrain.system_under_test import galera, mysql, mysql_family
+from tests.support.clusters import ClusterAt
 
 NAMES = ("n1", "n2", "n3")
-CLUSTER: Any = SimpleNamespace(nodes=NAMES, address=lambda node: (node, 3306))
+CLUSTER: Any = ClusterAt({node: (node, 3306) for node in NAMES})
 OPTIONS = {"read": "primary", "isolation": "serializable", "route": "own", "sync_wait": "off", "deadline_s": 60}
 WRITE = Op(f="write", key="k", value=1)
 

@@ -10,7 +10,6 @@ import threading
 from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -19,6 +18,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.products import KeyValue
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.skeleton import SYSTEM as SKELETON
+from tests.support.clusters import ClusterAt
 
 pytestmark = pytest.mark.real_time
 
@@ -78,7 +78,7 @@ def serving(*handlers: Any) -> Iterator[Any]:
             stack.callback(thread.join)
             stack.callback(server.shutdown)
             addresses[f"n{number}"] = server.server_address
-        yield SimpleNamespace(nodes=tuple(addresses), address=addresses.__getitem__)
+        yield ClusterAt(addresses)
 
 
 def invoke_all(product: KeyValue, cluster: Any, home: str, read: str, *ops: Op) -> list[Op]:

@@ -5,6 +5,7 @@ import contextlib
 import socket
 
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support import idle_time
@@ -47,7 +48,7 @@ class LoopMachine:
         self.lines.append(message)
 
 
-class LoopCluster:
+class LoopCluster(Cluster):
     """The part of `Cluster` that clients and `System` use. It also starts and kills servers."""
 
     def __init__(self, count=3, make_disk=lambda name: MemoryDisk(), **options):

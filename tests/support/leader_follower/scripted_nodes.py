@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 
+from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.system_under_test.leader_follower.server.wire import Decoder, encode
 from tests.support.leader_follower.loopback import reserved_addresses
 
@@ -10,7 +11,7 @@ HANG_UP, SILENCE, NONSENSE = "hang up", "silence", "nonsense"
 OK = {"status": "ok", "value": 5, "version": [2, 7], "applied": [2, 9]}
 
 
-class ScriptedNodes:
+class ScriptedNodes(Cluster):
     """Fake nodes. `answers` is one answer, a dict of answers by node, or a function of node and request.
 
     `requests` lists (node, request) in order of arrival.

@@ -9,6 +9,7 @@ from splitbrain.harness.faults.nemesis import FaultNemesis, situation_of
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.targets import Scene
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.products.own_server import OwnServer
@@ -74,7 +75,7 @@ class FakeClocks:
             self.offsets[node] = offset_ns
 
 
-class FakeCluster:
+class FakeCluster(Cluster):
     nodes = ("n1", "n2", "n3")
 
     def __init__(self, net=None, processes=None, clocks=None):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -12,6 +11,7 @@ from splitbrain.harness.products import Elastic, Members, Status
 from splitbrain.system_under_test import etcd_faults
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from tests.support import idle_time
+from tests.support.clusters import ClusterAt
 
 
 @pytest.fixture(autouse=True)
@@ -58,7 +58,7 @@ class FakeProduct(Elastic):
 
 def test_a_removed_member_comes_back_without_its_data() -> None:
     nodes: Any = (FakeNode("n1"), FakeNode("n2"))
-    cluster: Any = SimpleNamespace(nodes=("n1", "n2"), members=Members(nodes))
+    cluster: Any = ClusterAt({node.name: (node.host, 1) for node in nodes}, members=Members(nodes))
     product = FakeProduct()
     assert asyncio.run(product.remove_node(cluster, "n2")) is None
     assert asyncio.run(product.members(cluster)) == ("n1",)

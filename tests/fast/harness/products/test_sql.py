@@ -6,7 +6,7 @@ import asyncio
 import sqlite3
 from collections.abc import Mapping
 from pathlib import Path
-from types import MappingProxyType, SimpleNamespace
+from types import MappingProxyType
 from typing import Any
 
 import pytest
@@ -14,9 +14,10 @@ import pytest
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.products import Refused, Sql
 from splitbrain.harness.products.sql import SqlStore
+from tests.support.clusters import ClusterAt
 
 OPTIONS: Mapping[str, Any] = MappingProxyType({"read": "primary", "isolation": "serializable", "deadline_s": 120.0})
-CLUSTER: Any = SimpleNamespace(nodes=("n1", "n2"), address=lambda node: (node, 1))
+CLUSTER: Any = ClusterAt({"n1": ("n1", 1), "n2": ("n2", 1)})
 
 
 class Connection:

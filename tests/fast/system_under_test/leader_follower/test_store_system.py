@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.harness.base.errors import SetupError
 from splitbrain.harness.interfaces.product_protocol import members_at
-from splitbrain.harness.interfaces.protocols import Simulated
+from splitbrain.harness.interfaces.protocols import Cluster, Simulated
 from splitbrain.harness.products import System
 from splitbrain.system_under_test.leader_follower.configuration import Configuration
 from splitbrain.system_under_test.leader_follower.system import OPTIONS, SYSTEM, _explain_not_ready
@@ -62,7 +62,7 @@ def test_a_bad_switch_is_named(options, problem):
 
 
 def test_a_bad_switch_is_reported_without_waiting():
-    class Nodes:
+    class Nodes(Cluster):
         nodes = ("n1", "n2")
 
     with pytest.raises(SetupError, match=r"cannot start: heartbeat_ms \(400\) must be positive and below"):

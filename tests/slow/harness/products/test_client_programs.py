@@ -19,6 +19,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_program import Answer, complete, lacks_result
 from splitbrain.harness.products.client_programs import ClientPrograms, ProgramClient
 from tests.support import idle_time
+from tests.support.clusters import ClusterAt
 
 PROGRAM = """
 import json, os, sys, time
@@ -50,7 +51,7 @@ for line in sys.stdin:
         answer["value"] = {**op, "addresses": addresses}
     print(json.dumps({"id": op["id"], **answer}), flush=True)
 """
-CLUSTER: Any = SimpleNamespace(nodes=("n1", "n2"), address=lambda node: ("127.0.0.1", 1))
+CLUSTER: Any = ClusterAt(dict.fromkeys(("n1", "n2"), ("127.0.0.1", 1)))
 NO_SERVER = ["--on", "running", "--addresses", "127.0.0.1:1", "--ready-command", "true", "--nemesis", "none"]
 OPTIONS = {"deadline_s": 1.1}
 PATIENT = {"deadline_s": 30.1}

@@ -7,7 +7,6 @@ import shlex
 import socket
 import subprocess
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -17,11 +16,12 @@ from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.products.client_programs import ProgramClient
 from splitbrain.harness.products.own_server import SYSTEM, fill_in
 from splitbrain.harness.runs.resolve import resolve
+from tests.support.clusters import ClusterAt
 
 pytestmark = pytest.mark.real_time
 
 ADDRESSES = {"n1": ("10.0.0.1", 80), "n2": ("10.0.0.2", 80)}
-CLUSTER = SimpleNamespace(nodes=tuple(ADDRESSES), address=ADDRESSES.get, aliases={"n1": ["db"], "n2": ["db", "db-2"]})
+CLUSTER = ClusterAt(ADDRESSES, aliases={"n1": ["db"], "n2": ["db", "db-2"]})
 
 
 def parse_own(*words):
@@ -91,7 +91,7 @@ def test_a_long_wait_is_explained_once(monkeypatch, tmp_path, caplog):
     monkeypatch.setattr("splitbrain.harness.interfaces.system.SILENT_S", 0)
     monkeypatch.chdir(tmp_path)
     third_time = "echo >> {node}; test $(wc -l < {node}) = 3"
-    cluster = SimpleNamespace(**vars(CLUSTER), members=members_at(ADDRESSES, {}))
+    cluster = ClusterAt(ADDRESSES, members=members_at(ADDRESSES, {}))
     asyncio.run(SYSTEM.with_plan(parse_own("--ready-command", third_time).plan).wait_ready(cluster, {}, 60))
     assert caplog.text.count("Not ready yet, waiting up to 60 s: n1: --ready-command failed") == 1
 
@@ -101,7 +101,7 @@ def listening():
     """A new cluster of two nodes whose ports are open."""
     with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
         addresses = {"n1": first.getsockname(), "n2": second.getsockname()}
-        yield SimpleNamespace(nodes=tuple(addresses), address=addresses.get, members=members_at(addresses, {}))
+        yield ClusterAt(addresses, members=members_at(addresses, {}))
 
 
 def wait_ready(cluster, *words, timeout_s=60):
@@ -143,7 +143,7 @@ def test_servers_that_exited_are_named_in_one_line():
     async def exited(node):
         return f"{node} exited"
 
-    cluster = SimpleNamespace(**vars(CLUSTER), exited=exited)
+    cluster = ClusterAt(ADDRESSES, members=members_at(ADDRESSES, {}), exited=exited)
     with pytest.raises(SetupError, match="n1 exited; n2 exited"):
         asyncio.run(parse_own("--ready-command", "false").system.wait_ready(cluster, {}, 0))
 

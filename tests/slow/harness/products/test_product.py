@@ -11,7 +11,7 @@ import warnings
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
-from types import MappingProxyType, SimpleNamespace
+from types import MappingProxyType
 from typing import Any
 
 import pytest
@@ -25,6 +25,7 @@ from splitbrain.harness.runs.client_logs import logged_to
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.kafka import Kafka
 from splitbrain.system_under_test.leader_follower.system import SYSTEM as STORE
+from tests.support.clusters import ClusterAt
 
 pytestmark = pytest.mark.real_time
 
@@ -59,7 +60,7 @@ def cluster(product: FakeProduct, exited: str | None = None) -> Any:
         return exited
 
     members = Members(tuple(Address(name, name, {"client": 1}) for name in product.reports))
-    return SimpleNamespace(nodes=tuple(product.reports), members=members, exited=why)
+    return ClusterAt({name: (name, 1) for name in product.reports}, members=members, exited=why)
 
 
 LEADS, FOLLOWS = Status(leads=True, term=3), Status(leads=False, term=3)

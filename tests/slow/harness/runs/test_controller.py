@@ -13,6 +13,8 @@ from splitbrain.harness.archive.store import create_run
 from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.history.op import FINAL_READS, NOT_WELL
 from splitbrain.harness.history.reader import read_history
+from splitbrain.harness.interfaces.environment_kind import Environment
+from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.controller import Controller
@@ -44,7 +46,7 @@ class FakeProcesses:
         return self.states.get(node, "running")
 
 
-class FakeCluster:
+class FakeCluster(Cluster):
     def __init__(self, nodes):
         self.nodes, self.net, self.clocks, self.disks = tuple(nodes), None, None, None
         self.processes = FakeProcesses()
@@ -61,7 +63,7 @@ class FakeCluster:
             (folder / node / "server.log").write_text("hello\n")
 
 
-class FakeEnvironment:
+class FakeEnvironment(Environment):
     name, faults = "memory", frozenset({"processes"})
 
     def __init__(self):

@@ -13,6 +13,7 @@ import pytest
 from splitbrain.harness.base.errors import SetupError
 from splitbrain.harness.environments.disk import RealDisk
 from splitbrain.harness.interfaces.product_protocol import members_at
+from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.system_under_test.leader_follower.connection import Connection, Lost
 from splitbrain.system_under_test.leader_follower.core.objects import OBJECT_BYTES_MAX
 from splitbrain.system_under_test.leader_follower.server.wal import CorruptLog
@@ -303,7 +304,7 @@ PATIENT = FAST | {"election_timeout_ms": 2000, "wait_ms": 2500, "fsync": "never"
 """In real time, one slow fsync would look like a dead leader. Unsynced data survives SIGKILL."""
 
 
-class Processes:
+class Processes(Cluster):
     """Three nodes as processes on the packaged files, with a Python that finds no other package."""
 
     def __init__(self, folder, addresses):

@@ -6,18 +6,9 @@ environment.tell = lambda step, line: print(step, line)     # "building x, step 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol, runtime_checkable
 
 Tell = Callable[[str, str], None]
 """Called with a short description of the current step, and its latest output line ("" if there is none)."""
-
-
-@runtime_checkable
-class ReportsProgress(Protocol):
-    """An environment that reports the progress of its setup."""
-
-    tell: Tell
-    """May be called from any thread."""
 
 
 def say_nothing(step: str, line: str) -> None:
