@@ -31,6 +31,7 @@ NodeType = TypeVar("NodeType", bound="SupervisedNode")
 BEFORE_S: Final = 300
 """The time limit of each command in `Start.before`."""
 POLL_S: Final = 0.1
+STARTING_POLL_S: Final = 1.0
 QUICK_EXIT_S: Final = 5.0
 QUICK_EXITS_MAX: Final = 10
 """After this many exits in a row, each within QUICK_EXIT_S of its start, a program is not started again."""
@@ -395,7 +396,9 @@ async def start_nodes(nodes: Sequence[SupervisedNode]) -> AsyncIterator[Members]
 async def _wait_until_started(starting: Mapping[SupervisedNode, asyncio.Task[None]]) -> None:
     """A node's `start` may wait for another node for ever, so the first failure ends the wait."""
     while True:
-        done, pending = await asyncio.wait(starting.values(), timeout=1.0, return_when=asyncio.FIRST_EXCEPTION)
+        done, pending = await asyncio.wait(
+            starting.values(), timeout=STARTING_POLL_S, return_when=asyncio.FIRST_EXCEPTION
+        )
         for task in starting.values():
             if task in done:
                 task.result()

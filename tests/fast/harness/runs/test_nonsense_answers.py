@@ -5,17 +5,14 @@ import asyncio
 import pytest
 
 from splitbrain.harness.testing.plans import run_plan
-from splitbrain.system_under_test.leader_follower.system import SYSTEM
+from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 
 
-class ConstantStore:
+class ConstantStore(LeaderFollower):
     """The store, with clients that give one answer to everything."""
 
     def __init__(self, answer):
         self.answer = answer
-
-    def __getattr__(self, name):
-        return getattr(SYSTEM, name)
 
     def client(self, cluster, home, options, seed):
         return self

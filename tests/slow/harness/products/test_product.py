@@ -124,6 +124,14 @@ def test_a_store_server_that_ended_is_not_waited_for() -> None:
         asyncio.run(STORE.wait_ready(fake_cluster, {}, 1.0))
 
 
+def test_an_installed_version_is_recorded_unless_the_user_asked_for_another() -> None:
+    product = FakeProduct(n1=Status(leads=True, version="3.4.23"))
+    for wanted in (product, product.at("3.4")):
+        assert asyncio.run(wanted.identity(cluster(product))) == {"product": "told", "version": "3.4.23"}
+    with pytest.raises(SetupError, match=r"^The servers are told 3\.4\.23, not 3\.5: leave out @3\.5"):
+        asyncio.run(product.at("3.5").identity(cluster(product)))
+
+
 def test_a_version_that_no_server_reports_is_left_out() -> None:
     fake_cluster = cluster(FakeProduct(n1=LEADS))
     fake_cluster.image = Image("told:1", "sha256:1")

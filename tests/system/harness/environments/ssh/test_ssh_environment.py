@@ -6,6 +6,7 @@ import asyncio
 import json
 import os
 import random
+import shutil
 import subprocess
 import time
 from collections.abc import Iterator
@@ -199,6 +200,22 @@ def test_the_command_runs_a_test_over_ssh(
     assert result["faults"]
     assert all(fault["proven"] for fault in result["faults"])
     assert {path.name for path in (Path(result["run"]) / "nodes").iterdir()} == set(NODES)
+
+
+@pytest.mark.etcd
+def test_a_product_runs_on_machines_that_have_it_installed(
+    machines: Machines, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for name in machines.names.values():
+        for program in ("etcd", "etcdctl"):
+            engine("cp", "--follow-link", str(shutil.which(program)), f"{name}:/usr/local/sbin/{program}")
+    short = ["--time-limit", "3", "--quiet-period", "0.3", "--interval", "0.5", "--duration", "0.5", "--seed", "2"]
+    faults = ["--nemesis", "kill", "--target", "follower-1", "--json", "--store", str(tmp_path)]
+    code = main(["run", "etcd", "--on", "ssh", *machines.flags(), *short, *faults])
+    result = json.loads(capsys.readouterr().out)
+    assert code == 0, result
+    version = json.loads((Path(result["run"]) / "product.json").read_text())["version"]
+    assert f"etcd Version: {version}\n" in machines.shell("n1", "etcd", "--version")
 
 
 def test_doctor_looks_at_each_machine_and_cleanup_cleans_what_a_killed_harness_left(

@@ -1,0 +1,152 @@
+"""What the harness decides about the programs of a node, on a node that exists only in memory."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+import pytest
+
+from splitbrain.harness.base.errors import SetupError
+from splitbrain.harness.environments.supervised import QUICK_EXITS_MAX, Exit, SupervisedNode, start_nodes
+from splitbrain.harness.products import Start, System
+
+
+class Pair(System):
+    programs = ("store", "helper")
+
+    async def start(self, node, cluster, options):
+        return {"helper": Start(["help"], before=[["format"]], restarts=True), "store": Start(["store"])}
+
+
+class MemoryNode(SupervisedNode):
+    """Notes what it runs. The programs in `failing` exit as soon as they have started."""
+
+    watch_s = 0
+
+    def __init__(self, system, failing=(), name="n1"):
+        super().__init__(system, {}, name=name, host="", ports={}, data="", files="")
+        self.failing = failing
+        self.ran = []
+        self.states = dict.fromkeys(system.programs, "stopped")
+
+    async def _find_data(self):
+        return False
+
+    async def _wipe(self): ...
+
+    async def _prepare(self, files, starts): ...
+
+    async def _write_to_log(self, program, line): ...
+
+    async def _run_to_end(self, program, start, command, timeout_s):
+        self.ran.append(command[0])
+
+    async def _launch(self, program, start):
+        self.ran.append(start.command[0])
+        self.states[program] = "stopped" if program in self.failing else "running"
+
+    async def _signal(self, program, action):
+        if self.states[program] != "stopped":
+            self.states[program] = {"pause": "paused", "resume": "running"}.get(action, "stopped")
+
+    async def _read_state(self, program):
+        return self.states[program]
+
+    async def _find_exit(self, program):
+        return Exit(code=2, log="bad flag\n") if self.states[program] == "stopped" else None
+
+
+async def let_the_harness_look() -> None:
+    for _ in range(100):
+        await asyncio.sleep(0)
+
+
+def supervise(node: MemoryNode, work: Callable) -> None:
+    async def main():
+        async with start_nodes([node]):
+            await work()
+
+    asyncio.run(main())
+
+
+def test_programs_start_in_the_declared_order_each_after_its_own_commands():
+    node = MemoryNode(Pair())
+    supervise(node, let_the_harness_look)
+    assert node.ran == ["store", "format", "help"]
+
+
+def test_a_program_that_keeps_exiting_is_given_up():
+    node = MemoryNode(Pair(), failing={"helper"})
+
+    async def work():
+        assert await node.exited() is None
+        await let_the_harness_look()
+        assert await node.exited() == "n1: the program helper exited with code 2: bad flag"
+        assert await node.state("helper") == "stopped"
+
+    supervise(node, work)
+    assert node.ran == ["store", *["format", "help"] * QUICK_EXITS_MAX]
+
+
+def test_a_program_is_not_restarted_while_a_fault_holds_it():
+    node = MemoryNode(Pair())
+
+    async def work():
+        await node.kill("helper")
+        await let_the_harness_look()
+        assert node.states == {"store": "running", "helper": "stopped"}
+        await node.start("helper")
+        assert node.ran == ["store", "format", "help", "format", "help"]
+
+    supervise(node, work)
+
+
+def test_a_pause_also_holds_a_program_that_was_about_to_be_restarted():
+    node = MemoryNode(Pair())
+
+    async def work():
+        node.states["helper"] = "stopped"
+        await node.pause()
+        await let_the_harness_look()
+        assert node.states == {"store": "paused", "helper": "paused"}
+
+    supervise(node, work)
+
+
+def test_an_unexpected_exit_is_told_once_and_the_program_stays_down(caplog):
+    node = MemoryNode(Pair())
+
+    async def work():
+        node.members.formed = True
+        node.states["store"] = "stopped"
+        await let_the_harness_look()
+        assert await node.state() == "partly running"
+
+    supervise(node, work)
+    assert caplog.messages == ["n1: the program store exited with code 2: bad flag"]
+
+
+def test_a_start_for_other_programs_than_the_declared_ones_is_refused():
+    class Forgetful(Pair):
+        async def start(self, node, cluster, options):
+            return Start(["store"])
+
+    with pytest.raises(SetupError, match=r"^Forgetful\.start must return a Start for each name .*: store, helper\.$"):
+        supervise(MemoryNode(Forgetful()), let_the_harness_look)
+
+
+def test_nodes_do_not_wait_for_a_founder_that_has_exited(monkeypatch):
+    class Founded(System):
+        async def start(self, node, cluster, options):
+            if node is not cluster.nodes[0]:
+                await asyncio.Event().wait()
+            return Start(["found"])
+
+    async def main():
+        async with start_nodes([MemoryNode(Founded(), failing={"server"}), MemoryNode(Founded(), name="n2")]):
+            pass
+
+    monkeypatch.setattr("splitbrain.harness.environments.supervised.STARTING_POLL_S", 0.001)
+    with pytest.raises(SetupError, match=r"^n1: the server exited with code 2: bad flag$"):
+        asyncio.run(main())

@@ -1,0 +1,39 @@
+"""Targets that name a program, as `leader:helper` does: which are refused, and how a report tells of them."""
+
+from __future__ import annotations
+
+import pytest
+
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.history.result import FaultProof
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.reports.story.faults import begin_text, end_text
+from tests.support.two_programs import TwoPrograms
+
+
+class Registers(TwoPrograms):
+    operations = frozenset({"read", "write", "cas"})
+
+
+@pytest.mark.parametrize(
+    ("fields", "refusal"),
+    [
+        ({"target": "leader:helpr"}, r"two-programs has no program 'helpr'\. Its programs: store, helper\.$"),
+        ({"target": "leader:"}, "has no program ''"),
+        ({"target": "helper"}, "say on which nodes, as in leader:helper"),
+        ({"target": "n9:helper"}, "there is no node or group 'n9'"),
+        ({"target": "lock-holder:helper"}, "needs a workload that takes locks"),
+        ({"target": "all:helper", "nemesis": ["partition"]}, "partition cannot hit one program. These faults .* kill"),
+        ({"faults": [{"kind": "clock", "target": "n1:helper"}]}, "^Fault 1 of the plan: .* clock cannot hit one"),
+        ({"target": "all:helper", "on": "running", "options": {"addresses": "a:1"}}, "can only hit whole nodes"),
+    ],
+)
+def test_a_target_that_cannot_be_hit_is_refused(fields, refusal):
+    with pytest.raises(PlanError, match=refusal):
+        resolve({"on": "local", "nemesis": ["kill"], **fields}, system=Registers())
+
+
+def test_a_story_names_the_program():
+    fault = FaultProof("pause-1", "pause", nodes=("n2",), roles=("leader",), program="helper")
+    assert begin_text(fault, "") == "The program helper on n2, the leader, is paused."
+    assert end_text(fault) == "The program helper on n2 resumes."
