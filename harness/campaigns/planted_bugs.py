@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, Final, Protocol, runtime_checkable
+from typing import Any, ClassVar, Final
 
 import msgspec
 
@@ -39,20 +39,6 @@ SEEDS_APART: Final = 1000
 ALARMS_KEPT: Final = 20
 
 
-@runtime_checkable
-class PlantsBugs(Protocol):
-    """A system whose safeguards can be switched off by name, with its option `bug`.
-
-    Attributes:
-        bugs: By name: `safeguard` and `made_by` are sentences, `setting` names the setting that shows the bug.
-        bug_settings: By name: the fields of a plan that differ from the defaults; `options` and `world` are pairs.
-    """
-
-    name: str
-    bugs: Mapping[str, Any]
-    bug_settings: Mapping[str, Any]
-
-
 def load(system: str = Plan().system) -> PlantedBugs:
     """The planted bugs of a system.
 
@@ -60,14 +46,14 @@ def load(system: str = Plan().system) -> PlantedBugs:
         UsageError: It has none.
     """
     loaded = registry.load("systems", system)
-    if not isinstance(loaded, PlantsBugs):
+    if not loaded.bugs:
         raise UsageError(f"The system {system} has no planted bugs.")
     return PlantedBugs(system, loaded.bugs, loaded.bug_settings)
 
 
 @dataclass(frozen=True)
 class PlantedBugs:
-    """The planted bugs of one system; see `PlantsBugs`."""
+    """The planted bugs of one system; see `System.bugs`."""
 
     system: str
     bugs: Mapping[str, Any]

@@ -96,6 +96,9 @@ class System:
         nodes: The default number of nodes.
         on: The default environment, unless the system can be simulated.
         defaults: Fields of a plan for which the usual default does not suit this system, such as the workload.
+        bugs: Safeguards that its option `bug` switches off, by name. Each has the sentences `safeguard` and `made_by`,
+            and `setting`, which names the setting that shows the bug.
+        bug_settings: By name, the fields of a plan that differ from the defaults; `options` and `world` are pairs.
         requested_version: What the user wrote after "@"; "" if nothing.
     """
 
@@ -120,6 +123,8 @@ class System:
     nodes: int = 3
     on: str = "docker"
     defaults: Mapping[str, Any] = EMPTY
+    bugs: Mapping[str, Any] = EMPTY
+    bug_settings: Mapping[str, Any] = EMPTY
     requested_version: str = ""
 
     # ── what a system implements ─────────────────────────────────────────────────────────────────────────────────────
