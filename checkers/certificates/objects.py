@@ -32,6 +32,7 @@ from splitbrain.checkers.certificates.events import (
 )
 from splitbrain.checkers.certificates.orders import Step, has_order, wrong_order
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE, Call, Model, frozen, model
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.operations import FAIL, INFO, OK
 from splitbrain.harness.history.verdict import Anomaly, Verdict
@@ -96,6 +97,7 @@ def _steps_by_object(spec: Model, ops: Iterable[Operation], header: Header) -> O
     """Convert operations to steps of the model: object → invocation → step."""
     objects: dict[Any, dict[int, Step]] = {}
     for op in ops:
+        checkpoint()
         answer = op.argument if op.end is None else op.result
         call = Call(0, 0, KINDS[op.kind], op.f, frozen(op.begin.key), op.argument, answer, op.error, 0)
         prepared = spec.prepare_call(call, header)

@@ -139,6 +139,7 @@ class _Replay:
         finished = 0
         self._reach_fixpoint()
         for op, ends, sees in self._events():
+            checkpoint()
             bit, of_key = self._bit(op), self.of_key[op.key]
             if op.wrote and ends:
                 finished |= bit

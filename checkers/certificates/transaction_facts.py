@@ -16,6 +16,7 @@ from itertools import takewhile
 from typing import Any, Final, NamedTuple
 
 from splitbrain.checkers.certificates.events import Operation, group, json_of, operations
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 
 SINGLE: Final = {"read": "r", "append": "append", "write": "w"}
@@ -185,6 +186,7 @@ class Facts:
         self.lists -= {key for _, f, key, _ in steps if f == "w"}
         self.lists |= {key for _, f, key, _ in steps if f == "append"}
         for txn in txns:
+            checkpoint()
             txn.replay(self.lists, self.initial_elements)
         writes = [((key, value), txn) for txn in txns for key, values in txn.wrote.items() for value in {*values}]
         self.writers = group((write, txn) for write, txn in writes if txn.kind != "fail")

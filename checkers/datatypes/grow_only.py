@@ -42,6 +42,7 @@ from splitbrain.checkers.datatypes.ranks import Placed, inversions, order
 from splitbrain.checkers.json_values import changed, thawed, token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_name, format_times, format_value, maybe_retried
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import NEVER
@@ -268,6 +269,7 @@ class GrowOnlyObject:
         """Find elements that a read should not show, or not yet, or not twice. Each is reported once."""
         reported: set[Hashable] = set()
         for read in self.reads:
+            checkpoint()
             for token, position in read.positions.items():
                 insert, element = self.inserts.get(token), read.elements[position]
                 if token not in reported and (insert is None or insert.invoke > read.call.response):

@@ -29,6 +29,7 @@ from splitbrain.checkers.datatypes.pool import Pool, empty_moments, pool_of
 from splitbrain.checkers.datatypes.stack_layers import Layers
 from splitbrain.checkers.datatypes.stack_nesting import Nesting
 from splitbrain.checkers.wording import format_value
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.operations import NEVER
 
 SHOWN_MAX: Final = 40
@@ -108,6 +109,7 @@ def _peel(line: _Positions) -> list[tuple[int, int, int]]:
     for position in todo:
         free[position] = 1
     while todo:
+        checkpoint()
         position = todo.pop()
         for end in intervals.at(position, not free[position - 1]):
             value = end >> 1
@@ -221,6 +223,7 @@ def _minimize(values: Sequence[int], is_invalid: Callable[[Sequence[int]], bool]
     needed: list[int] = []
     candidates = list(values)
     while not (needed and is_invalid(needed)):
+        checkpoint()
         if len(needed) == SHOWN_MAX:
             return needed + candidates
         size = 1

@@ -27,6 +27,7 @@ from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_count, format_plain, format_value
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
@@ -205,6 +206,7 @@ class _Analysis:
     def run(self) -> None:
         self._read_calls()
         for stream in self.streams:
+            checkpoint()
             self._walk(stream)
         for change in sorted(self.known.values(), key=_revision):
             self._ordered[None].append(change)

@@ -37,6 +37,7 @@ from typing import Final
 from splitbrain.checkers.linearizability.limits import Indeterminate, Lead, Limits, Mover, Option
 from splitbrain.checkers.linearizability.steps import NOWHERE, Row, Steps, order_of
 from splitbrain.checkers.linearizability.visits import Visits
+from splitbrain.harness.base.deadline import checkpoint
 
 PAUSE: Final = 2_000
 MEMORY: Final = 2_000_000
@@ -181,6 +182,7 @@ class _Search:
         rows, choices = self.steps.rows, self.choices
         self.patience -= 1
         while True:
+            checkpoint()
             if len(choices) <= self.floor or (self.waiting and self.patience < 0):
                 self.waiting = False
                 if self.postponed:

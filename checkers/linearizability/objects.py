@@ -17,6 +17,7 @@ from splitbrain.checkers.json_values import frozen, thawed
 from splitbrain.checkers.linearizability.lines import Lines
 from splitbrain.checkers.linearizability.steps import ALTERED, NOWHERE, Rows, Steps, TooManyStatesError
 from splitbrain.checkers.wording import format_value
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.operations import NEVER
@@ -159,6 +160,7 @@ def objects(history: History, model: Model) -> list[ModelObject]:
     initial = model.initial_state(history.header)
     by_key: dict[Hashable, ModelObject] = {}
     for call, prepared in _prepared_calls(history, model):
+        checkpoint()
         key = frozen(model.key(prepared or call))
         target = by_key.get(key)
         if target is None:

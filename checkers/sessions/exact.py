@@ -28,6 +28,7 @@ from splitbrain.checkers.sessions.arrange import Conditions, Lists, Wait, arrang
 from splitbrain.checkers.sessions.definition import MR, MW, RYW, WFR, Rules
 from splitbrain.checkers.sessions.quick import by_time
 from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, Column, Trace
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.operations import NEVER
 
 Clock = NDArray[np.int32]
@@ -209,6 +210,7 @@ def judge(trace: Trace, rules: Rules, spent: Callable[[], bool]) -> Findings:
     reads = _Obligations(trace, rules, clocks.width)
     conditions: list[Conditions] = []
     for block, views in clocks.views(spent):
+        checkpoint()
         stale, obliged, batch = reads.conditions(block, views)
         findings.stale += stale.tolist()
         findings.obliged += obliged

@@ -19,6 +19,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.sessions.steps import NOTHING, Moves
+from splitbrain.harness.base.deadline import checkpoint
 
 CLOCKS_BYTES_MAX: Final = 1 << 30
 ROUNDS_MAX: Final = 1_000
@@ -170,6 +171,7 @@ class Saturation:
         parent: dict[int, int] = {}
         queue = deque([start])
         while queue:
+            checkpoint()
             node = queue.popleft()
             for after in self._edges[node]:
                 if self._round_added[node, after] >= before_round or (after in parent and after != goal):

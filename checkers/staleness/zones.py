@@ -26,6 +26,8 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.harness.base.deadline import checkpoint
+
 SEARCHED_MAX: Final = 40
 K_MAX: Final = 8
 STATES_MAX: Final = 50_000
@@ -155,6 +157,7 @@ class Zones:
         """Find the smallest sufficient shift, to within PRECISION_NS."""
         low, high = 0, 2 * int(max(abs(self.begin).max(initial=1), abs(self.wrote[1:]).max(initial=1))) + 2
         while high - low > PRECISION_NS:
+            checkpoint()
             middle = (low + high) // 2
             low, high = (low, middle) if enough(middle) else (middle, high)
         return high

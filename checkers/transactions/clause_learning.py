@@ -15,6 +15,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from splitbrain.harness.base.deadline import checkpoint
+
 Arc = tuple[int, int]
 DECAY: Final = 1.05
 CONFLICTS_PER_RESTART: Final = 100
@@ -185,6 +187,7 @@ class Search:
         level, seen, lower, waiting = len(self._levels), set[int](), list[int](), 0
         at, reason = len(self._trail), conflict
         while True:
+            checkpoint()
             for literal in reason:
                 variable = abs(literal)
                 if variable not in seen and self._level[variable]:

@@ -24,6 +24,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.transactions.table import Ints
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.operations import NEVER
 
 Rows = NDArray[np.int32]
@@ -147,6 +148,7 @@ class _Direction:
         """Propagate the clocks along real time, chains and arcs until nothing changes."""
         changed = np.ones(len(self.rows), bool)
         while True:
+            checkpoint()
             touched = np.zeros(len(self.rows), bool)
             if len(self.later):
                 running = np.maximum.accumulate(self.rows[self.earlier], axis=0)

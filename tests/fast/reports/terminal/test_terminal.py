@@ -12,10 +12,12 @@ import pytest
 from rich.cells import cell_len
 from rich.console import Console
 
+from splitbrain.checkers.facts import with_facts
+from splitbrain.checkers.protocol import CheckerInfo
 from splitbrain.harness.history.verdict import Outcome
 from splitbrain.reports.story import Known, Story, tell
 from splitbrain.reports.story.picture import draw
-from splitbrain.reports.story.structure import LogLine, Moment, NodeRow, Shown, Span
+from splitbrain.reports.story.structure import LogLine, Moment, NodeRow, Passed, Shown, Span
 from splitbrain.reports.terminal.report import LINES_MAX, print_verdict, story_text
 from tests.support.made_runs import (
     MS,
@@ -165,7 +167,7 @@ def test_the_details_name_every_checker(tmp_path: Path) -> None:
 def test_a_truncated_list_of_anomalies_is_counted_as_a_lower_bound(tmp_path: Path) -> None:
     history = stale_history()
     broken = Verdict("c", "invalid", anomalies=(stale_anomaly(history),), counts={"anomalies": 5000})
-    text = block(violation(history, verdicts=(broken,)), history, tmp_path)
+    text = block(violation(history, verdicts=(with_facts(broken, CheckerInfo("c")),)), history, tmp_path)
     assert "at least 1 contradiction between answers" in text
 
 
@@ -274,7 +276,9 @@ def test_the_log_line_of_a_deletion_is_quoted(width: int, place: str) -> None:
 
 def test_a_full_block_still_says_what_held_under_which_faults() -> None:
     nodes = tuple(NodeRow(node=f"n{n}", roles=(Span("leader", n * MS, 9 * MS),)) for n in range(5))
-    story = Story(headline="Nothing found", summary="It held under 2 kills.", nodes=nodes, tested=("a",) * 4)
+    story = Story(
+        headline="Nothing found", summary="It held under 2 kills.", nodes=nodes, tested=(Passed("a", "b"),) * 4
+    )
     console = screen()
     print_verdict(result_of(stale_history(), reason="long " * 70, truncated="long " * 30), story, console=console)
     assert output_of(console).splitlines()[2] == story.summary
