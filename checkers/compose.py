@@ -19,7 +19,7 @@ from collections.abc import Sequence
 from splitbrain.checkers.facts import failed, undecided, with_facts
 from splitbrain.checkers.protocol import CHECKERS_END, Budget, Checker
 from splitbrain.harness.base import registry
-from splitbrain.harness.base.deadline import TimeIsUp, time_limit
+from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.validate import MODELS
 from splitbrain.harness.history.verdict import Verdict
@@ -67,7 +67,7 @@ def check_here(history: History, checker: Checker, budget: Budget) -> Verdict:
     """Run a checker in this process, and complete its verdict."""
     info = checker.info
     try:
-        with time_limit(budget.limit_s(CHECKERS_END)):
+        with deadline_after(budget.limit_s(CHECKERS_END)):
             return with_facts(checker.check(history, budget), info)
     except TimeIsUp:
         return undecided(info, f"it was still running long after its budget of {budget.seconds:g} s, and was stopped.")

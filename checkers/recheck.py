@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 from splitbrain.checkers.certificates import Checks, GaveUpError
 from splitbrain.checkers.compose import ends_by_itself
 from splitbrain.checkers.protocol import SEARCH_ENDS, Budget
-from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, time_limit
+from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_after
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Verdict
 
@@ -68,7 +68,7 @@ def _recheck_here(history: History, verdict: Verdict, checker: Any, budget: Budg
     checks: Checks = []
     reasons: list[str] = []
     try:
-        with time_limit(budget.left_s()):
+        with deadline_after(budget.left_s()):
             checks = _collect_checks(history, verdict, checker)
             for check in checks:
                 checkpoint()

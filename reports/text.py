@@ -81,9 +81,13 @@ def duration_text(duration_ns: int) -> str:
 
 def pause_text(duration_ns: int) -> str:
     """A length of time in a sentence, with no more digits than matter there: "35 ms", "7.6 s"."""
-    text = duration_text(duration_ns)
-    number, _, unit = text.partition(" ")
-    return f"{float(number):.0f} {unit}" if "." in number and float(number) >= 10 else text
+    for size, unit in _UNITS:
+        number = round(duration_ns / size, 1)
+        if size <= duration_ns and 10 <= number < 100:
+            return f"{number:.0f} {unit}"
+        if size <= duration_ns:
+            break
+    return duration_text(duration_ns)
 
 
 def moment_text(time_ns: int, step_ns: int = 10_000_000) -> str:

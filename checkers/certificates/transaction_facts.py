@@ -16,7 +16,7 @@ from itertools import takewhile
 from typing import Any, Final, NamedTuple
 
 from splitbrain.checkers.certificates.events import Operation, group, json_of, operations
-from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.history import History
 
 SINGLE: Final = {"read": "r", "append": "append", "write": "w"}
@@ -173,9 +173,11 @@ class Facts:
 
     def __init__(self, history: History) -> None:
         initial, self.real_time = history.header.initial, history.header.order != "session"
-        parsed = {op: _parse_steps(op) for op in operations(history) if op.f == "txn" or op.f in SINGLE}
+        parsed = {
+            op: _parse_steps(op) for op in with_checkpoints(operations(history)) if op.f == "txn" or op.f in SINGLE
+        }
         expander = _RangeExpander([step for steps in parsed.values() for step in steps], initial)
-        txns = [Txn(op, [*expander.expand(steps)]) for op, steps in parsed.items()]
+        txns = [Txn(op, [*expander.expand(steps)]) for op, steps in with_checkpoints(parsed.items())]
         self.txns = {txn.invoke: txn for txn in txns}
         steps = [step for txn in txns for step in txn.steps]
         starts = {key: _get_initial(initial, json.loads(key)) for key in {key for _, _, key, _ in steps}}

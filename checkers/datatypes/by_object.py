@@ -16,7 +16,7 @@ from splitbrain.checkers.datatypes.calls import Call, by_key, first_anomalies
 from splitbrain.checkers.datatypes.decision import Decision, Violation
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import SEARCH_ENDS, Budget
-from splitbrain.harness.base.deadline import TimeIsUp, time_limit
+from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.history import History
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.verdict import UNDECIDED_KEYS_MAX, Anomaly, Verdict
@@ -90,7 +90,7 @@ class Objects:
         if not objects.keys:
             objects.undecided = f"no operation is {' or '.join(sorted(fs))}"
         try:
-            with time_limit(budget.limit_s(SEARCH_ENDS)):
+            with deadline_after(budget.limit_s(SEARCH_ENDS)):
                 objects._judge(rules, history.header, budget)
         except TimeIsUp:
             objects.undecided = "the time ran out"

@@ -31,7 +31,7 @@ from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.wording import describe_anomaly, describe_key
 from splitbrain.checkers.linearizability.zones import decide
 from splitbrain.checkers.protocol import SEARCH_ENDS, Budget, CheckerInfo
-from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, time_limit
+from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_after
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.operations import OK
@@ -186,7 +186,7 @@ def _run_until_deadline(
     """
     tally = _Tally()
     try:
-        with time_limit(budget.limit_s(SEARCH_ENDS)):
+        with deadline_after(budget.limit_s(SEARCH_ENDS)):
             judge(history, model, budget, tally)
     except TimeIsUp:
         if tally.total < 0:

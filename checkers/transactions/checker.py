@@ -39,7 +39,7 @@ from splitbrain.checkers.transactions.weak import Weak
 from splitbrain.checkers.transactions.witness import Shrinking
 from splitbrain.checkers.transactions.witness_wording import WitnessWords
 from splitbrain.checkers.transactions.wording import PHANTOM, Words
-from splitbrain.harness.base.deadline import TimeIsUp, time_limit
+from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
@@ -170,7 +170,7 @@ class _Judge:
         if not why_not:
             result.why_not = TIME_IS_UP
             # Anomalies that were found when the time is up still count.
-            with suppress(TimeIsUp), time_limit(self.budget.limit_s(SEARCH_ENDS)):
+            with suppress(TimeIsUp), deadline_after(self.budget.limit_s(SEARCH_ENDS)):
                 self._check_order(result)
             if result.why_not == TIME_IS_UP and facts.repeats:
                 result.why_not = self.registers.advise(TIME_IS_UP)

@@ -1,7 +1,7 @@
 """Ends a long computation at a deadline, at places that the computation chooses.
 
     try:
-        with time_limit(3.0):
+        with deadline_after(3.0):
             problems = verify(history, verdict)      # its long loops call checkpoint()
     except TimeIsUp:
         ...
@@ -36,7 +36,7 @@ class TimeIsUp(BaseException):
 
 
 @contextmanager
-def time_limit(seconds: float | None) -> Iterator[None]:
+def deadline_after(seconds: float | None) -> Iterator[None]:
     """Make the checkpoints in the block raise `TimeIsUp` after so many seconds. An earlier deadline around it stays.
 
     Args:

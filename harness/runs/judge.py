@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, ParamSpec, TypeVar
 import msgspec
 
 from splitbrain.harness.archive.store import MISSING_LOG, Run
-from splitbrain.harness.base.deadline import TimeIsUp, time_limit
+from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import BudgetError, PlanError, UsageError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
@@ -172,7 +172,7 @@ def read_within(budget: Budget, path: Path, read: Callable[P, T], *args: P.args,
         BudgetError: It takes longer than the budget allows.
     """
     try:
-        with time_limit(budget.left_s()):
+        with deadline_after(budget.left_s()):
             return read(*args, **kwargs)
     except TimeIsUp:
         raise BudgetError(

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from splitbrain.harness.archive.store import Run, create_run
-from splitbrain.harness.base.deadline import TimeIsUp, time_limit
+from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import StoreError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
@@ -148,11 +148,11 @@ def write_result(run: Run, result: Result, limit_s: float | None = None) -> tupl
                 if verdict.certificate:
                     run.write(f"certificates/{verdict.checker}.json", msgspec.json.encode(verdict.certificate))
             run.write("verdict.json", slim.to_json())
-            with time_limit(limit_s):
+            with deadline_after(limit_s):
                 return slim, write_reports(run, slim)
         except StoreError as error:
             sys.stderr.write(f"The result was not stored. {error}\n")
-            with time_limit(limit_s):
+            with deadline_after(limit_s):
                 return slim, story_of(run, slim)
     except TimeIsUp:
         sys.stderr.write(f"No time was left to write the reports; splitbrain show {run.path} --format files does it.\n")
@@ -222,7 +222,7 @@ def story_within(limit_s: float | None, result: Result, history: History | None)
     from splitbrain.reports.story import Known, tell
 
     try:
-        with time_limit(limit_s):
+        with deadline_after(limit_s):
             return tell(result, Known(history))
     except TimeIsUp:
         return tell(result, Known())

@@ -186,9 +186,9 @@ function momentText(model, moment, step = 1000) {
 }
 
 /** Plain words stay bare, all else is JSON, as in the terminal. */
-function valueText(model, code) {
+function valueText(model, code, brief = false) {
   const text = model.values.at(code);
-  return text === "null" ? "nothing" : /^"[\p{L}\p{N}_-]+"$/u.test(text) ? text.slice(1, -1) : text;
+  return text === "null" ? nothingText(brief) : /^"[\p{L}\p{N}_-]+"$/u.test(text) ? text.slice(1, -1) : text;
 }
 
 function nameText(texts, code) {
@@ -203,32 +203,37 @@ const sessionOf = (model, row) => (model.session[row] ? model.session[row] - 1 :
 const clientText = (model, code) => (/^\d+$/.test(model.names.at(code)) ? `p${model.names.at(code)}` : model.names.at(code));
 
 /** The steps of a transaction in words; null for anything else. */
-function stepsText(text) {
+function stepsText(text, brief = false) {
   try {
-    return JSON.parse(text).map(stepText).join(", ");
+    return JSON.parse(text).map((step) => stepText(step, brief)).join(", ");
   } catch {
     return null;
   }
 }
 
-/** "read x: 1", "read a to d: {}", "write 2 to y". */
-function stepText([f, key, value]) {
-  if (["poll", "delete", "rebalance"].includes(f)) return `${f} ${JSON.stringify(key) ?? ""}`;
+/** "read x: 1", "read a to d: {}", "write 2 to y". `brief` is for little room: "r x: 1". */
+function stepText([f, key, value], brief = false) {
+  if (["poll", "delete", "rebalance"].includes(f)) return `${verbText(f, brief)} ${JSON.stringify(key) ?? ""}`;
   const subject = f === "rr" ? key.join(" to ") : f === "rp" ? `all values ${key.join(" ")}` : key;
-  if (["r", "read", "rr", "rp"].includes(f)) return `read ${subject}: ${value === null ? "nothing" : JSON.stringify(value)}`;
-  return `${f === "w" ? "write" : f} ${JSON.stringify(value)} to ${key}`;
+  if (["r", "read", "rr", "rp"].includes(f)) return `${verbText("read", brief)} ${subject}: ${value === null ? nothingText(brief) : JSON.stringify(value)}`;
+  return `${verbText(f === "w" ? "write" : f, brief)} ${JSON.stringify(value)} to ${key}`;
 }
 
-/** "write 5", "read: nothing", "change 3 to 5". */
-function operationText(model, row) {
+const verbText = (f, brief) => (brief && /^[a-z]+$/.test(f) ? f[0] : f);
+const nothingText = (brief) => (brief ? "–" : "nothing");
+
+/** "write 5", "read: nothing", "change 3 to 5". `brief` is for little room: "w 5", "r –", "3→5". */
+function operationText(model, row, brief = false) {
   const f = model.fs.at(model.f[row]), argument = model.argument[row], result = resultOf(model, row);
-  const asked = argument ? valueText(model, argument) : "", answered = model.status[row] === 0 ? valueText(model, result) : "";
-  if (f === "txn") return stepsText(answered || asked) ?? `${f} ${answered || asked}`;
-  if (!argument) return answered ? `${f}: ${answered}` : f;
+  const verb = verbText(f, brief);
+  const asked = argument ? valueText(model, argument, brief) : "";
+  const answered = model.status[row] === 0 ? valueText(model, result, brief) : "";
+  if (f === "txn") return stepsText(answered || asked, brief) ?? `${verb} ${answered || asked}`;
+  if (!argument) return answered ? `${verb}${brief ? "" : ":"} ${answered}` : f;
   const pair = f === "cas" && /^\[([^,[\]{}]*),([^,[\]{}]*)\]$/.exec(asked);
-  if (pair) return `change ${pair[1] === "null" ? "nothing" : pair[1]} to ${pair[2]}`;
-  return answered && result !== argument && result ? `${f} ${asked}: ${answered}` : `${f} ${asked}`;
+  if (pair) {
+    const old = pair[1] === "null" ? nothingText(brief) : pair[1];
+    return brief ? `${old}→${pair[2]}` : `change ${old} to ${pair[2]}`;
+  }
+  return answered && result !== argument && result ? `${verb} ${asked}: ${answered}` : `${verb} ${asked}`;
 }
-
-/** The same for little room: "w 5", "r –", "3 → 5". */
-const shortText = (text) => text.replace(/^change (.*) to /, "$1→").replace("nothing", "–").replace(/^([a-z])[a-z]+:? /, "$1 ");

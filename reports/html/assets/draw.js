@@ -404,7 +404,7 @@ function drawBoxes(state, ctx, boxes, inset) {
     if (named && labels.length < LABELS) labels.push([row, Math.max(left, gutter), top + height / 2 + 0.5, right]);
   }
   for (const [row, left, y, right] of labels) {
-    const status = model.status[row], whole = operationText(model, row), text = whole.length * 6.7 <= right - left - 8 ? whole : shortText(whole);
+    const status = model.status[row], whole = operationText(model, row), text = whole.length * 6.7 <= right - left - 8 ? whole : operationText(model, row, true);
     if (status >= INFO) {
       ctx.fillStyle = palette.surface;
       ctx.fillRect(left + 4, y - height / 2 + 1, Math.min(right - left - 8, text.length * 6.7 + 4), height - 2);

@@ -10,13 +10,13 @@ from confluent_kafka import KafkaError, KafkaException
 
 from splitbrain.harness.cli import planning
 from splitbrain.harness.generator import clients, limit
-from splitbrain.harness.generator.simulate import imperfect
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.runs.command import repeat_command
 from splitbrain.system_under_test import kafka_client
 from splitbrain.system_under_test.kafka_metadata import Partition, parse_metadata
 from splitbrain.workloads.kafka import WORKLOAD
+from tests.support.imperfect import imperfect
 
 TIMED_OUT = KafkaException(KafkaError(KafkaError._TIMED_OUT))
 END = KafkaError(KafkaError._PARTITION_EOF)

@@ -6,13 +6,14 @@ import pytest
 
 from splitbrain.harness.generator import BUSY, clients, time_limit
 from splitbrain.harness.generator.context import ThreadContext
-from splitbrain.harness.generator.simulate import imperfect, quick, simulate
+from splitbrain.harness.generator.simulate import quick, simulate
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.workloads import keys, register, session
 from splitbrain.workloads.register import WORKLOAD as REGISTER
 from splitbrain.workloads.session import WORKLOAD as SESSION
+from tests.support.imperfect import imperfect
 
 
 def settings(workload, **changed):

@@ -5,7 +5,13 @@ import threading
 import pytest
 
 from splitbrain.harness.base import deadline
-from splitbrain.harness.base.deadline import ITEMS_PER_CHECKPOINT, TimeIsUp, checkpoint, time_limit, with_checkpoints
+from splitbrain.harness.base.deadline import (
+    ITEMS_PER_CHECKPOINT,
+    TimeIsUp,
+    checkpoint,
+    deadline_after,
+    with_checkpoints,
+)
 
 
 class Clock:
@@ -24,7 +30,7 @@ def clock(monkeypatch):
 
 
 def test_a_checkpoint_raises_once_the_time_is_up_and_only_inside_the_block(clock):
-    with time_limit(5):
+    with deadline_after(5):
         clock.seconds = 4
         checkpoint()
         clock.seconds = 5
@@ -35,22 +41,22 @@ def test_a_checkpoint_raises_once_the_time_is_up_and_only_inside_the_block(clock
 
 @pytest.mark.parametrize("inner", [60, None])
 def test_an_inner_limit_does_not_extend_an_outer_one(clock, inner):
-    with time_limit(1), time_limit(inner):
+    with deadline_after(1), deadline_after(inner):
         clock.seconds = 2
         with pytest.raises(TimeIsUp):
             checkpoint()
 
 
 def test_work_goes_on_after_an_inner_limit(clock):
-    with time_limit(60):
-        with pytest.raises(TimeIsUp), time_limit(0):
+    with deadline_after(60):
+        with pytest.raises(TimeIsUp), deadline_after(0):
             checkpoint()
         checkpoint()
 
 
 def test_a_limit_does_not_reach_another_thread(clock):
     passed = []
-    with time_limit(0):
+    with deadline_after(0):
         thread = threading.Thread(target=lambda: passed.append(checkpoint()))
         thread.start()
         thread.join()
@@ -66,7 +72,7 @@ def test_a_loop_with_checkpoints_gets_every_item_until_the_time_is_up(clock):
             seen.append(item)
             clock.seconds = 2
 
-    with time_limit(1):
+    with deadline_after(1):
         assert list(with_checkpoints(items)) == list(items)
         with pytest.raises(TimeIsUp):
             work()

@@ -41,9 +41,10 @@ from splitbrain.harness.generator import (
     validate,
 )
 from splitbrain.harness.generator.context import ThreadContext
-from splitbrain.harness.generator.simulate import LATENCY_NS, imperfect, perfect, quick, simulate
+from splitbrain.harness.generator.simulate import LATENCY_NS, perfect, quick, simulate
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.randomness.streams import Streams
+from tests.support.imperfect import imperfect
 
 A, B, C = Op(f="a"), Op(f="b"), Op(f="c")
 
