@@ -31,6 +31,7 @@ from splitbrain.checkers.certificates.durability import verify_durability
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.wording import format_key, format_plain, format_version
+from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import Version
@@ -162,7 +163,9 @@ def _accesses_by_key(history: History) -> dict[int, list[Access]]:
     values, returns_current = list(o.values), history.header.fail_cas == "returned"
     columns = (o.key, o.f, o.status, o.argument, o.result, o.invoke, o.response, o.generation, o.log_index)
     rows = zip(*(column.tolist() for column in columns), strict=True)
-    for row, (key, f, status, argument, result, invoke, response, generation, index) in enumerate(rows):
+    for row, (key, f, status, argument, result, invoke, response, generation, index) in enumerate(
+        with_checkpoints(rows)
+    ):
         f, argument, result = o.fs[f], values[argument], values[result]
         common = row, invoke, response, (generation, index) if generation >= 0 else None
         if f == "read" and status == OK:

@@ -13,6 +13,7 @@ from typing import Any, Final
 from splitbrain.checkers.certificates import Checks, GaveUpError
 from splitbrain.checkers.certificates.events import Operation, by_key, entries, group, json_of, operations, select
 from splitbrain.checkers.certificates.objects import out_of_bounds
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
@@ -119,6 +120,7 @@ def _comments(ops: Sequence[Operation], _: Certificate, __: Any) -> str:
     """A read that sees a write also sees every write that completed before that write began."""
     writes = {json_of(op.argument): op for op in select(ops, "write", "add", "insert")}
     for read in _reads(ops):
+        checkpoint()
         seen = {*_elements(read)}
         last = max((writes[element].invoke for element in seen if element in writes), default=-1)
         if any(op.response < last and element not in seen for element, op in writes.items()):

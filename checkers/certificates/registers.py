@@ -25,6 +25,7 @@ from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.certificates.events import NEVER, Operation, by_key, entries, group, json_of, operations
 from splitbrain.checkers.certificates.orders import Step, has_order, reachable, wrong_order
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE
+from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
@@ -75,7 +76,7 @@ def effect_of(operation: Operation, header: Header) -> Effect | None:
 
 def register_effects(history: History) -> Iterator[tuple[Operation, Effect]]:
     """Yield each read, write and compare-and-set that has an effect."""
-    for op in operations(history):
+    for op in with_checkpoints(operations(history)):
         if op.f in ("read", "write", "cas") and (effect := effect_of(op, history.header)) is not None:
             yield op, effect
 
@@ -177,6 +178,7 @@ class Register:
             return -1, 0, 0
         value, only_saw = (step.does.sees, 1) if step.does.writes is None else (step.does.writes, 0)
         for changes in range(len(self.steps) + 1):
+            checkpoint()
             writers = self.writers.get(value, ())
             if value == self.initial and not writers:
                 return -1, changes, only_saw

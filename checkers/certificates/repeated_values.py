@@ -80,6 +80,7 @@ class Witness:
         rivals = [other for other in others if other in past[commit[txn]] and other.conflicts_with(txn)]
         yield from ((commit[other], txn) for other in (None, *self.earlier[txn], *rivals))
         for _, key, value in self.reads.get(txn, ()):
+            checkpoint()
             # At the weak levels, a read need not see a writer that precedes it.
             writers = {commit[w] for w in others if key in w.wrote and self.level.strength >= Strength.SNAPSHOT}
             overwritten = set[Any]().union(*(past[writer] for writer in writers & past[txn]))

@@ -20,6 +20,7 @@ from splitbrain.checkers.certificates.events import NEVER, group, json_of
 from splitbrain.checkers.certificates.orders import reachable
 from splitbrain.checkers.certificates.registers import register_effects, take_effect
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
@@ -50,6 +51,7 @@ class _Registers:
         state: dict[bytes, Any] = {}
         latest: dict[Any, int] = {}
         for index in order:
+            checkpoint()
             op = self.ops[index]
             state[op.key] = take_effect(state.get(op.key, self.initial), self.does[index])
             if state[op.key] is IMPOSSIBLE:

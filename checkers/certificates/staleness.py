@@ -17,6 +17,7 @@ from typing import Any
 from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.certificates.accesses import Access, Accesses, accesses_of
 from splitbrain.checkers.certificates.events import NEVER
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
@@ -59,6 +60,7 @@ def _measure_reads(accesses: Accesses, key: bytes) -> Iterator[tuple[int, tuple[
     of_key, versioned = accesses.by_key[key], key in accesses.versioned
     first: dict[Access, Access] = {}  # for each write, the first operation to complete with its value
     for access in of_key:
+        checkpoint()
         write = access if access.wrote else access.source
         if write is not None and access.response < (first[write].response if write in first else NEVER):
             first[write] = access
@@ -70,6 +72,7 @@ def _measure_reads(accesses: Accesses, key: bytes) -> Iterator[tuple[int, tuple[
     ranks: list[Any] = []  # of the finished writes, sorted
     newest: list[Any] = []  # running maximum of the ranks, in order of finishing
     for _, access, is_over in sorted(events, key=lambda event: event[0]):
+        checkpoint()
         if is_over:
             rank = access.version if versioned else (access.invoke,)
             insort(ranks, rank)

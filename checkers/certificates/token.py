@@ -12,6 +12,7 @@ from typing import Any
 from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.certificates.accesses import Access, accesses_of
 from splitbrain.checkers.certificates.events import by_key
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import Version
 from splitbrain.harness.history.verdict import Anomaly, Verdict
@@ -44,6 +45,7 @@ def _check_valid(accesses: Sequence[Access], initial: bytes, reads: int) -> str:
     if ignored := [access.invoke for access in known if _ignores_token(access)]:
         return f"{ignored[0]} was answered before its token was reached."
     for of_key in by_key(accesses).values():
+        checkpoint()
         proven = (_proven_version(access, initial) for access in of_key)
         versions = [(shown, 0, shown, 0) for shown in proven if shown is not None]
         claims = [

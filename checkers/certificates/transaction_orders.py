@@ -19,6 +19,7 @@ from typing import Any
 
 from splitbrain.checkers.certificates.events import group, json_of, timeline
 from splitbrain.checkers.certificates.transaction_facts import LEVELS, Facts, Read, Strength, Txn
+from splitbrain.harness.base.deadline import checkpoint
 
 
 def check_order(facts: Facts, certificate: Mapping[str, Any]) -> Iterator[str]:
@@ -72,6 +73,7 @@ def _check_schedule(facts: Facts, steps: Iterable[tuple[int, int]], order: str) 
     started, spans, last_commit = {}, [], dict[bytes, int]()
     written = defaultdict[bytes, list[bytes]](list)
     for moment, (index, is_commit) in enumerate(steps):
+        checkpoint()
         txn = facts.txns[index]
         if not is_commit:
             started[txn] = moment
@@ -99,6 +101,7 @@ def _check_commits(facts: Facts, txns: Sequence[Txn], strength: Strength, writer
     named = {(reader, step, json_of(key)): writer for reader, step, key, writer in writers or ()}
     sources: dict[Txn, dict[Read, Any]] = {txn: {} for txn in txns}
     for txn, read in [(reader, read) for reader in txns for read in reader.reads]:
+        checkpoint()
         if writers is None:
             [source] = facts.sources(read)
         else:
@@ -122,6 +125,7 @@ def _check_visibility(sources: Mapping[Txn, Mapping[Read, Any]], strength: Stren
     writers = defaultdict[bytes, list[Txn]](list)
     past = defaultdict[Any, int](int)  # the causal past of each transaction, with one bit per position
     for txn, reads in sources.items():
+        checkpoint()
         if txn.torn or any(position[source] >= position[txn] for source in reads.values()):
             yield f"event {txn.invoke} misses its own writes, or reads what is committed after it."
         conflicts = [other for key in txn.wrote for other in writers[key][-1:] if strength == Strength.PARALLEL]

@@ -27,6 +27,7 @@ from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_name, format_times, format_value, maybe_retried
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
@@ -55,6 +56,7 @@ class FinalSet:
         counts |= {"recovered": 0, "never_tried": 0}
         undecided = "" if keys else "the history has no adds or reads"
         for calls in keys.values():
+            checkpoint()
             final = next((call for call in reversed(calls) if call.f == "read" and call.ok), None)
             if final is None or not isinstance(final.result, list | tuple | None):
                 undecided = undecided or f"set{format_name(calls[0].key)} was never read as a list"
@@ -76,6 +78,7 @@ def _compare_final_read(final: Call, adds: dict[Hashable, list[Call]], counts: d
     times = Counter(map(token_of, final.result or ()))
     subject = f"The final read of set{format_name(final.key)}, by p{final.process},"
     for token, calls in adds.items():
+        checkpoint()
         acknowledged = [call for call in calls if call.ok]
         counts["acknowledged_elements"] += bool(acknowledged)
         counts["recovered"] += token in shown and not acknowledged and any(call.indeterminate for call in calls)

@@ -167,6 +167,7 @@ class GrowOnlyObject:
         if initial:
             grown.why_not = f"{grown.name} does not start empty"
         for call in calls:
+            checkpoint()
             if call.f == "read" and call.ok:
                 grown._add_read(call)
             elif call.f == f and (call.ok or call.indeterminate):
@@ -295,6 +296,7 @@ class GrowOnlyObject:
         known, reads = self._first_witnesses(), self.reads
         begun = [read.call.invoke for read in reads]
         for token, witness in known.items():
+            checkpoint()
             for position in range(bisect_left(begun, witness.response), len(reads)):
                 if token not in reads[position].positions:
                     yield self._describe_missing(
@@ -316,6 +318,7 @@ class GrowOnlyObject:
     def _find_incomparable_reads(self) -> Iterator[Anomaly]:
         by_size = sorted(self.reads, key=lambda read: len(read.elements) if self.ordered else len(read.positions))
         for small, large in pairwise(by_size):
+            checkpoint()
             if not self._is_part(small, large):
                 sentence = (
                     f"Two reads saw {self.name} in conflicting versions: p{small.call.process} read "

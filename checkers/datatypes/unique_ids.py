@@ -17,6 +17,7 @@ from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_times, format_value
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import AnomalyKind, Verdict
@@ -68,6 +69,7 @@ class UniqueIds:
                     repeats.setdefault(token, []).append(call)
         anomalies = []
         for token, others in repeats.items():
+            checkpoint()
             owner = first[token]
             times = format_times(len(others) + 1)
             sentence = (

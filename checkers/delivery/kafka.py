@@ -27,6 +27,7 @@ from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_count, format_plain, format_value, maybe_retried
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History, shapes
@@ -224,9 +225,11 @@ class _Analysis:
                 if sent:
                     self._relays.add(call.invoke)
         for call, end, steps in self._consumers:
+            checkpoint()
             self._note_reads(call, end, steps)
         self._check_sends()
         for log in self.logs.values():
+            checkpoint()
             log.sort()
         self._follow_readers()
         self._check_cycles()
@@ -314,6 +317,7 @@ class _Analysis:
         """Place the committed messages, and check that the offsets of each producer grow."""
         acknowledged: defaultdict[Any, dict[str, tuple[int, _Message]]] = defaultdict(dict)
         for call, sent in self._senders:
+            checkpoint()
             if call.status != OK and call.f == "txn" and self._is_isolated:  # one message proves the commit of all
                 committed = min(map(_committed, sent))
                 for message in sent:
@@ -346,6 +350,7 @@ class _Analysis:
         positions: defaultdict[Any, Positions] = defaultdict(dict)
         subscribed = set()
         for call, _, steps in self._consumers:
+            checkpoint()
             own = positions[call.process]
             if call.process in subscribed:  # the group may have moved its keys away and back
                 own.clear()

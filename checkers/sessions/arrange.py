@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from splitbrain.checkers.sessions.trace import Column
+from splitbrain.harness.base.deadline import checkpoint
 
 STARTS_MAX: Final = 64
 """How many start writes the search for a short cycle tries. More could only shorten the explanation."""
@@ -215,6 +216,7 @@ class _Arrangement:
         parent: dict[int, Wait] = {}
         queue = deque([write])
         while queue:
+            checkpoint()
             after = queue.popleft()
             for wait in self._waits(after):
                 if wait.before == write:

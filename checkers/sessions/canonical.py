@@ -23,6 +23,7 @@ from itertools import pairwise
 
 from splitbrain.checkers.sessions.saturation import Saturation
 from splitbrain.checkers.sessions.steps import NOTHING, Moves
+from splitbrain.harness.base.deadline import checkpoint
 
 Versions = Mapping[int, Sequence[int]]
 """Key → its writes, in order."""
@@ -78,6 +79,7 @@ def _sort_topologically(followers: Sequence[Sequence[int]], rank: Sequence[int])
     heapify(ready)
     order = []
     while ready:
+        checkpoint()
         number = heappop(ready)[1]
         order.append(number)
         for follower in followers[number]:
@@ -116,6 +118,7 @@ def _find_chains(moves: Moves, source: Sequence[int]) -> Iterator[_Chain]:
         elif source[number] >= 0:
             readers.setdefault(source[number], []).append(number)
     for root in roots:
+        checkpoint()
         chain, link = _Chain(), root
         while link >= 0:
             chain.writes.append(link)

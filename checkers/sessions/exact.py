@@ -170,6 +170,7 @@ class _Clocks:
         waiting: dict[int, list[int]] = {}
         ready = list(queues)
         while ready or waiting:
+            checkpoint()
             if not ready:
                 self.keep = True
                 write = next(iter(waiting))

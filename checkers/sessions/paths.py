@@ -20,6 +20,7 @@ import numpy as np
 
 from splitbrain.checkers.sessions.definition import MR, MW, RYW, WFR, Rules
 from splitbrain.checkers.sessions.trace import Trace
+from splitbrain.harness.base.deadline import checkpoint
 
 RETURNED: Final = "returned"
 
@@ -48,6 +49,7 @@ def path(trace: Trace, rules: Rules, start: int, wanted: int | Callable[[int], b
     since = int(trace.invoke[wanted]) if trace.real_time and not callable(wanted) else 0
     queue: deque[Hop | None] = deque([None])
     while queue:
+        checkpoint()
         last = queue.popleft()
         for hop in _next_hops(trace, rules, start if last is None else last.write, since, scanned):
             if hop.write in seen:

@@ -60,6 +60,7 @@ class Saturation:
         self._round_added: dict[tuple[int, int], int] = {}
         self.source = [-1] * len(moves.moves)
         for number in range(len(moves.moves)):
+            checkpoint()
             for other in moves.before(number):
                 self._add(Edge(other, number, "session"))
         if moves.unique:
@@ -110,6 +111,7 @@ class Saturation:
             if move.leaves is not NOTHING:
                 of_key.setdefault(move.key, {}).setdefault(moves.timeline[number], number)
         for number, move in enumerate(moves.moves):
+            checkpoint()
             if move.finds is NOTHING:
                 continue
             if move.finds != moves.initial:

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK
 
@@ -99,6 +100,7 @@ def _parse_moves(history: History) -> Iterator[Move | None]:
     for row, (f, status, argument, result, invoke, response, session, process, key) in enumerate(
         zip(*(column.tolist() for column in columns), strict=True)
     ):
+        checkpoint()
         effect = _parse_effect(o.fs[f], status, values[argument], values[result], history.header.fail_cas)
         if effect is not None:
             end = NEVER if status == INFO else o.completion[row] if status == FAIL else response

@@ -23,6 +23,7 @@ from splitbrain.checkers.certificates.token import verify_token
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_key, format_plain, format_version
+from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import Op, Version
 from splitbrain.harness.history.operations import OK
@@ -79,7 +80,7 @@ class _Judge:
         """Judge every read that reports an applied version."""
         reads = self._collect_reads()
         ordered = {key: sorted(versions) for key, versions in self.writes.items()}
-        for invoke, read in reads:
+        for invoke, read in with_checkpoints(reads):
             self._check_honoured(invoke, read)
             self._check_honest(invoke, read, ordered)
         counts = {
@@ -100,7 +101,7 @@ class _Judge:
         """List the reads that report an applied version, and record every version of each key."""
         o, reads = self.history.operations, []
         rows = zip(o.f.tolist(), o.status.tolist(), o.invoke.tolist(), o.completion.tolist(), strict=True)
-        for f, status, invoke, completion in rows:
+        for f, status, invoke, completion in with_checkpoints(rows):
             if status != OK or o.fs[f] not in ("read", "write", "cas"):
                 continue
             op = self.history.events[completion]

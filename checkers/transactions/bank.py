@@ -24,6 +24,7 @@ from splitbrain.checkers.datatypes.calls import Call, calls_of
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_value
+from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
 
@@ -68,7 +69,9 @@ class Bank:
         if total is None:
             first = next((call for call in reads if _sum_balances(call.result) is not None), None)
             total = None if first is None else _sum_balances(first.result)
-        anomalies = [anomaly for call in reads for anomaly in self._check_read(call, total, first, reads[0])]
+        anomalies = [
+            anomaly for call in with_checkpoints(reads) for anomaly in self._check_read(call, total, first, reads[0])
+        ]
         undecided = "" if total is not None else "no read shows balances"
         counts = {"reads": len(reads)}
         summary = f"All of {len(reads):,} reads show a total of {total:,}." if total is not None else ""

@@ -20,6 +20,7 @@ from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_value
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
@@ -54,6 +55,7 @@ class Comments:
         anomalies: list[Anomaly] = []
         unknown = 0
         for read in () if twice else reads:
+            checkpoint()
             seen = {token_of(element) for element in read.result}
             known = [writes[token] for token in seen if token in writes]
             unknown += len(seen) - len(known)

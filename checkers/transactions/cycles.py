@@ -26,6 +26,7 @@ import numpy as np
 from splitbrain.checkers.transactions.dependencies import RW, THROUGH, UP, WR, WW, Edges
 from splitbrain.checkers.transactions.graph import barriers, sessions
 from splitbrain.checkers.transactions.table import Ints, Table
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.levels import (
     COMMITTED,
     NO_ORDER,
@@ -140,6 +141,7 @@ class Component:
             else:
                 part.arcs[node_of[source]].append((node_of[target], kind, first, then))
         for hub, readers in into.items():
+            checkpoint()
             part._expand_hub(readers, out.get(hub, []))
         part._add_order(table, members, order)
         return part
@@ -204,6 +206,7 @@ class Component:
         graph = self._build_graph({WW, WR, UP, SO, RT, THROUGH})
         reach = [1 << node for node in range(len(self.arcs))]
         for node in reversed(list(nx.topological_sort(graph))):
+            checkpoint()
             for other in graph.successors(node):
                 reach[node] |= reach[other]
         return [
@@ -229,6 +232,7 @@ class Component:
             )
         label: dict[int, int] = {}
         for number, component in enumerate(nx.strongly_connected_components(graph)):
+            checkpoint()
             label.update(dict.fromkeys(component, number))
         return [
             (node, arc)
@@ -258,6 +262,7 @@ class Component:
         parents: dict[tuple[int, bool], tuple[tuple[int, bool], Arc]] = {}
         queue = deque([first])
         while queue:
+            checkpoint()
             state = queue.popleft()
             for other in self.arcs[state[0]]:
                 if not _is_allowed(other[1], state[1], kinds):

@@ -25,6 +25,7 @@ import numpy as np
 from splitbrain.checkers.transactions.possible_writers import INITIAL, Problem
 from splitbrain.checkers.transactions.precedence import ContradictionError, Mask, Precedence
 from splitbrain.checkers.transactions.table import Ints
+from splitbrain.harness.base.deadline import checkpoint
 
 PASSES_MAX: Final = 60
 
@@ -117,6 +118,7 @@ class Inference:
         """
         try:
             for _ in range(PASSES_MAX):
+                checkpoint()
                 self._added = 0
                 fresh = self._settle_single()
                 self.precedence.settle()

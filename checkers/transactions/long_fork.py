@@ -24,6 +24,7 @@ from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_value
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
 
@@ -91,6 +92,7 @@ def _find_forks(reads: Sequence[tuple[Call, list[Step]]]) -> Iterator[Anomaly]:
     first: dict[tuple[Hashable, Hashable], Call] = {}
     reported: set[tuple[Hashable, Hashable]] = set()
     for call, steps in reads:
+        checkpoint()
         seen = [step[1] for step in steps if step[2] is not None]
         unseen = [step[1] for step in steps if step[2] is None]
         for present in seen:

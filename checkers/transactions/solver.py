@@ -22,6 +22,7 @@ from typing import Final, NamedTuple
 
 from splitbrain.checkers.transactions.cycles import Cycle, Link
 from splitbrain.checkers.transactions.dependencies import RW, WW
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.levels import PARALLEL, SNAPSHOT
 
 TRIES_MAX: Final = 3_000
@@ -348,6 +349,7 @@ class _Search:
     def _saturate(self, state: _State) -> list[int] | None:
         """Make all forced decisions. Return a topological order, or None if there is a forbidden cycle."""
         while True:
+            checkpoint()
             order = self.order()
             if order is None:
                 return None
@@ -408,6 +410,7 @@ class _Search:
         needed: dict[int, Decision] = {}
         waiting = list(decisions)
         while waiting:
+            checkpoint()
             decision = waiting.pop()
             if id(decision) not in needed:
                 needed[id(decision)] = decision
@@ -429,6 +432,7 @@ class _Search:
         parents: dict[int, tuple[int, int]] = {}
         queue = deque([source])
         while queue:
+            checkpoint()
             node = queue.popleft()
             if node == target:
                 links = []

@@ -20,6 +20,7 @@ from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.graph import UNIT, barriers, components, converge, sessions
 from splitbrain.checkers.transactions.solver import Pair, Problem, Proof
 from splitbrain.checkers.transactions.table import Ints
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.levels import REAL_TIME, SERIAL, SESSION, SNAPSHOT, Level
 from splitbrain.harness.history.operations import NEVER
 
@@ -164,6 +165,7 @@ class Strong:
             else:
                 yield Link(source, target, kind, first, then)
         for hub, sources in readers.items():
+            checkpoint()
             for source, first in sources:
                 for target, then in writers[hub]:
                     yield Link(source, target, RW, first, then)

@@ -23,6 +23,7 @@ import numpy as np
 from splitbrain.checkers.transactions.graph import sessions
 from splitbrain.checkers.transactions.ordering import Ordering
 from splitbrain.checkers.transactions.possible_writers import INITIAL
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.levels import CAUSAL, COMMITTED, PARALLEL
 
 
@@ -81,6 +82,7 @@ class Visibility(Ordering):
         self._find_edges(keys)
         past: dict[int, int] = {}  # the causal past of each transaction; for read atomic, only its session
         for txn in filter(self._edges.__contains__, self.order.nodes.tolist()):
+            checkpoint()
             seen, past[txn] = 0, 0
             for source, by in self._edges[txn]:
                 further = bits[source] | (past[source] if self.strength != COMMITTED else 0)
@@ -110,6 +112,7 @@ class Visibility(Ordering):
         previous = dict(zip(later.tolist(), earlier.tolist(), strict=True))
         writers: dict[int, int] = {}
         for txn in self.order.nodes[self.happened[self.order.nodes]].tolist():
+            checkpoint()
             edges = [Edge(int(self.writer[read]), read) for read in self._reads[txn] if self.writer[read] != INITIAL]
             if txn in previous and self.strength > COMMITTED:
                 edges.append(Edge(previous[txn], BY_SESSION))
@@ -137,6 +140,7 @@ class Visibility(Ordering):
         parents: dict[int, tuple[int, Edge]] = {}
         queue = deque([txn])
         while queue:
+            checkpoint()
             target = queue.popleft()
             for edge in self._edges[target]:
                 late = (

@@ -31,6 +31,7 @@ from splitbrain.checkers.transactions.dependencies import RW, WR, WW, Edges
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.graph import UNIT, components, converge
 from splitbrain.checkers.transactions.table import Ints
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.levels import CAUSAL, COMMITTED, UNCOMMITTED, Level
 from splitbrain.harness.history.operations import OK
 
@@ -202,6 +203,7 @@ class Weak:
         for (key, code), rows in self._writers_by_session.items():
             by_key.setdefault(key, []).append((codes[code], [place_of[row] for row in rows], rows))
         for reader, reads in self.reads.items():
+            checkpoint()
             clock = clocks[reader].tolist()
             for read in reads:
                 for session, places, rows in by_key.get(read.key, ()):
@@ -218,6 +220,7 @@ class Weak:
         for source, target in self.visible:
             before.setdefault(target, set()).add(source)
         for row in order.tolist():
+            checkpoint()
             clock = clocks[row]
             for source in before.get(row, ()):
                 np.maximum(clock, clocks[source], out=clock)
@@ -272,6 +275,7 @@ class Weak:
         parents: dict[int, Link] = {}
         queue = deque([source])
         while queue:
+            checkpoint()
             for link in after.get(queue.popleft(), ()):
                 if link.target == target:
                     return tuple(self._rebuild(link, source, parents))

@@ -28,6 +28,7 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history.op import canonical
 
 _TOKEN: Final = re.compile(
@@ -114,7 +115,7 @@ def read_edn(text: str) -> Edn:
     stack = [root]
     starts: dict[int, int] = {}
     keywords: dict[str, str] = {}
-    for match in _TOKEN.finditer(text):
+    for match in with_checkpoints(_TOKEN.finditer(text)):
         kind = match.lastgroup
         if kind is None:
             continue

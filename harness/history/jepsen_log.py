@@ -21,6 +21,7 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history.edn import EdnError, read_edn
 from splitbrain.harness.history.op import NEMESIS
 from splitbrain.harness.history.validate import Event
@@ -54,7 +55,9 @@ def read_jepsen_log(text: str) -> list[tuple[int, Event]]:
     Raises:
         LogError: A value is not EDN, or an event has an invalid process or type.
     """
-    parsed = ((number, _parse_event(number, line)) for number, line in enumerate(text.splitlines(), 1))
+    parsed = (
+        (number, _parse_event(number, line)) for number, line in enumerate(with_checkpoints(text.splitlines()), 1)
+    )
     return [(number, op) for number, op in parsed if op is not None]
 
 

@@ -25,6 +25,7 @@ from typing import Any, Final, Literal, NamedTuple, TypeVar
 import msgspec
 
 from splitbrain.harness.base import registry
+from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.base.output import one_line
 from splitbrain.harness.history import shapes
@@ -189,7 +190,7 @@ def events_in(text: bytes, line: int) -> tuple[list[Event], Broken | None]:
 def events_of(texts: Iterable[tuple[int, bytes]]) -> tuple[list[Event], Broken | None]:
     """Decode (line number, JSON text) pairs, stopping at the first malformed one."""
     events: list[Event] = []
-    for line, text in texts:
+    for line, text in with_checkpoints(texts):
         try:
             events.append(event_of(decoded(text)))
         except MalformedError as error:

@@ -28,6 +28,7 @@ from typing import Any, Final, NamedTuple
 from splitbrain.checkers.datatypes.models import is_built_in, is_model, model
 from splitbrain.checkers.linearizability.objects import ModelObject, objects
 from splitbrain.checkers.linearizability.steps import NOWHERE, TooManyStatesError
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import NEVER, Interner
@@ -171,6 +172,7 @@ class _Linearizer:
         self.ways = {(steps.initial, frozenset()): None}
         self.seen = {steps.initial: None}
         for _, step, is_answer in sorted(self._events()):
+            checkpoint()
             if not is_answer:
                 self.open.add(step)
                 if steps.observes[steps.action[step]]:

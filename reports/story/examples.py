@@ -22,6 +22,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.operations import NEVER, Interner
 from splitbrain.harness.history.verdict import Anomaly
@@ -116,6 +117,7 @@ def calls_by_key(operations: Operations, keys: Iterable[Any]) -> Iterator[list[C
     codes = {Interner.token(key): code for code, key in enumerate(operations.keys)}
     rows_left = ROWS_MAX
     for key in dict.fromkeys(map(Interner.token, keys)):
+        checkpoint()
         rows = np.flatnonzero(operations.key == codes[key]) if key in codes else ()
         rows_left -= len(rows)
         if rows_left < 0:

@@ -19,6 +19,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.operations import Interner
 from splitbrain.reports.story.calls import Call, call_of, value_of
@@ -84,6 +85,7 @@ def _collect_lists(operations: Operations) -> dict[Any, _List] | None:
     lists: dict[Any, _List] = {}
     elements = 0
     for row in range(len(operations)):
+        checkpoint()
         call = call_of(operations, row)
         if call.f != "txn" or call.status != "ok" or not isinstance(call.result, list):
             continue

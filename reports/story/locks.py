@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import Operations
 from splitbrain.harness.history.operations import NEVER, Interner
 from splitbrain.reports.story.calls import Call
@@ -38,6 +39,7 @@ def _find_overlaps(calls: list[Call]) -> Iterator[Example]:
     grants.sort(key=lambda call: call.response)
     holders: list[tuple[int, Call]] = []
     for grant in grants:
+        checkpoint()
         release = released.get(Interner.token(grant.result))
         until = NEVER if release is None else release.index
         holders = [holder for holder in holders if holder[0] > grant.response][-HOLDERS_MAX:]

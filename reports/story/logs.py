@@ -32,6 +32,7 @@ from typing import Final
 
 import msgspec
 
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.op import Version
 from splitbrain.reports.story.structure import LogLine
 from splitbrain.reports.text import inert
@@ -154,6 +155,7 @@ def read_lines(
 def _scan_logs(nodes: Path, skipped: Container[str]) -> Iterator[tuple[str, str, int, str, str]]:
     """Every line of every log: (node, file, number, the line, the line without its time)."""
     for path in sorted(nodes.glob("*/*")) if nodes.is_dir() and not nodes.is_symlink() else ():
+        checkpoint()
         node, size = path.parent.name, 0
         if path.is_symlink() or path.parent.is_symlink() or not path.is_file() or node in skipped:
             continue
