@@ -105,7 +105,7 @@ class LocalNode(SupervisedNode):
             keeper = self._spawn(start, command, file)
             try:
                 deadline_s = asyncio.get_running_loop().time() + timeout_s
-                while keeper.poll() is None and asyncio.get_running_loop().time() < deadline_s:  # noqa: ASYNC110 - polls
+                while keeper.poll() is None and asyncio.get_running_loop().time() < deadline_s:  # noqa: ASYNC110 - a process
                     await asyncio.sleep(server.PAUSE_S)
                 status = keeper.returncode
             finally:

@@ -123,7 +123,7 @@ def test_a_dry_run_refuses_what_a_run_refuses_in_the_same_sentence(words: str, a
 
 
 def test_a_dry_run_without_an_engine_prints_the_plan_and_fails(capsys: Output, monkeypatch: pytest.MonkeyPatch) -> None:
-    def refuse(_self: DockerEnvironment) -> None:
+    def refuse(_self: DockerEnvironment, _system: object) -> None:
         raise InfrastructureError("No engine.")
 
     monkeypatch.setattr(DockerEnvironment, "preflight", refuse)
