@@ -150,7 +150,7 @@ def test_the_header_names_a_model_that_the_command_can_check(workload):
     plan = Plan(options=settings(workload))
     header = workload.header(plan)
     checker = workload.checkers(plan)[0]
-    assert checker.info.name in [member.name for member in suite_of(header)]
+    assert checker.info.name in [member.info.name for member in suite_of(header)]
     assert (header.workload, header.plan) == (workload.name, plan.digest())
 
 
