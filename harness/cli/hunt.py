@@ -36,7 +36,7 @@ def build_parser() -> Parser:
     """The parser of `splitbrain hunt`. It leaves the options of `splitbrain run` to that command's parser."""
     parser = Parser(
         prog="splitbrain hunt",
-        usage="splitbrain hunt [PLAN] [OPTIONS] [options of splitbrain run]",
+        usage="splitbrain hunt [SYSTEM | FILE.py | PLAN.toml] [OPTIONS]",
         description="Run one plan many times in the simulation, with different faults each time. All options of"
         " `splitbrain run` work here, too; --nemesis says which kinds of faults the system must survive.",
         epilog=_EXAMPLES,

@@ -27,6 +27,7 @@ def build_parser() -> Parser:
     """The parser of `splitbrain run --matrix`."""
     parser = Parser(
         prog="splitbrain run --matrix",
+        usage="splitbrain run [SYSTEM] --matrix [OPTIONS]",
         description="Run a system's table of promises, and compare it with what happens.",
         epilog=_EXAMPLES,
     )

@@ -28,6 +28,7 @@ def build_parser() -> Parser:
     """The parser of `splitbrain run SCENARIO.txt`."""
     parser = Parser(
         prog="splitbrain run",
+        usage="splitbrain run [SYSTEM] SCENARIO.txt... [OPTIONS]",
         description="Play scripted scenarios: which client does what, what fails when, and what the result must be.",
         epilog=_EXAMPLES,
     )
