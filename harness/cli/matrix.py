@@ -21,6 +21,7 @@ from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import all_environments
 from splitbrain.harness.interfaces.matrix import Table
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.resolve import require_available, resolve
 
 
 def build_parser() -> Parser:
@@ -67,8 +68,13 @@ def main(argv: Sequence[str]) -> int:
         shard=given.shard or WHOLE,
     )
     campaign = MatrixCampaign(options, _command(parser, given))
+    # Refuse an environment that the system cannot run in once, and not in every row.
+    test = resolve({"system": given.system, "on": campaign.on, "nemesis": ()})
     if given.dry:
         _print_table(campaign.table, None, 0, as_json=given.json)
+    if given.executor is None:
+        require_available(test)
+    if given.dry:
         return 0
     with open_workers(given.jobs, given.executor, [Plan(on=campaign.on)]) as workers:
         result = run_campaign(campaign, workers, given.store or default_store())
@@ -103,9 +109,9 @@ def _command(parser: Parser, given: Any) -> str:
 
 
 _EXAMPLES: Final = """examples:
-  splitbrain run leader-follower --matrix                        the whole table, simulated
-  splitbrain run leader-follower --matrix --dry                  list the promises, and run nothing
-  splitbrain run leader-follower --matrix --rows named --runs 1  check what the documents say about the store
-  splitbrain run leader-follower --matrix --only replication=async --json
-  splitbrain run leader-follower --matrix --on docker
+  splitbrain run --matrix                        the built-in store, simulated
+  splitbrain run --matrix --dry                  list its promises; run nothing
+  splitbrain run --matrix --rows named --runs 1  check what its documents say
+  splitbrain run --matrix --only replication=async --json
+  splitbrain run etcd --matrix
 """

@@ -28,6 +28,7 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COLUMNS", "80")
     pretend_docker_works(monkeypatch)
     monkeypatch.setattr(LocalEnvironment, "lacking", lambda _self, _options: {})
+    monkeypatch.setattr(LocalEnvironment, "preflight", lambda *_: None)
     monkeypatch.setattr(run, "enter_namespace", lambda _on: None)
 
 
@@ -106,6 +107,7 @@ def test_the_repeat_command_names_the_system_first() -> None:
         ("--runs 2 --twice", "leave out --runs"),
         ("etcd --twice", "--twice needs the simulation"),
         ("etcd --on sim", "cannot run in the simulation"),
+        ("etcd --matrix --on sim", "cannot run in the simulation"),
         ("--faults kil", "Did you mean 'kill'?"),
         ("--target nobody", "there is no node or group 'nobody'"),
         ("--store plan.toml/store", "No run can be kept in plan.toml/store"),
