@@ -16,7 +16,7 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.history.verdict import Outcome
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.command import repeat_command
+from splitbrain.harness.runs.command import repeat_command_of
 from splitbrain.harness.runs.cost import limit_s
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
@@ -125,7 +125,7 @@ class Workbench:
             is_search: Whether it is one of very many runs. It then gets a limit of processor time, since a broken
                 store may exchange messages forever.
         """
-        self.run.log("run", repeat=repeat_command(test.plan), versions=find_versions(test.plan.system))
+        self.run.log("run", repeat=repeat_command_of(test), versions=find_versions(test.plan.system))
         try:
             finished = execute(
                 test,

@@ -19,8 +19,8 @@ from splitbrain.harness.cli import run_options
 from splitbrain.harness.cli.subject import Subject, allow_system_file, find_subject
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS
 from splitbrain.harness.plan.plan import Fields, merge_fields, read_fields
-from splitbrain.harness.runs.command import FLAGS, THRESHOLDS
 from splitbrain.harness.runs.resolve import Test, resolve, select
 
 

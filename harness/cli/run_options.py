@@ -19,9 +19,10 @@ from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser, flag
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.flags import THRESHOLDS
 from splitbrain.harness.products.client_programs import CLIENT
 from splitbrain.harness.products.own_server import OwnServer
-from splitbrain.harness.runs.command import THRESHOLDS, format_value
+from splitbrain.harness.runs.command import format_value
 from splitbrain.harness.runs.resolve import Selection, find_environments_with
 
 if TYPE_CHECKING:

@@ -1,1 +1,1 @@
-"""One run from its plan to its verdict: the controller, the run directory, the choice of checkers, judging."""
+"""One run from its plan to its verdict: `resolve` the plan, `execute` and `judge` the test, `keep` the run."""

@@ -2,48 +2,29 @@
 
 from __future__ import annotations
 
-import contextlib
 import shlex
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any
 
-from splitbrain.harness.base import registry
+import msgspec
+
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.interfaces import arguments
-from splitbrain.harness.interfaces.environment_kind import environment_traits, find_environment
-from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS
 
-FLAGS: Final = {
-    "on": "--on",
-    "system": "--system",
-    "workload": "--workload",
-    "nodes": "--nodes",
-    "concurrency": "--concurrency",
-    "rate": "--rate",
-    "time_limit_s": "--time-limit",
-    "op_timeout_s": "--op-timeout",
-    "seed": "--seed",
-    "nemesis": "--nemesis",
-    "target": "--target",
-    "partition": "--partition",
-    "interval_s": "--interval",
-    "duration_s": "--duration",
-    "combine": "--combine",
-    "quiet_s": "--quiet-period",
-    "check_budget_s": "--check-budget",
-    "checkers": "--checkers",
-    "stop_on_violation": "--stop-on-violation",
-    "world": "--world",
-}
-"""The fields of a plan that have an option."""
+if TYPE_CHECKING:
+    from splitbrain.harness.runs.resolve import Test
 
 
-THRESHOLDS: Final = {
-    "recovery_s_max": ("--recovery-max", "longest time between the end of a fault and the next success"),
-    "unavailable_s_max": ("--unavailable-max", "longest time without a success while clients send operations"),
-    "success_share_min": ("--success-min", "smallest share of operations that must succeed, such as 0.5"),
-}
-"""The thresholds of a plan: option and meaning."""
+def repeat_command_of(test: Test) -> str:
+    """The command that runs a test again, which may have played a scenario."""
+    plan = test.plan
+    if test.scenario is None:
+        return repeat_command(plan)
+    from splitbrain.harness.runs.scenario.language import FILE
+
+    return shlex.join(["splitbrain", "run", FILE, "--system", plan.system, "--on", plan.on])
 
 
 def repeat_command(plan: Plan) -> str:
@@ -53,56 +34,40 @@ def repeat_command(plan: Plan) -> str:
     """
     if plan.faults is not None or plan.operations is not None:
         return "splitbrain run plan.json"
-    defaults = _defaults_of(plan.system)
-    words = ["splitbrain", "run"]
-    if plan.system != defaults.system:
-        words.append(plan.system)
+    defaults = _find_defaults(plan)
+    is_built_in = plan.system == Plan().system
+    words = ["splitbrain", "run"] if is_built_in else ["splitbrain", "run", plan.system]
     words += ["--on", plan.on, "--seed", str(plan.seed)]
     for name, flag in FLAGS.items():
         value = getattr(plan, name)
         # Other systems and machines have another default for the number of nodes, so it is always named there.
-        always_named = name == "nodes" and (environment_traits(plan.on).is_remote or plan.system != defaults.system)
+        always_named = name == "nodes" and (environment_traits(plan.on).is_remote or not is_built_in)
         if name not in ("system", "on", "seed") and (always_named or value != getattr(defaults, name)):
             words += [flag] if value is True else [flag, format_value(value)]
     for name, (flag, _) in THRESHOLDS.items():
         if (bound := getattr(plan.thresholds, name)) is not None:
             words += [flag, format_value(bound)]
-    known = {option.name: option for option in _options_of(plan)}
-    for owner in (_name_of(plan.system), plan.on):  # options that were renamed: see harness/interfaces/options.py
-        known |= {f"{owner}-{name}": option for name, option in known.items() if f"{owner}-{name}" in plan.options}
-    for name, option in known.items():
-        if (value := plan.options.get(name, option.default)) != option.default:
+    for name, default in defaults.options.items():
+        if (value := plan.options.get(name, default)) != default:
             words += [arguments.flag(name), format_value(value)]
     return shlex.join(words)
 
 
-def _name_of(system: str) -> str:
-    """What a system calls itself, which for a system's file is not what the plan says."""
-    try:
-        return str(registry.load("systems", system).name)
-    except PlanError:
-        return system.partition("@")[0]
+def _find_defaults(plan: Plan) -> Plan:
+    """The default plan of this plan's system, with the default of each option that this plan can have.
 
+    A run may come from a machine with other plug-ins. Then the usual defaults must do, without options.
+    """
+    from splitbrain.harness.runs.resolve import fill_in_options, select
 
-def _defaults_of(system: str) -> Plan:
-    """The default plan of a system, or the usual one if the system is not installed here."""
+    # Only a plan with a client program has the option `client`.
+    options = {"client": ""} if "client" in plan.options else {}
     try:
-        return Plan(**getattr(registry.load("systems", system), "defaults", {}))
+        of_system = select({"system": plan.system}).plan
+        selection = select({"system": plan.system, "workload": plan.workload, "on": plan.on, "options": options})
     except PlanError:
         return Plan()
-
-
-def _options_of(plan: Plan) -> list[Option]:
-    """The options of a plan's system, workload and environment; a run may come from a machine with other plug-ins."""
-    options: list[Option] = []
-    for group, name in (("systems", plan.system), ("workloads", plan.workload)):
-        with contextlib.suppress(PlanError):
-            options += registry.load(group, name).options
-    if "client" in plan.options:  # only a run with a client program has this one
-        from splitbrain.harness.products.client_programs import CLIENT
-
-        options.append(CLIENT)
-    return [*options, *environment_options(plan.on)]
+    return msgspec.structs.replace(of_system, options=fill_in_options(selection))
 
 
 def format_value(value: Any) -> str:
@@ -114,8 +79,3 @@ def format_value(value: Any) -> str:
     if isinstance(value, bool):
         return str(value).lower()
     return f"{value:g}" if isinstance(value, float) and value == float(f"{value:g}") else str(value)
-
-
-def environment_options(name: str) -> tuple[Option, ...]:
-    """The options of an environment, by its name."""
-    return find_environment(name).options

@@ -19,6 +19,7 @@ from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import suites
+from splitbrain.harness.runs.command import repeat_command_of
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Budget
@@ -82,7 +83,7 @@ def read_and_judge(
         plan,
         checkers,
         budget,
-        test.repeat_command(),
+        repeat_command_of(test),
         unchecked=unchecked,
         unread_logs=unread,
         scripted=test.scenario is not None,
@@ -95,7 +96,7 @@ def result_of_failure(test: Test, failure: Failure) -> Result:
     """The result of a run that left nothing to judge."""
     from splitbrain.checkers.judge import failed_result
 
-    return failed_result(test.plan, failure.outcome, failure.reason, test.repeat_command())
+    return failed_result(test.plan, failure.outcome, failure.reason, repeat_command_of(test))
 
 
 def with_failure(result: Result, failure: Failure | None) -> Result:

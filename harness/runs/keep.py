@@ -23,6 +23,7 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.arguments import print_json
 from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.runs.command import repeat_command_of
 from splitbrain.harness.runs.judge import promises_of
 
 if TYPE_CHECKING:
@@ -64,7 +65,7 @@ def begin_run(test: Test, store: Path) -> Path:
     run = create_run(store, test.plan)
     if test.scenario is not None:
         run.write(language.FILE, test.scenario.text.encode())
-    run.log("run", repeat=test.repeat_command(), versions=current_versions(test.system))
+    run.log("run", repeat=repeat_command_of(test), versions=current_versions(test.system))
     return run.path
 
 

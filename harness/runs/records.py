@@ -12,14 +12,14 @@ import msgspec
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.record import DECIDED, Configuration, Found, Record
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.interfaces.options import named_apart, own_options
+from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.products.client_programs import CLIENT
 from splitbrain.harness.runs import judge
-from splitbrain.harness.runs.resolve import find_system
+from splitbrain.harness.runs.resolve import find_system, select
 
 if TYPE_CHECKING:
     from splitbrain.reports.story import Story
@@ -125,11 +125,11 @@ def configuration_of(plan: Plan) -> Configuration:
 def _default_options(plan: Plan) -> dict[str, Setting]:
     """The options of the system and the workload; {} where a plug-in is missing."""
     try:
-        system, workload = registry.load("systems", plan.system), registry.load("workloads", plan.workload)
+        selection = select(plan)
     except PlanError:
         return {}
-    options = [*named_apart(system.options, system.name, workload.options), *workload.options]
-    return {option.name: option.default for option in options}
+    options = [*selection.system_options, *selection.workload.options]
+    return {option.name: option.default for option in options if option != CLIENT}
 
 
 def _findings(plan: Plan, result: Result, story: Story) -> list[Found]:

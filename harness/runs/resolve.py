@@ -9,8 +9,6 @@ The others get the system's defaults. A `Plan` has all its fields set, so only i
 
 from __future__ import annotations
 
-import copy
-import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -41,12 +39,12 @@ from splitbrain.harness.interfaces.protocols import (
 )
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS
 from splitbrain.harness.plan.plan import Fields, build_plan
 from splitbrain.harness.products.client_programs import CLIENT, with_client_programs
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.runs import suites
-from splitbrain.harness.runs.command import FLAGS, THRESHOLDS, repeat_command
-from splitbrain.harness.runs.scenario.language import FILE, Scenario, read_stored_scenario
+from splitbrain.harness.runs.scenario.language import Scenario, read_stored_scenario
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Checker
@@ -82,12 +80,6 @@ class Test:
     checkers: tuple[Checker, ...]
     base_image: str | None = None
     scenario: Scenario | None = None
-
-    def repeat_command(self) -> str:
-        """The command that runs this test again."""
-        if self.scenario is None:
-            return repeat_command(self.plan)
-        return shlex.join(["splitbrain", "run", FILE, "--system", self.plan.system, "--on", self.plan.on])
 
     def build_environment(self) -> Environment:
         """Return a new environment with the plan's seed and world. It has not started anything."""
@@ -310,8 +302,6 @@ def _apply_commands(system: System, plan: Plan, workload: Workload) -> System:
     if isinstance(system, OwnServer):
         system = system.with_plan(plan)
     if plan.options.get(CLIENT.name):
-        system = copy.copy(system)
-        system.options = (*system.options, CLIENT)
         return with_client_programs(system, plan, workload)
     return system
 

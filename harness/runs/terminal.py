@@ -11,6 +11,7 @@ from splitbrain.harness.generator.steering import Steering
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.harness.runs.command import repeat_command_of
 from splitbrain.harness.runs.keys import HELP, keys_pressed
 from splitbrain.harness.runs.log_tails import following_logs
 from splitbrain.harness.runs.observer import Observer
@@ -52,7 +53,7 @@ class _Display(Observer):
         self._quiet = quiet
 
     def on_start(self, environment: Environment) -> None:
-        header = [f"repeat  {self._test.repeat_command()}", f"run     {self._folder}"]
+        header = [f"repeat  {repeat_command_of(self._test)}", f"run     {self._folder}"]
         self.panel = LivePanel(self._plan, environment.now_ns, header=header, quiet=self._quiet)
         self._cleanup.enter_context(self.panel)
         self._cleanup.enter_context(answering(self.panel.under_way, self._plan.concurrency, self.panel.say))

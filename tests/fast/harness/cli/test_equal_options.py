@@ -14,7 +14,7 @@ from splitbrain.harness.cli import planning
 from splitbrain.harness.interfaces.matrix import Cell
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.products import Option
-from splitbrain.harness.runs import command, resolve
+from splitbrain.harness.runs import resolve
 from splitbrain.harness.runs.command import repeat_command
 from splitbrain.system_under_test.etcd import Etcd
 from splitbrain.workloads.register import WORKLOAD
@@ -43,7 +43,6 @@ def parse_plan(monkeypatch: pytest.MonkeyPatch) -> Any:
         names = staticmethod(registry.names)
 
     monkeypatch.setattr(resolve, "registry", Registry)
-    monkeypatch.setattr(command, "registry", Registry)
     return lambda words: planning.parse(["--system", "etcd", *shlex.split(words)])[1].plan
 
 

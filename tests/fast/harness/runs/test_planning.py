@@ -244,3 +244,8 @@ def test_an_invalid_threshold_is_refused(tmp_path, toml, complaint):
     with pytest.raises(PlanError) as error:
         plan_of(str(file))
     assert complaint in str(error.value)
+
+
+def test_the_printed_command_keeps_an_option_whose_default_depends_on_the_client():
+    plan = plan_of("--server", "serve", "--client", "ask", "--cas", "true", "--nemesis", "kill")
+    assert plan_of(*shlex.split(repeat_command(plan))[2:]) == plan

@@ -41,7 +41,7 @@ def test_a_replay_that_differs_names_the_first_different_line(run, capsys):
 def test_the_trace_is_written_as_text_and_for_perfetto(run, tmp_path, capsys):
     assert main(["replay", str(run.path), "--trace", "text", str(tmp_path / "t.txt")]) == 0
     text = (tmp_path / "t.txt").read_text()
-    assert "client 0 asks" in text and "n1: started" in text and "(kill-1)" in text
+    assert "p0 reads" in text and "The log of n1:" in text and " is killed." in text
     sent = [line for line in text.splitlines() if " send " in line and "#" in line]
     assert len(sent) > 200 and any("append?" in line and " deliver " in line for line in text.splitlines())
     assert any("disk     sync log-" in line for line in text.splitlines())

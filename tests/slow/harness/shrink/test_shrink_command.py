@@ -110,4 +110,4 @@ def test_a_run_that_breaks_nothing_is_refused(tmp_path, capsys):
     assert main(["shrink", str(tmp_path / "latest"), "--store", str(tmp_path)]) == 254
     assert "Nothing to shrink: the run was repeated and is valid." in capsys.readouterr().err
     assert main(["shrink", "--store", str(tmp_path)]) == 254
-    assert "which run?" in capsys.readouterr().err
+    assert "Nothing to shrink" in capsys.readouterr().err, "without a run, it takes the latest"

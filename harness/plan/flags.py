@@ -1,0 +1,35 @@
+"""How the fields of a plan are typed on the command line."""
+
+from typing import Final
+
+FLAGS: Final = {
+    "on": "--on",
+    "system": "--system",
+    "workload": "--workload",
+    "nodes": "--nodes",
+    "concurrency": "--concurrency",
+    "rate": "--rate",
+    "time_limit_s": "--time-limit",
+    "op_timeout_s": "--op-timeout",
+    "seed": "--seed",
+    "nemesis": "--nemesis",
+    "target": "--target",
+    "partition": "--partition",
+    "interval_s": "--interval",
+    "duration_s": "--duration",
+    "combine": "--combine",
+    "quiet_s": "--quiet-period",
+    "check_budget_s": "--check-budget",
+    "checkers": "--checkers",
+    "stop_on_violation": "--stop-on-violation",
+    "world": "--world",
+}
+"""The fields of a plan that have an option."""
+
+
+THRESHOLDS: Final = {
+    "recovery_s_max": ("--recovery-max", "longest time between the end of a fault and the next success"),
+    "unavailable_s_max": ("--unavailable-max", "longest time without a success while clients send operations"),
+    "success_share_min": ("--success-min", "smallest share of operations that must succeed, such as 0.5"),
+}
+"""The thresholds of a plan: option and meaning."""
