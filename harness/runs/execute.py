@@ -39,7 +39,7 @@ from splitbrain.harness.runs.judge import Failure, read_and_judge, result_of_fai
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.processor_limit import discard_quietly, limit_processor_time
 from splitbrain.harness.runs.resolve import Test
-from splitbrain.harness.runs.scenario.language import ScenarioError
+from splitbrain.harness.runs.scenario.language import FILE, ScenarioError
 
 Detail = Literal["nothing", "messages", "everything"]
 """What a simulation records besides the history: messages for the report's page, or everything for a trace."""
@@ -71,6 +71,8 @@ def execute(
     """
     folder.mkdir(parents=True, exist_ok=True)
     run = Run(folder)
+    if test.scenario is not None:
+        run.write(FILE, test.scenario.text.encode())
     environment = test.build_environment()
     if isinstance(environment, SimEnvironment):
         environment.record = MESSAGES if record == "messages" else record == "everything"

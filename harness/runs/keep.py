@@ -60,11 +60,8 @@ def begin_run(test: Test, store: Path) -> Path:
         StoreError: The directory cannot be made.
     """
     from splitbrain.harness.runs.pages import current_versions
-    from splitbrain.harness.runs.scenario import language
 
     run = create_run(store, test.plan)
-    if test.scenario is not None:
-        run.write(language.FILE, test.scenario.text.encode())
     run.log("run", repeat=repeat_command_of(test), versions=current_versions(test.system))
     return run.path
 

@@ -87,7 +87,7 @@ class Player:
     processes: int = 0
     _clients: dict[str, tuple[int, Client]] = field(default_factory=dict)
     _opened: list[Client] = field(default_factory=list)
-    _busy: set[int] = field(default_factory=set)
+    _turns: dict[str, asyncio.Lock] = field(default_factory=dict)
     _names: dict[str, str] = field(default_factory=dict)
     _cuts: set[Cut] = field(default_factory=set)
     _offsets_ns: dict[str, int] = field(default_factory=dict)
@@ -167,20 +167,18 @@ class Player:
     # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────
 
     async def _run_operation(self, step: Step) -> None:
+        """Send a read or a write. A client that still waits for an answer, after `meanwhile`, gets that first."""
+        async with self._turns.setdefault(step.words["client"], asyncio.Lock()):
+            await self._send(step)
+
+    async def _send(self, step: Step) -> None:
         words = step.words
         node = self._node(words["node"]) if "node" in words else None
         process, client = self._client(words["client"], node)
-        if process in self._busy:
-            raise ScenarioError(
-                f"{self.scenario.name}, line {step.line}: {words['client']} still waits for an answer. "
-                "Use `join` first, or another client."
-            )
         value = _parse_value(words["value"]) if "value" in words else None
         call = self.recorder.record(Op(process=process, f=step.kind, key=words["key"], value=value, node=node))
-        self._busy.add(process)
         completion = self.answers.sanitize(call, await self._invoke(client, call))
         self.recorder.record(completion)
-        self._busy.remove(process)
         if completion.type == "info":
             del self._clients[words["client"]]  # its operation may still happen, so a new process takes its place
         if completion.type == "ok" and completion.node is not None:

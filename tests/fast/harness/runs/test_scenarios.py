@@ -117,6 +117,12 @@ def test_a_scenario_is_healed_and_read_like_any_run_and_can_be_replayed_and_chec
     assert run.file("verdict.json").read_bytes() == verdict
 
 
+def test_a_client_sends_one_operation_at_a_time(tmp_path, capsys):
+    steps = "meanwhile write x=1 by alice -> done\nwait 1 ms\nread x by alice -> 1\n"
+    code, printed = play(tmp_path, capsys, f"One by one\n{steps}expect nothing broken\n")
+    assert code == 0, printed
+
+
 def test_a_client_goes_on_after_an_unknown_outcome(tmp_path, capsys):
     steps = "write x=1 by alice on A -> done\npause A\nwrite x=2 by alice on A -> unknown\nresume A\nwait 2000 ms\n"
     text = f"Unknown\ntimeout 200 ms\ncall the leader A\n{steps}write x=3 by alice -> done\nexpect nothing broken\n"
@@ -129,7 +135,6 @@ def test_a_client_goes_on_after_an_unknown_outcome(tmp_path, capsys):
     [
         ("kill Z", "line 2: there is no node 'Z'"),
         ("workload counter\nwrite x=1 by alice", "line 3: the counter workload has no operation write"),
-        ("meanwhile write x=1 by alice\nread x by alice", "alice still waits for an answer"),
     ],
 )
 def test_a_step_that_cannot_be_played_is_refused_with_its_line(tmp_path, capsys, steps, complaint):
