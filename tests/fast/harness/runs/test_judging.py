@@ -84,7 +84,7 @@ def test_a_failure_of_the_infrastructure_does_not_undo_a_violation(run, failure,
     keep.write_result(run, result)
     assert result.outcome == outcome
     if failure is not None and outcome == "violation":
-        assert result.headline.endswith(", before the run failed.") and result.reason == "n1 is gone."
+        assert result.headline.endswith(" Then the run failed.") and result.reason == "n1 is gone."
     assert judge.stored_failure(run) == failure, "judged again, it is the same"
 
 
