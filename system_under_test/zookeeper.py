@@ -177,6 +177,8 @@ class ZooKeeper(sb.KeyValue):
         "deposed": r"Shutdown called\. For the reason",
     }
     crash_log = "Severe unrecoverable error|java.lang.OutOfMemoryError"
+    # A follower logs this if its leader dies while it forwards a write. It then takes part in the election as usual.
+    healthy_log = "Severe unrecoverable error, from thread : FollowerRequestProcessor"
 
     options = (READ,)
     has_versions = False  # each znode counts its own versions, so they do not order writes to different keys
