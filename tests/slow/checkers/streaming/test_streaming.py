@@ -33,14 +33,14 @@ def test_memory_does_not_grow_with_the_history():
         StreamingRegister(Header(1, "cas-register", None, "returned")),
         StreamingCounter(Header(1, "counter", 0)),
     ):
-        assert isinstance(model.name, str) and isinstance(model, object)
+        assert isinstance(model.info.name, str) and isinstance(model, object)
         held = []
         index = 0
         for length in (2_000, 20_000):
             while index < length:
                 index = _feed_round(model, index)
             held.append(model.held())
-        assert held[1] <= held[0] + 200, model.name
+        assert held[1] <= held[0] + 200, model.info.name
         assert [verdict.answer for verdict in model.verdicts()] == ["valid"]
 
 
