@@ -27,7 +27,7 @@ from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_count, format_plain, format_value, maybe_retried
-from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History, shapes
@@ -224,8 +224,7 @@ class _Analysis:
                 self._consumers.append((call, end, steps))
                 if sent:
                     self._relays.add(call.invoke)
-        for call, end, steps in self._consumers:
-            checkpoint()
+        for call, end, steps in with_checkpoints(self._consumers):
             self._note_reads(call, end, steps)
         self._check_sends()
         for log in self.logs.values():
@@ -316,8 +315,7 @@ class _Analysis:
     def _check_sends(self) -> None:
         """Place the committed messages, and check that the offsets of each producer grow."""
         acknowledged: defaultdict[Any, dict[str, tuple[int, _Message]]] = defaultdict(dict)
-        for call, sent in self._senders:
-            checkpoint()
+        for call, sent in with_checkpoints(self._senders):
             if call.status != OK and call.f == "txn" and self._is_isolated:  # one message proves the commit of all
                 committed = min(map(_committed, sent))
                 for message in sent:
@@ -349,8 +347,7 @@ class _Analysis:
         """Track each consumer's position in each log, and forget it whenever it may have moved unobserved."""
         positions: defaultdict[Any, Positions] = defaultdict(dict)
         subscribed = set()
-        for call, _, steps in self._consumers:
-            checkpoint()
+        for call, _, steps in with_checkpoints(self._consumers):
             own = positions[call.process]
             if call.process in subscribed:  # the group may have moved its keys away and back
                 own.clear()

@@ -9,7 +9,6 @@ Code asks for a property, such as `is_simulated`, and never compares an environm
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import suppress
 from dataclasses import dataclass
 from pkgutil import resolve_name
@@ -21,6 +20,7 @@ from splitbrain.harness.interfaces.progress import Tell, say_nothing
 from splitbrain.harness.interfaces.protocols import Simulated
 
 if TYPE_CHECKING:
+    import asyncio
     from collections.abc import Mapping, Sequence
     from contextlib import AbstractAsyncContextManager
 
@@ -66,6 +66,8 @@ class Environment:
 
     def new_event_loop(self) -> asyncio.AbstractEventLoop:
         """The loop on which cluster, clients, interpreter and nemesis of one run all live."""
+        import asyncio  # here, since it would slow the start of `splitbrain check`
+
         return asyncio.new_event_loop()
 
     def now_ns(self) -> int:

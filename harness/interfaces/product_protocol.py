@@ -6,7 +6,6 @@ the product gets its nodes (`Node`), on which it can run programs, and the clust
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -188,6 +187,8 @@ class Address:
 
 async def is_listening(host: str, port: int) -> bool:
     """Whether a TCP connection from this machine is accepted."""
+    import asyncio  # here, since it would slow the start of `splitbrain check`
+
     try:
         async with asyncio.timeout(CONNECT_S):
             _, writer = await asyncio.open_connection(host, port)
