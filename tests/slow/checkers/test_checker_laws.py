@@ -173,7 +173,7 @@ SESSIONS = (
 ALL = {
     **{checker.info.name: Case(checker, sessions) for checker in SESSIONS},
     **{
-        CASES[name][0].name: Case(CASES[name][0], objects(CASES[name][1], CASES[name][3]), why_not)
+        CASES[name][0].info.name: Case(CASES[name][0], objects(CASES[name][1], CASES[name][3]), why_not)
         for name, why_not in OBJECTS.items()
     },
     **{

@@ -18,6 +18,7 @@ from splitbrain.harness.faults.nemesis import lifting_order
 from splitbrain.harness.faults.targets import resolve
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import LinkShape
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
@@ -315,7 +316,9 @@ def test_an_unsupported_fault_is_refused_with_the_reason(
 
 def test_the_store_supports_membership_changes() -> None:
     assert "membership" in system_faults(SYSTEM)
-    assert system_faults(object()) == set()
+    plain = System()
+    plain.name = "plain"
+    assert system_faults(plain) == {"system plain"}
 
 
 def test_a_registered_nemesis_must_be_a_fault(monkeypatch: pytest.MonkeyPatch) -> None:
