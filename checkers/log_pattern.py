@@ -2,7 +2,7 @@
 
     LogPattern(folder=run.path / "nodes")         folder/<node>/<any file>
 
-PATTERN matches lines that mean a crash in any product. Products add their own (`interfaces.protocols`): `crash_log`
+PATTERN matches lines that mean a crash in any product. Products add their own (`interfaces.system`): `crash_log`
 matches other lines that mean one, and `healthy_log` lines that do not, whatever they look like. Tracebacks are not
 included, as many servers log one whenever a peer is away.
 
