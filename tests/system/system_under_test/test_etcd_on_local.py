@@ -32,4 +32,4 @@ def test_serializable_reads_are_stale(tmp_path: Path, capsys: pytest.CaptureFixt
     result = run_etcd(tmp_path, capsys, "etcd", "--read", "serializable")
     [verdict] = [verdict for verdict in result["verdicts"] if verdict["checker"] == "linearizability"]
     assert verdict["answer"] == "invalid", result["headline"]
-    assert "stale-read" in {anomaly["kind"] for anomaly in verdict["anomalies"]}
+    assert "stale-read" in {anomaly["name"] for anomaly in verdict["anomalies"]}
