@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import random
 from collections import deque
 from collections.abc import Sequence
@@ -10,8 +11,10 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.checkers.availability import Availability
 from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.linearizability import Linearizability
+from splitbrain.checkers.transactions import Transactions
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -141,8 +144,10 @@ def verdicts_of(anomalies: Sequence[Anomaly]) -> tuple[Verdict, ...]:
         tuple(anomalies),
         {"anomalies": len(anomalies), "keys": 50},
     )
+    # Tests put anomalies of other checkers into this verdict too.
+    info = dataclasses.replace(Linearizability().info, kinds=(*Availability().info.kinds, *Transactions.info.kinds))
     return (
-        with_facts(broken, Linearizability().info),
+        with_facts(broken, info),
         about("read-your-writes", "valid", summary="Every session read what it had written.", counts={"sessions": 20}),
         Verdict(
             "statistics",
