@@ -1,4 +1,5 @@
 # Jobs to extend: .splitbrain-run for each test, and .splitbrain-summary once. See docs/ci.md.
+# To divide one command among jobs, set `parallel: N` and add `--shard $CI_NODE_INDEX/$CI_NODE_TOTAL` to it.
 
 .splitbrain:
   image: python:3.12

@@ -117,9 +117,13 @@ jobs:
         run: splitbrain cleanup
 
   seeds:
-    name: sim · 20,000 seeds
+    name: sim · 20,000 seeds · ${{ matrix.shard }} of 4
     runs-on: ubuntu-24.04
     timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3, 4]
     env:
       NO_COLOR: "1"
     steps:
@@ -131,11 +135,11 @@ jobs:
           python-version: "3.11"
       - uses: ./.github/actions/run
         with:
-          name: seeds
+          name: seeds-${{ matrix.shard }}
           arguments: >-
             hunt --nodes 3 --concurrency 3 --rate 60 --time-limit 0.6 --quiet-period 0.3
             --heartbeat-ms 20 --election-timeout-ms 100 --wait-ms 300 --nemesis partition,kill,pause,power
-            --seeds 0..19999 --jobs 4
+            --seeds 0..19999 --shard ${{ matrix.shard }}/4
           accept: "0"
 
   products:

@@ -1,11 +1,13 @@
 """Measure how many workers of a Dask cluster a campaign keeps busy.
 
-    python benchmarks/runs/busy_workers.py [--workers 64] [--cases 1280] [--seconds 1]
+    python benchmarks/runs/busy_workers.py [--workers 64] [--cases 960] [--seconds 3]
 
 The cluster is local: each worker has one thread, and all live in this process and listen on loopback. A case sleeps
 instead of running, as if another machine did the work. Its time is log-normal, so one in a hundred takes three times
 the median. "Busy" is the time that all cases slept, divided by the time of the whole campaign, from the first case that
 is sent to the last result.
+
+The scheduler, the workers and the runner share one core here. With much shorter cases, that core is what is measured.
 """
 
 import argparse
@@ -18,6 +20,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+import dask
 from distributed import LocalCluster
 
 from splitbrain.harness.campaigns.cases import CaseResult
@@ -31,6 +34,14 @@ from splitbrain.harness.runs.resolve import resolve
 
 SIGMA = 0.5
 BUSY_SHARE_MIN = 50 / 64
+LESS_MONITORING = {
+    "distributed.worker.profile.enabled": False,
+    "distributed.worker.memory.monitor-interval": "10s",
+    "distributed.admin.tick.interval": "1s",
+    "distributed.admin.system-monitor.interval": "10s",
+    "distributed.admin.system-monitor.gil.enabled": False,
+}
+"""By default, 64 idle workers in one process use most of a core to watch themselves."""
 
 
 def duration_s(median_s, seed):
@@ -60,10 +71,11 @@ def main():
     """Print the measurements. Return 1 if fewer than 50 of 64 workers were busy."""
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--workers", type=int, default=64)
-    parser.add_argument("--cases", type=int, default=1280)
-    parser.add_argument("--seconds", type=float, default=1.0, help="the median time of a case")
+    parser.add_argument("--cases", type=int, default=960)
+    parser.add_argument("--seconds", type=float, default=3.0, help="the median time of a case")
     given = parser.parse_args()
     plan = resolve({"seed": 0, "nemesis": ("partition", "kill", "pause")}).plan
+    dask.config.set(LESS_MONITORING)
     cluster = LocalCluster(
         n_workers=given.workers,
         threads_per_worker=1,

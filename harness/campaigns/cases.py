@@ -5,10 +5,12 @@ A command that needs more of a run than its outcome subclasses `Case`, and retur
 
 from __future__ import annotations
 
+import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from functools import cache
+from pathlib import Path
 from typing import ClassVar, Final, Generic, TypeVar
 
 from splitbrain.harness.archive.record import DECIDED
@@ -18,7 +20,7 @@ from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.command import repeat_command_of
 from splitbrain.harness.runs.cost import limit_s
-from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.execute import Detail, execute
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.keep import keep
 from splitbrain.harness.runs.observer import Observer
@@ -123,7 +125,7 @@ class Workbench:
             test: What to run.
             observers: Follow the run.
             is_search: Whether it is one of very many runs. It then gets a limit of processor time, since a broken
-                store may exchange messages forever.
+                store may exchange messages forever. And it records no messages, which is faster.
         """
         self.run.log("run", repeat=repeat_command_of(test), versions=find_versions(test.plan.system))
         try:
@@ -131,18 +133,27 @@ class Workbench:
                 test,
                 self.run.path,
                 [self.watchdog, *observers],
-                record="messages",
-                processor_limit_s=max(limit_s(test.plan), STUCK_S) if is_search else None,
+                record="nothing" if is_search else "messages",
+                processor_limit_s=_search_limit_s(test.plan) if is_search else None,
             )
         except RunInterrupted as interruption:
             finished = interruption.finished
         return replace(finished, run=self.run)
+
+    def repeat(self, finished: FinishedRun, record: Detail = "nothing") -> FinishedRun:
+        """Make a simulated run once more. Its files lie in the first run's, so a killed worker leaves none behind."""
+        with tempfile.TemporaryDirectory(dir=self.run.path) as folder:
+            limit = _search_limit_s(finished.plan)
+            return execute(finished.test, Path(folder), [self.watchdog], record=record, processor_limit_s=limit)
 
     def conclude(
         self, finished: FinishedRun, facts: Facts | None = None, *, is_worth_keeping: bool
     ) -> CaseResult[Facts]:
         """Write the reports of a run that is worth keeping, and return the result of its case."""
         if is_worth_keeping:
+            is_shown = finished.result.outcome == "violation" and finished.test.environment.is_simulated
+            if is_shown and finished.recording is None:  # the page of a violation shows the messages
+                finished = replace(finished, recording=self.repeat(finished, "messages").recording)
             self.watchdog.on_phase("report")
             keep(finished, self.run.path.parent.parent, index=False)
         return CaseResult(
@@ -153,6 +164,11 @@ class Workbench:
             is_interrupted=finished.result.interrupted,
             is_worth_keeping=is_worth_keeping,
         )
+
+
+def _search_limit_s(plan: Plan) -> float:
+    """At least STUCK_S, so that the supervisor is the one who ends code that never awaits, and says so."""
+    return max(limit_s(plan), STUCK_S)
 
 
 @cache

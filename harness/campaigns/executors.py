@@ -10,13 +10,15 @@ import os
 import secrets
 import sys
 from collections.abc import Callable, Iterable, Iterator
-from concurrent.futures import Executor, ThreadPoolExecutor
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from importlib import import_module
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
+
+import cloudpickle
 
 from splitbrain.harness.base.errors import InfrastructureError, UsageError, how_to_install
 from splitbrain.harness.campaigns import supervisor
@@ -25,6 +27,7 @@ from splitbrain.harness.campaigns.options import DASK
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
 
+T = TypeVar("T")
 DISMISS_S: Final = 30.0
 
 
@@ -118,12 +121,26 @@ def _open_dask(scheduler: str, jobs: int | None) -> Iterator[Workers]:
         if not client.nthreads():
             sys.stderr.write(f"The Dask cluster at {scheduler} has no worker yet. The runs wait for one.\n")
         yield Workers(
-            executor=client.get_executor(pure=False),
+            executor=_Opaque(client.get_executor(pure=False)),
             make=partial(supervisor.make_case, crew_id, False),
             count=count,
             dismiss=dismiss,
             cases_each=1 if jobs else 2,  # --jobs is a limit: runs may share their nodes
         )
+
+
+class _Opaque(Executor):
+    """Gives Dask each task as bytes. Otherwise it searches and hashes the whole plan, several times for each case."""
+
+    def __init__(self, executor: Executor) -> None:
+        self._executor = executor
+
+    def submit(self, task: Callable[..., T], /, *args: Any, **settings: Any) -> Future[T]:
+        return self._executor.submit(_call, cloudpickle.dumps(partial(task, *args, **settings)))
+
+
+def _call(task: bytes) -> Any:
+    return cloudpickle.loads(task)()
 
 
 async def _dismiss_in_thread(crew_id: str) -> None:

@@ -3,7 +3,7 @@ description: Runs one splitbrain command, and keeps its runs for the summary act
 
 inputs:
   arguments:
-    description: What follows `splitbrain`, such as `nightly nightly.toml`. Quotes keep spaces; nothing is expanded.
+    description: What follows `splitbrain`, such as `nightly nightly.toml --shard 3/20`. Quotes keep spaces; nothing is expanded.
     required: true
   name:
     description: Names the artefact. It must be unique within the workflow run.
@@ -38,7 +38,7 @@ runs:
       uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
       with:
         name: splitbrain-job-${{ inputs.name }}
-        # Run directories begin with their date. The links named "latest" would be uploaded as copies.
+        # Run directories and a shard's receipt begin with their date. The links named "latest" would be uploaded as copies.
         path: splitbrain-jobs/${{ inputs.name }}/*/2*/
         if-no-files-found: error
         overwrite: true

@@ -40,7 +40,7 @@ TWICE_EVERY: Final = 20
 """Every nth run is repeated, to check that the simulation is deterministic."""
 KEPT_MAX: Final = 50
 """How many failures are kept as runs, apart from the first of each kind; and how many odd runs."""
-DELAY_MIN: Final = 128
+DELAY_MIN: Final = 192
 DELAY_MAX: Final = 1024
 
 
@@ -49,8 +49,8 @@ def runs_learned(position: int) -> int:
 
     The difference is how many runs can be under way. It grows, so that a long hunt can fill a large cluster.
 
-    >>> [runs_learned(position) for position in (0, 128, 200, 1000, 10_000)]
-    [0, 0, 72, 500, 8976]
+    >>> [runs_learned(position) for position in (0, 192, 300, 1000, 10_000)]
+    [0, 0, 108, 500, 8976]
     """
     delay = min(max(DELAY_MIN, position // 2), DELAY_MAX)
     return max(0, position - delay)

@@ -15,9 +15,7 @@ from splitbrain.harness.campaigns.explore.states import Sampler, abstract_states
 from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.randomness.streams import Streams
-from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink import edits
 
@@ -70,15 +68,11 @@ class HuntCase(Case[Explored]):
     def make(self, bench: Workbench) -> CaseResult[Explored]:
         began_ns = clock.processor_ns()
         sampler = Sampler()
-        test = resolve(self.plan)
-        finished = bench.execute(test, [sampler], is_search=True)
+        finished = bench.execute(resolve(self.plan), [sampler], is_search=True)
         if finished.history is None or finished.result.outcome in FAILED:
             return bench.conclude(finished, Explored(), is_worth_keeping=self.known is not None)
 
-        differs = ""
-        if self.twice:
-            second = execute_in_scratch(test, [bench.watchdog])
-            differs = _describe_difference(finished, second, bench.watchdog)
+        differs = _describe_difference(finished, bench) if self.twice else ""
         anomalies: dict[AnomalyKind, str] = {}
         for anomaly in finished.anomalies():
             anomalies.setdefault((anomaly.guarantee, anomaly.name), anomaly.sentence)
@@ -124,8 +118,9 @@ def _choose_scheduler(plan: Plan) -> dict[str, Setting]:
     return {**plan.world, "scheduler": scheduler, **depth}
 
 
-def _describe_difference(first: FinishedRun, second: FinishedRun, watchdog: Observer) -> str:
-    """A sentence about the first difference of two runs of one plan; "" if they are equal."""
+def _describe_difference(first: FinishedRun, bench: Workbench) -> str:
+    """Repeat a run. Returns a sentence about the first difference; "" if the two are equal."""
+    second = bench.repeat(first)
     if (first.digest, first.history_digest) == (second.digest, second.history_digest):
         return ""
     if first.history is not None and second.history is not None:
@@ -134,8 +129,8 @@ def _describe_difference(first: FinishedRun, second: FinishedRun, watchdog: Obse
                 events = [f"{op.type} {op.f} at {op.time} ns" for op in (event, other)]
                 return f"event {event.index} is {events[0]} in the first run, {events[1]} in the second"
     # The histories are equal, but not what happened on the loop: two more runs, recorded this time, show where.
-    again = execute_in_scratch(first.test, [watchdog], record="everything").recording
-    once_more = execute_in_scratch(first.test, [watchdog], record="everything").recording
+    again = bench.repeat(first, "everything").recording
+    once_more = bench.repeat(first, "everything").recording
     difference = compare(again, once_more) if again is not None and once_more is not None else None
     if difference is not None:
         return "; ".join(line.strip() for line in str(difference).splitlines()[:3])

@@ -169,8 +169,7 @@ def test_an_unreachable_dask_cluster_is_a_usage_error(tmp_path):
 
 
 def test_most_of_64_dask_workers_are_busy():
-    """Cases sleep for longer than in the benchmark's default, so that a slow machine can keep up with them."""
-    command = [sys.executable, ROOT / "benchmarks" / "runs" / "busy_workers.py", "--cases", "1280", "--seconds", "2"]
+    command = [sys.executable, ROOT / "benchmarks" / "runs" / "busy_workers.py"]
     done = subprocess.run(command, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
     assert [line.split()[0] for line in done.stdout.splitlines()] == ["nightly", "hunt"]

@@ -36,7 +36,7 @@ class Variation(NamedTuple):
     """Another value of a field, and the changes of BASE without which it would not matter."""
 
     value: Any
-    context: dict[str, Any] = {}  # noqa: RUF012 - never changed
+    context: dict[str, Any] = {}
 
 
 VARIATIONS = {

@@ -36,7 +36,7 @@ class Sleeper(System):
     """A system that does nothing."""
 
     name = "sleeper"
-    ports = {"client": 7000}  # noqa: RUF012  # products declare their ports so
+    ports = {"client": 7000}  # products declare their ports so
 
 
 @pytest.fixture
