@@ -15,6 +15,7 @@ from typing import ClassVar, Final, Generic, TypeVar
 
 from splitbrain.harness.archive.record import DECIDED
 from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.history.verdict import Outcome
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
@@ -32,6 +33,10 @@ FAILED: Final = ("infrastructure", "harness")
 """The outcomes of runs that could not be completed."""
 STUCK_S: Final = 20.0
 """A simulated run hangs if it records nothing for this long, on top of what the whole run should take."""
+
+
+class MistakeInPlanError(UsageError):
+    """A mistake that shows only while a plan runs. Another attempt would not help, so it ends the campaign."""
 
 
 class Expect(Enum):
@@ -138,6 +143,8 @@ class Workbench:
             )
         except RunInterrupted as interruption:
             finished = interruption.finished
+        except UsageError as error:
+            raise MistakeInPlanError(str(error)) from None
         return replace(finished, run=self.run)
 
     def repeat(self, finished: FinishedRun, record: Detail = "nothing") -> FinishedRun:

@@ -28,7 +28,7 @@ from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run, create_folder
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError
-from splitbrain.harness.campaigns.cases import Case, CaseResult
+from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError
 from splitbrain.harness.campaigns.executors import Workers
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.shards import begin_receipt, write_receipt
@@ -273,6 +273,8 @@ def _result_of(future: Future[CaseResult[Any]]) -> CaseResult[Any]:
     """The result of a finished task. An error is the executor's, such as Dask's when several workers died in a row."""
     try:
         return future.result()
+    except MistakeInPlanError:
+        raise
     except Exception as error:
         what = str(error) if isinstance(error, SplitbrainError) else f"{type(error).__name__}: {error}"
         reason = f"The executor failed: {what}"

@@ -27,7 +27,7 @@ from typing import Any, Final
 from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base import clock, shutdown
 from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.campaigns.cases import FAILED, Case, CaseResult
+from splitbrain.harness.campaigns.cases import FAILED, Case, CaseResult, MistakeInPlanError
 from splitbrain.harness.campaigns.worker import HardLimit
 from splitbrain.harness.interfaces.environment_kind import CleanupRequest, environment_traits
 from splitbrain.harness.plan import Plan
@@ -215,6 +215,8 @@ class _Worker:
                 if isinstance(message, CaseResult):
                     self.was_cut_off = False
                     return message
+                if isinstance(message, MistakeInPlanError):
+                    raise message
                 limit = message
                 used_s = 0.0
             # A long gap means that we ourselves were suspended, and probably the worker with us. It does not count.

@@ -16,7 +16,7 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock, shutdown, system_files
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.base.workers import end_with
-from splitbrain.harness.campaigns.cases import STUCK_S, Case, CaseResult, Workbench
+from splitbrain.harness.campaigns.cases import STUCK_S, Case, CaseResult, MistakeInPlanError, Workbench
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.runs.controller import DEADLINES_S
 from splitbrain.harness.runs.cost import cost_s
@@ -98,11 +98,13 @@ def serve(descriptor: int, parent: int, on: str) -> None:
             connection.send(_make(case, run, connection))
 
 
-def _make(case: Case[Any], run: Run, connection: Connection) -> CaseResult[Any]:
+def _make(case: Case[Any], run: Run, connection: Connection) -> CaseResult[Any] | MistakeInPlanError:
     if system_files.is_file(case.plan.system):  # the user allowed it on the client, which may be another machine
         os.environ[system_files.VARIABLE] = case.plan.system
     try:
         return case.make(Workbench(run, _Watchdog(case, connection)))
+    except MistakeInPlanError as mistake:
+        return mistake
     except SplitbrainError as error:
         return CaseResult(outcome="infrastructure", reason=str(error), is_worth_keeping=True)
     except Exception as error:  # the other cases go on

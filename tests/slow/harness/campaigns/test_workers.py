@@ -173,3 +173,10 @@ def test_most_of_64_dask_workers_are_busy():
     done = subprocess.run(command, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
     assert [line.split()[0] for line in done.stdout.splitlines()] == ["nightly", "hunt"]
+
+
+def test_a_mistake_that_shows_only_in_a_worker_is_a_usage_error(tmp_path, capsys):
+    scenario = tmp_path / "wrong.txt"
+    scenario.write_text("Wrong\nkill Z\nexpect nothing broken\n")
+    assert main(["run", str(scenario), "--store", str(tmp_path / "store")]) == 254
+    assert "line 2: there is no node 'Z'" in capsys.readouterr().err
