@@ -11,9 +11,10 @@ from typing import Final
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import BudgetError
 from splitbrain.harness.cli import convert
+from splitbrain.harness.cli.printing import print_result
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.runs import checking, keep, suites
+from splitbrain.harness.runs import checking, suites
 from splitbrain.harness.runs.progress import progress
 
 
@@ -97,7 +98,7 @@ def main(argv: Sequence[str]) -> int:
             raise
         checked = checking.undecided(given.path, str(error))
     system_files.warn_unless_loaded(str(checked.result.plan.get("system", "")))
-    keep.show(checked.run, checked.result, checked.story, as_json=given.json, details=given.details)
+    print_result(checked.run, checked.result, checked.story, as_json=given.json, details=given.details)
     return checked.result.exit_code
 
 

@@ -110,10 +110,11 @@ def _require_writable(store: Path) -> None:
 
 def _run_once(test: Test, store: Path, given: argparse.Namespace) -> int:
     from splitbrain.harness.archive.marks import find_marks
-    from splitbrain.harness.runs import keep, overview
+    from splitbrain.harness.cli.printing import print_result
+    from splitbrain.harness.runs import overview
 
     kept = _run_and_keep(test, store, quiet=given.json, twice=given.twice)
-    keep.show(kept.run, kept.result, kept.story, as_json=given.json)
+    print_result(kept.run, kept.result, kept.story, as_json=given.json)
     if given.keep:
         overview.prune(store, given.keep, find_marks(given.plan), [kept.run])
     overview.refresh(store)

@@ -12,12 +12,13 @@ from typing import TYPE_CHECKING, Final
 from splitbrain.harness.archive.store import default_store, find_runs, latest_run, open_run
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.cli.printing import print_result
 from splitbrain.harness.cli.runs.compare import read_side
 from splitbrain.harness.cli.runs.index import write_index
 from splitbrain.harness.cli.runs.listing import print_runs
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.runs import checking, keep, overview
+from splitbrain.harness.runs import checking, keep, overview, stories
 from splitbrain.harness.runs.progress import progress
 
 if TYPE_CHECKING:
@@ -119,7 +120,7 @@ def _print_run(path: Path, form: str) -> None:
         keep.write_reports(run, result)
         sys.stdout.write(f"{run.report_path}\n{run.path / 'junit.xml'}\n")
         return
-    story = keep.story_of(run, result)
+    story = stories.story_of(run, result)
     if form == "markdown":
         from splitbrain.reports.ci.markdown import render_markdown
 
@@ -129,7 +130,7 @@ def _print_run(path: Path, form: str) -> None:
 
         sys.stdout.write(render_junit(result, story).decode())
     else:
-        keep.show(run, result, story, as_json=form == "json", details=form == "details")
+        print_result(run, result, story, as_json=form == "json", details=form == "details")
 
 
 # ── in the browser ───────────────────────────────────────────────────────────────────────────────────────────────────
@@ -196,7 +197,7 @@ def load_run(path: Path) -> LoadedRun:
 
     run = open_run(path)
     result = run.result()
-    stored = keep.load_stored(run, result)
+    stored = stories.load_stored(run, result)
     story = tell(result, stored.known)
     decisive_ns = next((moment.time_ns for moment in story.moments if moment.decisive), None)
     return LoadedRun(result, story, stored.known.history, stored.lines(decisive_ns or 0), stored.trouble)

@@ -21,8 +21,9 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import read_fields, read_plan
 from splitbrain.harness.runs.execute import execute, execute_in_scratch
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.keep import begin_run, keep, list_finished
+from splitbrain.harness.runs.keep import begin_run, keep
 from splitbrain.harness.runs.resolve import Test, resolve, select
+from splitbrain.harness.runs.stories import list_finished
 from splitbrain.harness.shrink.candidates import Wanted, find_wanted
 from splitbrain.harness.shrink.regression import name_test, render_test
 from splitbrain.harness.shrink.replay import resolve_simulated

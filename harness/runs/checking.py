@@ -20,7 +20,7 @@ from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.files import size_of
 from splitbrain.harness.history.infer_model import DRAIN
 from splitbrain.harness.history.result import Counts, Result
-from splitbrain.harness.runs import judge, keep, suites
+from splitbrain.harness.runs import judge, keep, stories, suites
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Budget
@@ -120,7 +120,7 @@ class Checked:
         from splitbrain.harness.runs import pages
 
         if self.run is not None:
-            pages.save_page(page, keep.render_run(self.run, self.result)[1])
+            pages.save_page(page, stories.render_run(self.run, self.result)[1])
         else:
             arguments = [str(options.path), *options.meaning_arguments()]
             pages.write_history_page(page, arguments, self.result, self.story, self.history)
@@ -164,7 +164,7 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
         )
     try:
         if (streamed := _check_stream(options, progress)) is not None:
-            return Checked(streamed, keep.story_within(None, streamed, None))
+            return Checked(streamed, stories.story_without_history(streamed))
         if run is not None and not options.meaning_arguments():
             return _check_run(run, options, progress)
         budget = options.new_budget(progress)
@@ -172,7 +172,7 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
         history = judge.read_within(budget, file, load, file, options)
         result = _judge(history, options, budget, run)
         progress("looking for the simplest example")
-        return Checked(result, keep.story_within(budget.limit_s(REPORTS_END), result, history), history=history)
+        return Checked(result, stories.story_within(budget.limit_s(REPORTS_END), result, history), history=history)
     except RecursionError as error:
         raise HistoryError(f"{path}: a value in it is nested too deeply; at most 900 levels are allowed.") from error
 
@@ -189,14 +189,14 @@ def check_for_page(path: Path, progress: Progress) -> Checked:
     except (HistoryError, UsageError) as error:
         result = judge_history(history, [], budget, path.name)
         result = msgspec.structs.replace(result, outcome="inconclusive", headline="Not judged.", reason=str(error))
-    return Checked(result, keep.story_within(budget.limit_s(REPORTS_END), result, history), history=history)
+    return Checked(result, stories.story_within(budget.limit_s(REPORTS_END), result, history), history=history)
 
 
 def undecided(path: Path, reason: str) -> Checked:
     """Return the inconclusive result for a history that could not be read or streamed."""
     counts, headline = Counts(0, 0, 0, 0), "The history could not be judged."
     result = Result("inconclusive", headline, path.name, counts, (), reason=reason)
-    return Checked(result, keep.story_within(None, result, None))
+    return Checked(result, stories.story_without_history(result))
 
 
 def _check_run(run: Run, options: CheckOptions, progress: Progress) -> Checked:

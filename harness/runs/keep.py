@@ -19,21 +19,15 @@ import msgspec
 from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import StoreError
-from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.interfaces.arguments import print_json
-from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.runs.command import repeat_command_of
-from splitbrain.harness.runs.judge import promises_of
+from splitbrain.harness.runs.stories import render_run, story_of, story_without_history
 
 if TYPE_CHECKING:
     from splitbrain.harness.archive.record import Record
-    from splitbrain.harness.history.verdict import Anomaly
-    from splitbrain.harness.interfaces.system import System
     from splitbrain.harness.runs.finished import FinishedRun
     from splitbrain.harness.runs.resolve import Test
     from splitbrain.reports.story import Story
-    from splitbrain.reports.story.stored import Stored
 
 
 @dataclass(frozen=True)
@@ -67,7 +61,7 @@ def begin_run(test: Test, store: Path) -> Path:
 
 
 def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = True) -> KeptRun:
-    """Write everything that a stored run has. What cannot be written costs a warning, not the verdict.
+    """Write everything that a stored run has. After a write error, it warns and still returns the verdict.
 
     Args:
         finished: A run in a folder from `begin_run`, or in a scratch folder that still exists.
@@ -154,7 +148,7 @@ def write_result(run: Run, result: Result, limit_s: float | None = None) -> tupl
                 return slim, story_of(run, slim)
     except TimeIsUp:
         sys.stderr.write(f"No time was left to write the reports; splitbrain show {run.path} --format files does it.\n")
-        return slim, story_within(None, slim, None)
+        return slim, story_without_history(slim)
 
 
 def write_reports(run: Run, result: Result) -> Story:
@@ -166,80 +160,3 @@ def write_reports(run: Run, result: Result) -> Story:
     run.write(run.report_path.name, page)
     run.write("junit.xml", render_junit(result, story))
     return story
-
-
-def render_run(run: Run, result: Result) -> tuple[Story, bytes]:
-    """The story of a stored run, and its HTML page."""
-    from splitbrain.harness.runs.pages import render_run_page
-    from splitbrain.reports.story import tell
-
-    stored = load_stored(run, result)
-    story = tell(result, stored.known)
-    return story, render_run_page(run, result, story, stored)
-
-
-def story_of(run: Run, result: Result) -> Story:
-    """What happened in a stored run, by its history, its logs and the promises of its system."""
-    from splitbrain.reports.story import tell
-
-    return tell(result, load_stored(run, result).known)
-
-
-def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
-    """List all that happened in a small run, and then `anomaly`. The run's directory must still exist."""
-    from splitbrain.reports.story.listing import list_run
-
-    stored = load_stored(finished.run, finished.result, finished.test.system)
-    return list_run(finished.result, stored.known, anomaly)
-
-
-def load_stored(run: Run, result: Result, system: System | None = None) -> Stored:
-    """Read the history and the logs of a run, with the log patterns and promises of its system."""
-    from splitbrain.harness.faults.catalogue import summarize_own_faults
-    from splitbrain.harness.runs.resolve import find_system
-    from splitbrain.reports.story.stored import read_stored
-
-    name = str(result.plan.get("system", ""))
-    system = system or find_system(name)
-    options = own_options(result.plan.get("options", {}), system.name or name.partition("@")[0])
-    promises = None
-    if system.promises is not None:
-        promises = promises_of(system.promises, str(result.plan.get("workload", "")))
-    summaries = summarize_own_faults({fault.kind for fault in result.faults})
-    return read_stored(run, result, system.events, promises, options, summaries)
-
-
-def story_within(limit_s: float | None, result: Result, history: History | None) -> Story:
-    """The story of a history that has no run directory; without an example if the time is too short.
-
-    Args:
-        limit_s: The time for finding an example; None for no limit.
-        result: The verdicts of all checkers.
-        history: None if it was streamed or cannot be read.
-    """
-    from splitbrain.reports.story import Known, tell
-
-    try:
-        with deadline_after(limit_s):
-            return tell(result, Known(history))
-    except TimeIsUp:
-        return tell(result, Known())
-
-
-def show(run: Run | None, result: Result, story: Story, *, as_json: bool, details: bool = False) -> None:
-    """Print the verdict with its story, or everything as JSON.
-
-    Args:
-        run: None for a history file.
-        result: The verdicts of all checkers.
-        story: The explanation of the result.
-        as_json: Whether to print one JSON document instead of text.
-        details: Whether the text includes every checker's summary.
-    """
-    if as_json:
-        data = msgspec.json.decode(result.to_json())
-        print_json({**data, "run": str(run.path) if run else None, "story": msgspec.to_builtins(story)})
-        return
-    from splitbrain.reports.terminal.report import print_verdict
-
-    print_verdict(result, story, run, details=details)

@@ -16,9 +16,10 @@ from splitbrain.harness.history.files import digest_of, read_content
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.runs.execute import execute, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.keep import list_finished, without_certificates
+from splitbrain.harness.runs.keep import without_certificates
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.runs.scenario.language import read_stored_scenario
+from splitbrain.harness.runs.stories import list_finished
 
 
 def resolve_simulated(run: Run) -> Test:

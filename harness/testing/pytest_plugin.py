@@ -211,8 +211,8 @@ def _replay_command(item: pytest.Item) -> str:
 def _shrink(finished: FinishedRun) -> list[str]:
     """The listing of the smallest run that still fails, as lines of a report."""
     from splitbrain.harness.runs.execute import execute, scratch_folder
-    from splitbrain.harness.runs.keep import list_finished
     from splitbrain.harness.runs.processor_limit import discard_quietly
+    from splitbrain.harness.runs.stories import list_finished
     from splitbrain.harness.shrink.candidates import find_wanted
     from splitbrain.harness.shrink.shrinker import choose_anomalies, shrink_run
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from splitbrain.harness.archive.store import open_run
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.runs import keep, pages, records
+from splitbrain.harness.runs import pages, records, stories
 
 if TYPE_CHECKING:
     from splitbrain.reports.comparison import Side
@@ -62,7 +62,7 @@ def read_side(path: Path, folder: Path) -> Side:
 
     run = open_run(path)
     result = run.result()
-    stored = keep.load_stored(run, result)
+    stored = stories.load_stored(run, result)
     if stored.trouble and result.outcome == "violation":  # findings that come from the history would seem resolved
         raise UsageError(f"{path} cannot be compared without its history. {stored.trouble}")
     versions = records.versions_of(run.first_log_entry(), run.product())

@@ -8,9 +8,10 @@ import pytest
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.streaming.files import check_stream
 from splitbrain.harness.cli import main
+from splitbrain.harness.cli.printing import print_result
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.runs import keep
+from splitbrain.harness.runs import stories
 from tests.support.fake_verifiers import EMPTY_HISTORY, FakeChecker, confirms, endless, gives_up, recheck, verdict_of
 
 # ── the re-check ─────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -29,7 +30,7 @@ def test_a_confirmed_violation_survives_the_refutation_of_another():
 
 def test_the_terminal_says_how_much_was_rechecked(capsys):
     after = recheck(verdict_of("one"), FakeChecker("one", confirms, gives_up))
-    keep.show(None, after, keep.story_within(None, after, EMPTY_HISTORY), as_json=False)
+    print_result(None, after, stories.story_within(None, after, EMPTY_HISTORY), as_json=False)
     assert "one: Re-checked 1 of 2 anomalies." in " ".join(capsys.readouterr().out.split())
 
 

@@ -10,7 +10,7 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import judge, keep
+from splitbrain.harness.runs import judge, keep, stories
 from splitbrain.harness.runs.judge import Failure
 from splitbrain.harness.runs.resolve import resolve, resolve_stored
 
@@ -124,5 +124,5 @@ def test_the_story_uses_the_option_of_the_system_if_the_workload_has_one_of_the_
     ]
     run.history_path.write_text("\n".join([STALE.splitlines()[0], *map(json.dumps, events)]) + "\n")
     result = judge.judge(resolve_stored(run), run.path)
-    why = keep.story_of(run, result).why
+    why = stories.story_of(run, result).why
     assert why is not None and why.option == "--read follower"

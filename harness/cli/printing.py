@@ -1,0 +1,33 @@
+"""Prints the result of `run`, `check` and `show`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.history.result import Result
+from splitbrain.harness.interfaces.arguments import print_json
+
+if TYPE_CHECKING:
+    from splitbrain.reports.story import Story
+
+
+def print_result(run: Run | None, result: Result, story: Story, *, as_json: bool, details: bool = False) -> None:
+    """Print the verdict with its story, or everything as JSON.
+
+    Args:
+        run: None for a history file.
+        result: The verdicts of all checkers.
+        story: The explanation of the result.
+        as_json: Whether to print one JSON document instead of text.
+        details: Whether the text includes every checker's summary.
+    """
+    if as_json:
+        data = msgspec.json.decode(result.to_json())
+        print_json({**data, "run": str(run.path) if run else None, "story": msgspec.to_builtins(story)})
+        return
+    from splitbrain.reports.terminal.report import print_verdict
+
+    print_verdict(result, story, run, details=details)

@@ -1,0 +1,82 @@
+"""Reads a run directory, and tells what happened in it: as a story, a page or a listing."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
+from splitbrain.harness.history import History
+from splitbrain.harness.history.result import Result
+from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.runs.judge import promises_of
+
+if TYPE_CHECKING:
+    from splitbrain.harness.history.verdict import Anomaly
+    from splitbrain.harness.interfaces.system import System
+    from splitbrain.harness.runs.finished import FinishedRun
+    from splitbrain.reports.story import Story
+    from splitbrain.reports.story.stored import Stored
+
+
+def render_run(run: Run, result: Result) -> tuple[Story, bytes]:
+    """The story of a stored run, and its HTML page."""
+    from splitbrain.harness.runs.pages import render_run_page
+    from splitbrain.reports.story import tell
+
+    stored = load_stored(run, result)
+    story = tell(result, stored.known)
+    return story, render_run_page(run, result, story, stored)
+
+
+def story_of(run: Run, result: Result) -> Story:
+    """What happened in a stored run, by its history, its logs and the promises of its system."""
+    from splitbrain.reports.story import tell
+
+    return tell(result, load_stored(run, result).known)
+
+
+def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
+    """List all that happened in a small run, and then `anomaly`. The run's directory must still exist."""
+    from splitbrain.reports.story.listing import list_run
+
+    stored = load_stored(finished.run, finished.result, finished.test.system)
+    return list_run(finished.result, stored.known, anomaly)
+
+
+def load_stored(run: Run, result: Result, system: System | None = None) -> Stored:
+    """Read the history and the logs of a run, with the log patterns and promises of its system."""
+    from splitbrain.harness.faults.catalogue import summarize_own_faults
+    from splitbrain.harness.runs.resolve import find_system
+    from splitbrain.reports.story.stored import read_stored
+
+    name = str(result.plan.get("system", ""))
+    system = system or find_system(name)
+    options = own_options(result.plan.get("options", {}), system.name or name.partition("@")[0])
+    promises = None
+    if system.promises is not None:
+        promises = promises_of(system.promises, str(result.plan.get("workload", "")))
+    summaries = summarize_own_faults({fault.kind for fault in result.faults})
+    return read_stored(run, result, system.events, promises, options, summaries)
+
+
+def story_within(limit_s: float | None, result: Result, history: History | None) -> Story:
+    """The story of a history that has no run directory; without an example if the time is too short.
+
+    Args:
+        limit_s: The time for finding an example; None for no limit.
+        result: The verdicts of all checkers.
+        history: None if it was streamed or cannot be read.
+    """
+    from splitbrain.reports.story import Known, tell
+
+    try:
+        with deadline_after(limit_s):
+            return tell(result, Known(history))
+    except TimeIsUp:
+        return tell(result, Known())
+
+
+def story_without_history(result: Result) -> Story:
+    """The story that the verdicts alone tell. It has no example."""
+    return story_within(None, result, None)
