@@ -8,6 +8,7 @@ from typing import Final
 
 from splitbrain.harness.archive.record import DECIDED, Record
 from splitbrain.harness.archive.triage import STATES, Triage, Triaged, likely_share
+from splitbrain.harness.history.verdict import FAILED
 from splitbrain.reports.story import Story
 from splitbrain.reports.text import counted, inert
 
@@ -44,7 +45,7 @@ class Combination:
     @property
     def crashed(self) -> list[Record]:
         """The runs that the harness or the infrastructure could not finish."""
-        return [record for record in self.records if record.outcome in ("harness", "infrastructure")]
+        return [record for record in self.records if record.outcome in FAILED]
 
     @property
     def state(self) -> str:

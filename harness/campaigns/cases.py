@@ -29,8 +29,6 @@ from splitbrain.harness.runs.pages import current_versions
 from splitbrain.harness.runs.resolve import Test, find_system, resolve
 
 Facts = TypeVar("Facts")
-FAILED: Final = ("infrastructure", "harness")
-"""The outcomes of runs that could not be completed."""
 STUCK_S: Final = 20.0
 """A simulated run hangs if it records nothing for this long, on top of what the whole run should take."""
 

@@ -14,12 +14,12 @@ from splitbrain.harness.base import clock, registry
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.campaigns.batch_records import matrix_records
-from splitbrain.harness.campaigns.cases import FAILED, Case, CaseResult, Expect, Workbench
+from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, Workbench
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.faults.catalogue import system_faults, usable_faults
-from splitbrain.harness.history.verdict import answers_by_guarantee, flat
+from splitbrain.harness.history.verdict import FAILED, answers_by_guarantee, flat
 from splitbrain.harness.interfaces.environment_kind import find_environment
 from splitbrain.harness.interfaces.matrix import (
     Cell,

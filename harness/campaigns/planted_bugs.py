@@ -20,13 +20,13 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import UsageError, nearest
 from splitbrain.harness.campaigns.batch_records import bug_records
-from splitbrain.harness.campaigns.cases import FAILED, Case, CaseResult, Expect, Workbench
+from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, Workbench
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.statistics import upper_bound
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import flat
+from splitbrain.harness.history.verdict import FAILED, flat
 from splitbrain.harness.plan import Plan, Thresholds
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.finished import FinishedRun

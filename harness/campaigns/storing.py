@@ -12,7 +12,8 @@ import msgspec
 from splitbrain.checkers.judge import failed_result
 from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base.errors import StoreError, UsageError
-from splitbrain.harness.campaigns.cases import FAILED, Case, CaseResult
+from splitbrain.harness.campaigns.cases import Case, CaseResult
+from splitbrain.harness.history.verdict import FAILED
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import records
 from splitbrain.harness.runs.command import repeat_command

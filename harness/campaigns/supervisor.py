@@ -27,8 +27,9 @@ from typing import Any, Final
 from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base import clock, shutdown
 from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.campaigns.cases import FAILED, Case, CaseResult, MistakeInPlanError
+from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError
 from splitbrain.harness.campaigns.worker import HardLimit
+from splitbrain.harness.history.verdict import FAILED
 from splitbrain.harness.interfaces.environment_kind import CleanupRequest, environment_traits
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness import set_order

@@ -9,8 +9,9 @@ from typing import Any, Final
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.campaigns.cases import FAILED, Case, CaseResult, Expect
+from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
 from splitbrain.harness.campaigns.statistics import describe_rate
+from splitbrain.harness.history.verdict import FAILED
 from splitbrain.reports.text import counted
 
 URGENCY: Final = (0, 2, 255, 1)

@@ -160,6 +160,8 @@ def as_unknown(verdict: Verdict, reason: str) -> Verdict:
 
 Outcome = Literal["valid", "violation", "inconclusive", "untested", "infrastructure", "harness"]
 """The outcome of a whole run. The last two mean that the environment or splitbrain itself failed."""
+FAILED: Final = ("infrastructure", "harness")
+"""The outcomes of runs that could not be completed."""
 
 EXIT_CODES: Final[dict[Outcome, int]] = {
     "valid": 0,

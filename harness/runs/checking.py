@@ -51,7 +51,7 @@ class CheckOptions:
         memory: MiB for each checker, which then runs in a process of its own; 0 for no limit.
         jobs: How many processes share the work.
         stream: Whether to judge event by event.
-        verify: How many certificates to verify: quick, all or none. See `judge.verified`.
+        verify: How many certificates to verify: quick, all or none. See `judge.verify_certificates`.
     """
 
     path: Path
@@ -211,7 +211,7 @@ def _check_run(run: Run, options: CheckOptions, progress: Progress) -> Checked:
     if not run.history_path.is_file():
         raise HistoryError(f"{run.history_path}: the run recorded no history.")
     budget = Budget(options.budget or plan.check_budget_s, listener=progress)
-    result = judge.judge(test, run.path, budget, failure=judge.stored_failure(run), extent=options.verify)
+    result = judge.judge(test, run.path, budget, failure=judge.read_failure(run), verify=options.verify)
     progress("writing the reports")
     result, story = keep.write_result(run, result, budget.limit_s(REPORTS_END))
     if run.file(RECORD).is_file():  # the run is in the index of its store
@@ -301,14 +301,19 @@ def _judge(history: History, options: CheckOptions, budget: Budget, run: Run | N
         result = judge_history(history, checkers, budget, options.path.name)
     else:
         from splitbrain.harness.runs.resolve import find_system
+        from splitbrain.harness.runs.scenario.language import FILE
 
-        logs, unread = judge.logs_of(run, run.plan(), find_system(run.plan().system))
+        # The options ask another question than the run did. So its workload need not be installed, and the
+        # guarantees of that workload and the system's promises are left out.
+        plan = run.plan()
+        logs, unread = judge.find_log_checkers(run, plan, find_system(plan.system))
         checkers += logs
-        result = judge_run(history, run.plan(), checkers, budget, repeat="", unread_logs=unread)
-        result = judge.with_failure(result, judge.stored_failure(run))
+        scripted = run.file(FILE).is_file()
+        result = judge_run(history, plan, checkers, budget, repeat="", unread_logs=unread, scripted=scripted)
+        result = judge.with_failure(result, judge.read_failure(run))
     if not history.header.splitbrain and _blames_null(history, result):
         result = msgspec.structs.replace(result, reason=NULL_MAY_BE_UNKNOWN)
-    return judge.verified(history, result, checkers, budget, options.verify)
+    return judge.verify_certificates(history, result, checkers, budget, options.verify)
 
 
 def _choose_checkers(history: History, options: CheckOptions) -> list[Any]:

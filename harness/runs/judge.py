@@ -13,7 +13,7 @@ from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import BudgetError, PlanError, UsageError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import Outcome, as_unknown
+from splitbrain.harness.history.verdict import FAILED, Outcome, as_unknown
 from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
 from splitbrain.harness.interfaces.options import own_options
@@ -47,7 +47,7 @@ class Failure(NamedTuple):
 
 
 def judge(
-    test: Test, folder: Path, budget: Budget | None = None, *, failure: Failure | None = None, extent: str = "quick"
+    test: Test, folder: Path, budget: Budget | None = None, *, failure: Failure | None = None, verify: str = "quick"
 ) -> Result:
     """Judge the history and the logs in a run directory, and write nothing.
 
@@ -56,13 +56,13 @@ def judge(
         folder: The directory.
         budget: For reading, judging and re-checking; None for what the plan says.
         failure: How the run itself failed, if it did. See `with_failure`.
-        extent: How many certificates to verify. See `verified`.
+        verify: How many certificates to verify. See `verify_certificates`.
     """
-    return read_and_judge(test, folder, budget, failure=failure, extent=extent)[1]
+    return read_and_judge(test, folder, budget, failure=failure, verify=verify)[1]
 
 
 def read_and_judge(
-    test: Test, folder: Path, budget: Budget | None = None, *, failure: Failure | None = None, extent: str = "quick"
+    test: Test, folder: Path, budget: Budget | None = None, *, failure: Failure | None = None, verify: str = "quick"
 ) -> tuple[History | None, Result]:
     """Like `judge`, and also return the history; None if the run recorded none."""
     from splitbrain.checkers.judge import judge_run
@@ -75,7 +75,7 @@ def read_and_judge(
         return None, result_of_failure(test, failure or Failure("harness", "The run recorded no history."))
     budget = budget or Budget(plan.check_budget_s)
     history = read_within(budget, run.history_path, read_history, run.history_path)
-    logs, unread = logs_of(run, plan, test.system)
+    logs, unread = find_log_checkers(run, plan, test.system)
     checkers = [*test.checkers, *logs]
     unchecked = find_unchecked(test)
     result = judge_run(
@@ -88,7 +88,7 @@ def read_and_judge(
         unread_logs=unread,
         scripted=test.scenario is not None,
     )
-    result = verified(history, result, checkers, budget, extent)
+    result = verify_certificates(history, result, checkers, budget, verify)
     return history, with_promises(with_failure(result, failure), test)
 
 
@@ -113,7 +113,7 @@ def with_failure(result: Result, failure: Failure | None) -> Result:
     return msgspec.structs.replace(result, outcome=outcome, headline="The run failed.", reason=reason)
 
 
-def stored_failure(run: Run) -> Failure | None:
+def read_failure(run: Run) -> Failure | None:
     """How a stored run failed, by its verdict."""
     try:
         result = run.result()
@@ -121,11 +121,11 @@ def stored_failure(run: Run) -> Failure | None:
         return None
     if result.outcome == "violation" and result.reason:
         return Failure("infrastructure", result.reason)
-    return Failure(result.outcome, result.reason) if result.outcome in ("infrastructure", "harness") else None
+    return Failure(result.outcome, result.reason) if result.outcome in FAILED else None
 
 
-def verified(
-    history: History, result: Result, checkers: Sequence[Any], budget: Budget, extent: str = "quick"
+def verify_certificates(
+    history: History, result: Result, checkers: Sequence[Any], budget: Budget, verify: str = "quick"
 ) -> Result:
     """Verify certificates with the verifiers of the checkers, which are independent of them.
 
@@ -137,7 +137,7 @@ def verified(
         result: What the checkers say about them.
         checkers: The checkers that gave the verdicts. A certificate whose checker is missing is not verified.
         budget: The time for everything, reading included.
-        extent: How many certificates: "quick" takes no longer than everything before it plus QUICK_S, "all" as long as
+        verify: How many certificates: "quick" takes no longer than everything before it plus QUICK_S, "all" as long as
             the budget allows, "none" no time.
     """
     from splitbrain.checkers.protocol import RECHECK_ENDS
@@ -146,13 +146,13 @@ def verified(
     by_name = {checker.info.name: checker for checker in checkers}
     left_s = budget.limit_s(RECHECK_ENDS)
     began_ns = budget.now_ns()
-    if extent == "quick":
+    if verify == "quick":
         left_s = min(left_s, (began_ns - budget.started_ns) / 1e9 + QUICK_S)
     verdicts, refuted = [], False
     for verdict in result.verdicts:
         spent_s = (budget.now_ns() - began_ns) / 1e9
         checker = by_name.get(verdict.checker)
-        if extent == "none":
+        if verify == "none":
             problem, missing = skip_recheck(verdict, checker, "--verify none was given")
         else:
             problem, missing = recheck(history, verdict, checker, left_s - spent_s)
@@ -224,7 +224,7 @@ def find_unchecked(test: Test) -> list[str]:
     return unchecked
 
 
-def logs_of(run: Run, plan: Plan, system: System) -> tuple[list[Any], list[str]]:
+def find_log_checkers(run: Run, plan: Plan, system: System) -> tuple[list[Any], list[str]]:
     """The checker of the nodes' logs, if there are any, and the nodes whose log is missing.
 
     Raises:

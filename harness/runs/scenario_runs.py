@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from splitbrain.harness.base.errors import PlanError, SplitbrainError
-from splitbrain.harness.history.verdict import Outcome
+from splitbrain.harness.history.verdict import FAILED, Outcome
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.harness.runs.scenario.language import OPERATIONS, Scenario, ScenarioError, Step, names, typed
@@ -120,7 +120,7 @@ def compare_with_scenario(finished: FinishedRun) -> Played:
         broken = {word for anomaly in anomalies for word in (anomaly.name, anomaly.guarantee)}
         surprises += _compare_verdict(scenario.steps, broken)
 
-    if result.interrupted or result.outcome in ("infrastructure", "harness"):
+    if result.interrupted or result.outcome in FAILED:
         exit_code = result.exit_code
     elif surprises:
         exit_code = 1

@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from splitbrain.harness.environments.simulation.compare import compare
+from splitbrain.harness.history.verdict import FAILED
 from splitbrain.harness.runs.execute import execute, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.judge import Failure, with_failure
@@ -16,7 +17,7 @@ from splitbrain.harness.runs.judge import Failure, with_failure
 
 def run_again(first: FinishedRun) -> FinishedRun:
     """Repeat a run that recorded everything. Return the first run; if the two differ, as a failed one."""
-    if first.recording is None or first.result.outcome in ("infrastructure", "harness"):
+    if first.recording is None or first.result.outcome in FAILED:
         return first
     with scratch_folder() as folder:
         second = execute(first.test, folder, record="everything")

@@ -18,7 +18,7 @@ from typing import Final
 from xml.etree import ElementTree
 
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.verdict import Verdict
+from splitbrain.harness.history.verdict import FAILED, Verdict
 from splitbrain.reports.story import Story
 from splitbrain.reports.summary import NumberedAnomaly, anomaly_count, fault_summary, findings, outcomes, summary_of
 from splitbrain.reports.terminal.coverage import FIGURES, circumstance_of, coverage_lines, figures_of
@@ -27,7 +27,6 @@ from splitbrain.reports.text import count_text, inert, name_text
 
 _ANOMALIES_MAX: Final = 10
 _FAULTS_MAX: Final = 50
-_FAILED: Final = ("infrastructure", "harness")
 
 
 def render_junit(result: Result, story: Story | None = None) -> bytes:
@@ -77,7 +76,7 @@ def _add_run_case(suite: ElementTree.Element, result: Result, undecided: bool) -
     """Add the case for the run itself, which errors if the run failed or tested nothing."""
     case = _add_case(suite, result, "run")
     case.set("time", _format_seconds(result))
-    passed = result.outcome in ("valid", "violation") or (undecided and result.outcome not in _FAILED)
+    passed = result.outcome in ("valid", "violation") or (undecided and result.outcome not in FAILED)
     if not passed:
         error = ElementTree.SubElement(case, "error", type=result.outcome, message=inert(result.headline, 300))
         error.text = inert(result.reason or result.headline, 4000)
@@ -108,7 +107,7 @@ def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdi
     elif verdict.answer == "unknown":
         error = ElementTree.SubElement(case, "error", type="undecided", message=inert(summary or "undecided", 300))
         error.text = summary
-    elif result.outcome in _FAILED:
+    elif result.outcome in FAILED:
         reason = "the run failed, so this checker saw only a part of it"
         ElementTree.SubElement(case, "skipped", message=reason)
     if summary and verdict.answer == "valid":

@@ -31,7 +31,7 @@ def verdict_of(*names):
 
 def recheck(result, *checkers):
     with gc_paused():  # a full collection would use up the budget
-        return judge.verified(EMPTY_HISTORY, result, checkers, Budget(0.2))
+        return judge.verify_certificates(EMPTY_HISTORY, result, checkers, Budget(0.2))
 
 
 def confirms():

@@ -21,8 +21,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.campaigns.cases import FAILED
 from splitbrain.harness.campaigns.explore.states import now_ns
+from splitbrain.harness.history.verdict import FAILED
 from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import DISK_EVENTS, SEND, SENT, THERE, PlannedFault, Trigger

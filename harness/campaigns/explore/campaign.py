@@ -21,7 +21,7 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.campaigns.batch_records import exploration_record
-from splitbrain.harness.campaigns.cases import FAILED, CaseResult
+from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.explore import boundaries
 from splitbrain.harness.campaigns.explore.bandit import Bandit
 from splitbrain.harness.campaigns.explore.templates import feasible
@@ -31,6 +31,7 @@ from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.statistics import interval, upper_bound
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.history.circumstances import never_exercised
+from splitbrain.harness.history.verdict import FAILED
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import DISK_EVENTS, SEND, PlannedFault
 from splitbrain.harness.randomness.streams import Streams

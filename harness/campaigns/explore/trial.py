@@ -9,10 +9,11 @@ from typing import ClassVar
 import msgspec
 
 from splitbrain.harness.base import clock
-from splitbrain.harness.campaigns.cases import FAILED, Case, CaseResult, Workbench
+from splitbrain.harness.campaigns.cases import Case, CaseResult, Workbench
 from splitbrain.harness.campaigns.explore import templates
 from splitbrain.harness.campaigns.explore.states import Sampler, abstract_states, circumstances
 from splitbrain.harness.environments.simulation.compare import compare
+from splitbrain.harness.history.verdict import FAILED
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.finished import FinishedRun

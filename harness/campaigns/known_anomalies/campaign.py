@@ -11,10 +11,10 @@ import msgspec
 
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
-from splitbrain.harness.campaigns.cases import FAILED, Case, CaseResult, Expect
+from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
 from splitbrain.harness.campaigns.known_anomalies.results import Results, Trial, write_trials
 from splitbrain.harness.campaigns.runner import Campaign
-from splitbrain.harness.history.verdict import flat
+from splitbrain.harness.history.verdict import FAILED, flat
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.records import read_story
 

@@ -18,7 +18,7 @@ from typing import Literal
 
 import msgspec
 
-from splitbrain.harness.history.verdict import Answer, Outcome
+from splitbrain.harness.history.verdict import FAILED, Answer, Outcome
 from splitbrain.harness.interfaces.matrix.cells import Cell
 from splitbrain.harness.interfaces.matrix.figures import Figures, together
 from splitbrain.harness.interfaces.matrix.promise import Promise
@@ -130,7 +130,7 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
 
     def failures(self) -> list[RunReport]:
         """List the runs in which the environment or the harness failed."""
-        return [run for row in self.rows for run in row.runs if run.outcome in ("infrastructure", "harness")]
+        return [run for row in self.rows for run in row.runs if run.outcome in FAILED]
 
     @property
     def exit_code(self) -> int:
@@ -179,4 +179,4 @@ def _observe(guarantee: str, promise: Promise, runs: Sequence[RunReport]) -> Obs
 
 def _is_conclusive(run: RunReport) -> bool:
     """Whether a run without a violation counts in favour of a guarantee."""
-    return run.tested and run.outcome not in ("infrastructure", "harness")
+    return run.tested and run.outcome not in FAILED

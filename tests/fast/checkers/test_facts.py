@@ -182,7 +182,7 @@ def structure_of(history, checkers):
     """All of a result and its reports but the words."""
     checkers = [as_known(checker, history.header) for checker in checkers]
     result = judge_history(history, checkers, Budget(), "")
-    result = judge.verified(history, result, checkers, Budget(), "all")
+    result = judge.verify_certificates(history, result, checkers, Budget(), "all")
     story = tell(result, Known(history))
     page = render_html(Content(result, story, history, ""))
     return {

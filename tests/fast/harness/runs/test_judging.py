@@ -24,12 +24,12 @@ def test_a_node_without_a_log_is_named(run):
     for node, file in (("n1", "server.log"), ("n2", MISSING_LOG), ("n3", "server.log"), ("n3", MISSING_LOG)):
         (run.path / "nodes" / node).mkdir(parents=True, exist_ok=True)
         (run.path / "nodes" / node / file).write_text("hello\n")
-    checkers, unread = judge.logs_of(run, Plan(nodes=4), System())
+    checkers, unread = judge.find_log_checkers(run, Plan(nodes=4), System())
     assert (len(checkers), unread) == (1, ["n2", "n3", "n4"])
 
 
 def test_a_run_whose_logs_were_not_collected_has_no_checker_for_them(run):
-    assert judge.logs_of(run, Plan(nodes=2), System()) == ([], ["n1", "n2"])
+    assert judge.find_log_checkers(run, Plan(nodes=2), System()) == ([], ["n1", "n2"])
 
 
 @pytest.mark.parametrize(
@@ -46,7 +46,7 @@ def test_the_system_of_a_run_says_which_log_lines_mean_a_crash(run, system, line
     (run.path / "nodes" / "n1" / "server.log").write_text(
         "Traceback (most recent call last):\nterminated by signal 6\npanic: etcd is away\n"
     )
-    [checker], _ = judge.logs_of(run, Plan(), type("Logging", (System,), system)())
+    [checker], _ = judge.find_log_checkers(run, Plan(), type("Logging", (System,), system)())
     verdict = checker.check(History(Header(), ()), Budget(10))
     assert [anomaly.certificate["line"] for anomaly in verdict.anomalies] == lines
 
@@ -85,7 +85,7 @@ def test_a_failure_of_the_infrastructure_does_not_undo_a_violation(run, failure,
     assert result.outcome == outcome
     if failure is not None and outcome == "violation":
         assert result.headline.endswith(" Then the run failed.") and result.reason == "n1 is gone."
-    assert judge.stored_failure(run) == failure, "judged again, it is the same"
+    assert judge.read_failure(run) == failure, "judged again, it is the same"
 
 
 def test_a_failure_of_the_infrastructure_is_no_verdict_where_nothing_was_violated(run):
