@@ -77,7 +77,7 @@ class CheckerInfo:
     """What the harness needs to know about a checker. Only the name is required.
 
     Attributes:
-        name: The name under which the checker is registered. It is for people: no code depends on it.
+        name: Must be unique. It pairs a verdict with its verifier, and names the file of its certificate.
         role: What its answer means for the outcome; see `harness.history.verdict.Role`.
         guarantees: What holds if it answers "valid", the most general one first, named as systems name their promises.
             None means one guarantee with the checker's name, or none if the checker only measures.

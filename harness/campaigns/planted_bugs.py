@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, Final
+from typing import ClassVar, Final
 
 import msgspec
 
@@ -27,10 +27,12 @@ from splitbrain.harness.campaigns.statistics import upper_bound
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import FAILED, flat
-from splitbrain.harness.plan import Plan, Thresholds
+from splitbrain.harness.interfaces.system import PlantedBug
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.plan import Fields, merge_fields
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.reports.terminal.bugs import BugRow, BugsReport, CorrectRow, Witness, render_bugs_markdown
 
 CHECK_BUDGET_S: Final = 20.0
@@ -56,8 +58,8 @@ class PlantedBugs:
     """The planted bugs of one system; see `System.bugs`."""
 
     system: str
-    bugs: Mapping[str, Any]
-    settings: Mapping[str, Any]
+    bugs: Mapping[str, PlantedBug]
+    settings: Mapping[str, Fields]
 
     def choose(self, names: Sequence[str]) -> list[str]:
         """The named bugs in their usual order; every one for "all" or no name.
@@ -82,15 +84,12 @@ class PlantedBugs:
             bug: The bug to plant; "" for the correct system.
             seed: The seed of the run.
         """
-        chosen = self.settings[setting]
-        fields = {name: getattr(chosen, name) for name in Plan.__struct_fields__ if hasattr(chosen, name)}
-        fields |= {
-            "system": self.system,
-            "world": dict(chosen.world),
-            "thresholds": Thresholds(recovery_s_max=chosen.recovery_s_max),
-            "options": dict(chosen.options) | {"bug": bug},
-        }
-        return resolve(Plan(**fields, seed=seed, check_budget_s=CHECK_BUDGET_S)).plan
+        own_fields = {"system": self.system, "seed": seed, "check_budget_s": CHECK_BUDGET_S, "options": {"bug": bug}}
+        return resolve(merge_fields(self.settings[setting], own_fields)).plan
+
+    def workload_of(self, setting: str) -> str:
+        """The name of a setting's workload."""
+        return select({**self.settings[setting], "system": self.system}).plan.workload
 
     def first_failure(self, bug: str, first_seed: int, limit: int) -> tuple[int, FinishedRun | None]:
         """Run one seed after another in this process until a bug shows, for `splitbrain shrink --bugs`.
@@ -244,7 +243,7 @@ class BugsCampaign(Campaign):
             if (tally := result.configurations.get((setting, Expect.HOLDS))) is not None:
                 row = CorrectRow(
                     setting=setting,
-                    workload=self._bugs.settings[setting].workload,
+                    workload=self._bugs.workload_of(setting),
                     outcomes=dict(sorted(tally.outcomes.items())),
                     alarms=tuple(alarms[seed] for seed in sorted(alarms)[:ALARMS_KEPT]),
                 )
@@ -280,7 +279,7 @@ class BugsCampaign(Campaign):
             name=name,
             safeguard=bug.safeguard,
             made_by=bug.made_by,
-            workload=self._bugs.settings[bug.setting].workload,
+            workload=self._bugs.workload_of(bug.setting),
             setting=bug.setting,
             runs=tuple(runs for runs, _ in found),
             given_up=searches.given_up,

@@ -122,7 +122,7 @@ def _run_once(test: Test, store: Path, given: argparse.Namespace) -> int:
 
 
 def _run_and_keep(test: Test, store: Path, *, quiet: bool, twice: bool) -> KeptRun:
-    """Run a test in front of the user. It is kept even if Ctrl-C ends it."""
+    """Run a test with the live panel. It is kept even if Ctrl-C ends it."""
     from dataclasses import replace
 
     from splitbrain.harness.base import shutdown

@@ -4,7 +4,7 @@
 one exits, and restarts those that are expected to exit. Each environment has a subclass that says how.
 
     NEW ──start──▶ RUNNING ──kill, stop──▶ DOWN ──start──▶ RUNNING
-                      └──exits by itself──▶ DOWN, or with `Start.restarts`: DUE ──▶ RUNNING
+                      └──exits by itself──▶ DOWN, or with `Start.restarts`: RESTART_PENDING ──▶ RUNNING
 """
 
 from __future__ import annotations
@@ -54,12 +54,12 @@ class Exit:
     out_of_memory: bool = False
 
 
-class Phase(Enum):
+class ProgramState(Enum):
     """What the harness expects of a program."""
 
     NEW = auto()
     RUNNING = auto()
-    DUE = auto()
+    RESTART_PENDING = auto()
     DOWN = auto()
 
 
@@ -75,7 +75,7 @@ class Program:
     """
 
     name: str
-    phase: Phase = Phase.NEW
+    phase: ProgramState = ProgramState.NEW
     start: Start = Start(())  # noqa: RUF009 (it is frozen)
     launched_s: float = 0.0
     quick_exits: int = 0
@@ -89,7 +89,7 @@ class Program:
     @property
     def will_be_restarted(self) -> bool:
         """Whether the harness starts it again if it has exited."""
-        return self.start.restarts and self.phase in (Phase.RUNNING, Phase.DUE)
+        return self.start.restarts and self.phase in (ProgramState.RUNNING, ProgramState.RESTART_PENDING)
 
 
 class SupervisedNode(ABC):
@@ -259,7 +259,7 @@ class SupervisedNode(ABC):
             await self._run_before(program, start)
             await self._launch(program.name, start)
             program.start = start
-            program.phase = Phase.RUNNING
+            program.phase = ProgramState.RUNNING
             program.launched_s = asyncio.get_running_loop().time()
             program.failure = ""
             if start.ready_port and program is not programs[-1]:
@@ -285,7 +285,7 @@ class SupervisedNode(ABC):
             for command in start.before:
                 await self._run_to_end(program.name, start, command, BEFORE_S)
         except InfrastructureError as error:
-            is_alone = all(each.phase is not Phase.RUNNING for each in self.programs.values())
+            is_alone = all(each.phase is not ProgramState.RUNNING for each in self.programs.values())
             if is_alone and not self.has_data:
                 await self._wipe()  # else the next start would take half-made files for data
             raise SetupError(str(error)) from error
@@ -306,9 +306,9 @@ class SupervisedNode(ABC):
 
     async def _end(self, program: str, action: Action) -> None:
         async with self._lock:
-            programs = [each for each in self.select(program) if each.phase is not Phase.NEW]
+            programs = [each for each in self.select(program) if each.phase is not ProgramState.NEW]
             for each in programs:
-                each.phase = Phase.DOWN
+                each.phase = ProgramState.DOWN
             await self._signal_all(programs, action)
 
     async def _signal_all(self, programs: Iterable[Program], action: Action) -> None:
@@ -316,13 +316,13 @@ class SupervisedNode(ABC):
 
     async def _needs_attention(self, program: Program) -> bool:
         """Look without the lock, so that a slow node delays no fault."""
-        if program.phase is Phase.RUNNING:
+        if program.phase is ProgramState.RUNNING:
             return await self._find_exit(program.name) is not None
-        return program.phase is Phase.DUE
+        return program.phase is ProgramState.RESTART_PENDING
 
     async def _notice_exit(self, program: Program) -> None:
         """If a program has exited by itself, record that, and decide whether it is due for a restart."""
-        if program.phase is not Phase.RUNNING:
+        if program.phase is not ProgramState.RUNNING:
             return
         ending = await self._find_exit(program.name)
         if ending is None:
@@ -335,16 +335,16 @@ class SupervisedNode(ABC):
     def _count_failure(self, program: Program, description: str) -> None:
         program.quick_exits += 1
         if program.start.restarts and program.quick_exits < QUICK_EXITS_MAX:
-            program.phase = Phase.DUE
+            program.phase = ProgramState.RESTART_PENDING
             return
-        program.phase = Phase.DOWN
+        program.phase = ProgramState.DOWN
         if self.members.formed:  # before that, the set-up fails with the same words
             LOG.warning("%s: %s", self.name, description)
 
     async def _restart_due(self, programs: Iterable[Program]) -> None:
         for program in programs:
             await self._notice_exit(program)
-            if program.phase is not Phase.DUE:
+            if program.phase is not ProgramState.RESTART_PENDING:
                 continue
             try:
                 await self._start_programs([program])
@@ -353,7 +353,7 @@ class SupervisedNode(ABC):
                 self._count_failure(program, program.failure)
 
     async def _describe_absence(self, program: Program) -> str:
-        if program.phase is Phase.NEW:
+        if program.phase is ProgramState.NEW:
             return f"{self.name}: {program.title} was never started"
         if program.will_be_restarted:
             return ""

@@ -23,7 +23,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.calls import call
@@ -34,12 +34,14 @@ from splitbrain.harness.interfaces.product_protocol import (
     Members,
     Node,
     Patience,
+    Start,
     Status,
     is_listening,
     members_at,
 )
 from splitbrain.harness.interfaces.protocols import Client, Cluster, Option
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.plan import Fields
 
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.matrix import Promises
@@ -50,6 +52,25 @@ POLL_S: Final = 0.1
 SILENT_S: Final = 15.0
 """How long to wait for a new cluster before saying what is missing."""
 EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
+
+Starts = Start | Mapping[str, Start]
+"""How a node starts: its only program, or each program by its name."""
+
+
+class PlantedBug(Protocol):
+    """A safeguard that a system can switch off, so that `splitbrain demo bugs` can look for the consequence."""
+
+    @property
+    def safeguard(self) -> str:
+        """One sentence: what is switched off."""
+
+    @property
+    def made_by(self) -> str:
+        """The real system that made this mistake, and the report of it."""
+
+    @property
+    def setting(self) -> str:
+        """The key in `System.bug_settings` of the plan that shows the bug."""
 
 
 @dataclass(frozen=True)
@@ -88,7 +109,7 @@ class System:
         crash_log: Regular expression of log lines that mean a crash, besides generic ones such as "panic".
         healthy_log: Regular expression of log lines that look like a crash but are harmless.
         events: Regular expressions of log lines, by the name of the event that they announce ("elected", "deposed").
-            Triggers wait for them, and reports tell of them (`reports/story/logs.py`).
+            Triggers wait for them, and reports show them (`reports/story/logs.py`).
         options: The system's own options.
         operations: The `f` values that its clients understand; a family sets this.
         reads_ranges: Whether its transactions can read ranges of keys.
@@ -96,9 +117,8 @@ class System:
         nodes: The default number of nodes.
         on: The default environment, unless the system can be simulated.
         defaults: Fields of a plan for which the usual default does not suit this system, such as the workload.
-        bugs: Safeguards that its option `bug` switches off, by name. Each has the sentences `safeguard` and `made_by`,
-            and `setting`, which names the setting that shows the bug.
-        bug_settings: By name, the fields of a plan that differ from the defaults; `options` and `world` are pairs.
+        bugs: Safeguards that its option `bug` switches off, by name.
+        bug_settings: The plans that show these bugs, by name. Each has the fields that a plan file would have.
         requested_version: What the user wrote after "@"; "" if nothing.
     """
 
@@ -123,13 +143,13 @@ class System:
     nodes: int = 3
     on: str = "docker"
     defaults: Mapping[str, Any] = EMPTY
-    bugs: Mapping[str, Any] = EMPTY
-    bug_settings: Mapping[str, Any] = EMPTY
+    bugs: Mapping[str, PlantedBug] = EMPTY
+    bug_settings: Mapping[str, Fields] = EMPTY
     requested_version: str = ""
 
     # ── what a system implements ─────────────────────────────────────────────────────────────────────────────────────
 
-    def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Any:
+    def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Starts | Awaitable[Starts]:
         """Return how a node starts now: a `Start`, or one for each name in `programs`.
 
         Called before every start of any program. It may ask the other nodes who leads.
@@ -141,7 +161,7 @@ class System:
         """
         raise NotImplementedError
 
-    def status(self, node: Node) -> Any:
+    def status(self, node: Node) -> Status | Awaitable[Status]:
         """Return what the node reports about itself (`Status`). An exception means that it does not answer."""
         raise NotImplementedError(f"{type(self).__name__} has no method `status`")
 
@@ -238,14 +258,15 @@ class System:
             members.formed = True
 
     def describe_delay(self, timeout_s: float) -> str:
-        """The beginning of the message for a cluster that was not ready in time."""
+        """Begin the message for a cluster that was not ready in time. A subclass may name its own option here."""
         return f"{self.name} was not ready after {timeout_s:g} s"
 
     async def needs_forming(self, cluster: Cluster) -> bool:
         """Whether `form` is to be called. Servers that somebody else has started may be a cluster already."""
         if not self._overrides("form"):
             return False
-        if cluster.key_prefix:
+        is_preexisting = bool(cluster.key_prefix)  # only such a cluster keeps the keys of its runs apart
+        if is_preexisting:
             return bool(await self.find_missing(cluster))
         return True
 
@@ -270,7 +291,8 @@ class System:
 
         A system without `status` overrides this method, or only `leader`.
         """
-        if self._overrides("leader"):
+        # A system that overrides both methods may call this one, which must not call it back.
+        if self._overrides("leader") and not self._overrides("situation"):
             return Situation(await self.leader(cluster))
         return await self._situation_from_statuses(cluster)
 

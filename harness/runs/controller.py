@@ -82,7 +82,6 @@ class Controller:
         scenario: Supplies the main phase instead of the workload; `playback` says what happened at its steps.
         interrupted: How often the user pressed Ctrl-C.
         abandoned: Whether the run had to end at once.
-        overdue: Whether its event loop was stopped, because the processor time was over.
         problems: The first occurrence of each unexpected error, for the log.
         exact: After the run: its plan with every fault and operation listed, so that it can be run again exactly.
         started_ns: The environment's clock when the history began.
@@ -101,7 +100,6 @@ class Controller:
     violation: str = ""
     interrupted: int = 0
     abandoned: bool = False
-    overdue: bool = False
     problems: list[str] = field(default_factory=list)
     exact: Plan | None = None
     started_ns: int = 0

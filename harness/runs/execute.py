@@ -96,8 +96,7 @@ def execute(
     if interrupted and not run.history_path.exists():
         raise KeyboardInterrupt
 
-    if controller.overdue:
-        assert failure is not None
+    if failure is not None and failure.exceeded_processor_limit:
         finished = FinishedRun(test, run, result_of_failure(test, failure))
     else:
         finished = _judge(test, run, failure, observers)
@@ -107,6 +106,7 @@ def execute(
         if isinstance(environment, SimEnvironment) and run.history_path.exists():
             finished = _add_simulation(finished, environment)
     if failure is not None and test.environment.is_simulated:
+        # The tasks and sockets of an aborted simulation are still open, and each would warn when it is freed.
         with discard_quietly():
             del controller, environment
 
@@ -148,7 +148,6 @@ def _drive(controller: Controller, processor_limit_s: float | None) -> Failure |
         for observer in controller.observers:
             observer.on_warning(text)
 
-    failure = None
     error: Exception | None = None
     with logged_to(controller.run.path / "clients.log", warn), limit_processor_time(processor_limit_s) as limit:
         try:
@@ -162,8 +161,8 @@ def _drive(controller: Controller, processor_limit_s: float | None) -> Failure |
     if error is None:
         return None
     if limit.is_over:
-        controller.overdue = True
-        failure = Failure("harness", f"The run was not over after {processor_limit_s:g} processor seconds.")
+        reason = f"The run exceeded its limit of {processor_limit_s:g} processor seconds."
+        failure = Failure("harness", reason, exceeded_processor_limit=True)
     elif isinstance(error, SplitbrainError):
         failure = Failure("infrastructure", str(error))
     elif mistake_in_file := system_files.describe_failure(error):
@@ -204,7 +203,7 @@ def _judge_within(test: Test, run: Run, failure: Failure | None, budget: Budget)
     try:
         history, result = read_and_judge(test, run.path, budget, failure=failure)
     except BudgetError:
-        reason = f"Reading it takes longer than {budget.seconds:g} s. Give the checkers more with --check-budget."
+        reason = f"Reading the history took more than {budget.seconds:g} s: raise --check-budget."
         failure = failure or Failure("inconclusive", reason)
     except HistoryError as error:
         failure = failure or Failure("harness", str(error))

@@ -62,7 +62,7 @@ class FinishedRun:
         return self.test.plan
 
     def anomalies(self) -> list[Anomaly]:
-        """All anomalies, those with the fewest operations first. A run that proves nothing has none either."""
+        """All anomalies, those with the fewest operations first. An empty list does not mean that the run is valid."""
         anomalies: list[Anomaly] = []
         for verdict in flat(self.result.verdicts):
             if verdict.answer == "invalid":

@@ -41,6 +41,7 @@ class Failure(NamedTuple):
 
     outcome: Outcome
     reason: str
+    exceeded_processor_limit: bool = False
 
 
 # ── judging ──────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -106,7 +107,8 @@ def with_failure(result: Result, failure: Failure | None) -> Result:
     """
     if failure is None:
         return result
-    outcome, reason = failure
+    outcome = failure.outcome
+    reason = failure.reason
     if outcome == "infrastructure" and result.outcome == "violation":
         headline = f"{result.headline} Then the run failed."
         return msgspec.structs.replace(result, headline=headline, reason=reason)

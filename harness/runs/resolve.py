@@ -131,7 +131,7 @@ def resolve(
     selection = select(plan, system=system, workload=workload)
     filled = msgspec.structs.replace(selection.plan, options=fill_in_options(selection))
     nodes_are_set = isinstance(plan, Plan) or "nodes" in plan
-    filled = _count_machines(filled, selection.environment, nodes_are_set=nodes_are_set)
+    filled = _with_node_count(filled, selection.environment, nodes_are_set=nodes_are_set)
     _check_numbers(filled)
     test = Test(
         plan=filled,
@@ -178,9 +178,9 @@ def find_system(name: str) -> System:
 
 
 def require_available(test: Test) -> None:
-    """Ask the environment whether it can start anything now: whether a Docker engine answers, for one.
+    """Check that the environment is available now, for example that a Docker engine answers.
 
-    This is no part of `resolve`, because a plan may be resolved on one machine and run on another.
+    This is not part of `resolve`, because a plan may be resolved on one machine and run on another.
 
     Raises:
         InfrastructureError: It cannot. The message says which environment would work.
@@ -193,7 +193,7 @@ def require_available(test: Test) -> None:
 
 
 def enter_namespace(on: str) -> None:
-    """Start this whole program again as root of a user namespace, if the environment gains faults by that.
+    """Execute this program again as root of a user namespace, if that enables more faults.
 
     Only a command may call this, and before it resolves a plan or starts a worker.
     """
@@ -217,7 +217,7 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
         name = system.name if system is not None else _choose_system(plan)
         system = _require_subclass(system or registry.load("systems", name), System)
         names = {"system": name} if workload is None else {"system": name, "workload": workload.name}
-        plan = build_plan({**_find_defaults(system), **names, **plan})
+        plan = build_plan({**_system_defaults(system), **names, **plan})
     from splitbrain.workloads.protocol import Workload
 
     workload = _require_subclass(workload or registry.load("workloads", plan.workload), Workload)
@@ -257,7 +257,7 @@ def _choose_system(fields: Fields) -> str:
     return plan.system
 
 
-def _find_defaults(system: System) -> dict[str, Any]:
+def _system_defaults(system: System) -> dict[str, Any]:
     """The fields of a plan for which a system has defaults of its own."""
     defaults = {"nodes": system.nodes, **system.defaults}
     if not isinstance(system, Simulated):
@@ -286,7 +286,7 @@ def find_environments_with(option: str) -> list[str]:
     return sorted(names)
 
 
-def _count_machines(plan: Plan, kind: EnvironmentKind, *, nodes_are_set: bool) -> Plan:
+def _with_node_count(plan: Plan, kind: EnvironmentKind, *, nodes_are_set: bool) -> Plan:
     """Make every machine that the options name a node, unless the plan says how many nodes it wants."""
     environment = kind(plan.seed, None)
     count = environment.count(plan.options) if isinstance(environment, Counted) else 0
@@ -313,7 +313,7 @@ def _choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
         return tuple(own.values())
     chosen = []
     for checker in suites.named(plan.checkers):
-        # The checker of several session guarantees judges those that the plan names, not the workload's.
+        # Keep a combined checker: it is configured with the guarantees that the plan names.
         chosen.append(checker if len(checker.info.judged) > 1 else own.get(checker.info.name, checker))
     return tuple(chosen)
 
@@ -352,7 +352,9 @@ def _check_numbers(plan: Plan) -> None:
         bound = getattr(plan.thresholds, name)
         most_bound = 1 if name == "success_share_min" else LONGEST_S
         if bound is not None and not 0 < bound <= most_bound:
-            raise PlanError(f"The plan's threshold {name} cannot be {bound!r}.")
+            raise PlanError(
+                f"The plan's threshold {name} cannot be {bound!r}: it must be above 0 and at most {most_bound:,.0f}."
+            )
 
 
 def _check_fit(test: Test) -> None:
@@ -388,7 +390,7 @@ def _check_environment(test: Test) -> None:
         raise PlanError(f"{plan.system} {unsuitable}.")
     environment = test.build_environment()
     if plan.world and not isinstance(environment, ConfiguresWorld):
-        raise PlanError(f"A world can be chosen on sim only, and the plan is for {plan.on}.")
+        raise PlanError(f"A world can be chosen on sim only, and the plan is for {plan.on}: leave out --world.")
     lacking: Mapping[str, str] = {}
     if isinstance(environment, Tunable):
         if (reason := environment.refused(plan.options)) is not None:

@@ -15,7 +15,7 @@ from splitbrain.harness.runs.resolve import select
 
 TEST: Final = '''"""{sentence}
 
-Found and shrunk by splitbrain; splitbrain replay tells it step by step.
+Found and shrunk by splitbrain; `splitbrain replay` shows each step.
 """
 
 from splitbrain import run_plan

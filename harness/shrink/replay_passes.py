@@ -31,19 +31,19 @@ def remember(search: Search) -> None:
     (noted,) = search.trials([draws.with_recording(search.plan)])
     search.runs += 1
     if noted is not None:
-        search.take(draws.with_memory(search.plan, noted.memory), 1)
+        search.try_adopt(draws.with_memory(search.plan, noted.memory), 1)
     search.report("remembered", search.plan)
 
 
 def shrink_quickly(search: Search) -> None:
     """Apply the cheap reductions, most of them with a single seed, until the plan stops changing."""
     search.fixed_seeds = 1
-    search.take(edits.with_little_quiet(search.plan))
+    search.try_adopt(edits.with_little_quiet(search.plan))
     for _ in range(QUICK_ROUNDS):
         before = search.plan
         trim_end(search)
         _trim_start(search)
-        search.take(edits.shorter(search.plan))
+        search.try_adopt(edits.shorter(search.plan))
         _keep_witness(search)
         search.delete("faults", edits.faults(search.plan), edits.with_faults)
         search.delete("clients", edits.clients(search.plan), edits.with_clients)
@@ -57,10 +57,10 @@ def shrink_quickly(search: Search) -> None:
 
 def _compress_time(search: Search) -> None:
     """Reduce the virtual time. This is worth several seeds, because all later trials get cheaper."""
-    search.take(edits.shorter(search.plan))
+    search.try_adopt(edits.shorter(search.plan))
     for step in (edits.close_gaps, edits.start_earlier):
-        search.take(step(search.plan, search.started_ns), SEEDS_MIN)
-    while search.take(edits.denser(search.plan), SEEDS_MIN):
+        search.try_adopt(step(search.plan, search.started_ns), SEEDS_MIN)
+    while search.try_adopt(edits.denser(search.plan), SEEDS_MIN):
         pass
     search.report("faster", search.plan)
 
@@ -74,7 +74,7 @@ def _trim_start(search: Search) -> None:
         middle = (low + high + 1) // 2
         started_ns, at_s = search.started_ns, moments[middle]
         # `moments` has the original times, but every accepted cut moves the plan earlier.
-        if search.take(edits.cut_before(search.plan, at_s - removed_s, started_ns), 2):
+        if search.try_adopt(edits.cut_before(search.plan, at_s - removed_s, started_ns), 2):
             low, removed_s = middle, at_s - edits.SLACK_S
         else:
             high = middle - 1
@@ -85,8 +85,8 @@ def _keep_witness(search: Search) -> None:
     """Try only the witness's operations; if that passes, try all operations on their keys."""
     witness = () if search.failure is None else search.failure.witness
     keys = {op.key for op in witness if isinstance(op.key, str | int)}
-    if witness and not search.take(edits.with_operations(search.plan, witness)) and keys:
-        search.take(edits.with_keys(search.plan, sorted(keys, key=str)))
+    if witness and not search.try_adopt(edits.with_operations(search.plan, witness)) and keys:
+        search.try_adopt(edits.with_keys(search.plan, sorted(keys, key=str)))
 
 
 def trim_end(search: Search, seeds: int | None = None) -> None:
@@ -95,7 +95,7 @@ def trim_end(search: Search, seeds: int | None = None) -> None:
     low, high = 0, len(moments) - 1
     while low < high:
         middle = (low + high) // 2
-        if search.take(edits.cut_after(search.plan, moments[middle]), seeds):
+        if search.try_adopt(edits.cut_after(search.plan, moments[middle]), seeds):
             high = middle
         else:
             low = middle + 1

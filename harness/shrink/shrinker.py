@@ -3,7 +3,7 @@
 A candidate is accepted if its run shows an anomaly with the same name and guarantee. The passes are:
 
 1. Drop everything after the witness, and replace triggers by fixed times.
-2. Try short time windows of the run with many seeds (`window_passes.py`).
+2. Guess: try short time windows of the run with many seeds (`window_passes.py`).
 3. Replay the run's random draws, trim both ends, and delete faults, clients, keys and operations
    (`replay_passes.py`).
 4. With other seeds too, delete fault kinds, nodes, keys and clients. Then delete faults and operations and simplify
@@ -49,14 +49,20 @@ SEEDS_FACTOR: Final = 3.0
 COST_PER_CANDIDATE: Final = 1 / 40
 """The share of the budget that one candidate may use for all its seeds, as estimated by `cost_s`."""
 SEEDS_SMALL: Final = 40
+"""The most seeds for each deletion from a plan that can be read at a glance."""
 GUESSING_SHARE: Final = 0.1
 GUESSING_SHARE_MAX: Final = 0.3
 GUESSING_RUNS: Final = 10
 """Guessing may take as long as this many full runs, but stays between the two shares of the budget above."""
+SECOND_GUESSING_SHARE: Final = 0.5
+"""If the first guesses found nothing, more are tried until this share of the budget is used."""
 GUESSED_OPERATIONS: Final = 40
+"""Guessing ends when the plan has at most this many operations."""
 FORGETTING_SHARE: Final = 0.1
+"""The share of the budget that is reserved for the last pass, which drops the remembered draws."""
 FORGETTING_SEEDS: Final = 40
 GUESS_OVERHEAD_S: Final = 0.001
+"""What it costs to build a guess, even if it is not run."""
 ROUNDS_MAX: Final = 8
 SMALL_FAULTS: Final = 3
 SMALL_OPERATIONS: Final = 10
@@ -238,22 +244,22 @@ class Search:
         """When the main phase of the plan begins, as far as is known."""
         return 0 if self.failure is None else self.failure.started_ns
 
-    def seeds(self, candidate: Plan) -> int:
+    def count_seeds_for(self, candidate: Plan) -> int:
         """Return how many seeds to try for a candidate."""
         wanted = min(SEEDS_MAX, max(self.seeds_min, math.ceil(SEEDS_FACTOR * self.seeds_needed)))
         return max(1, min(wanted, int(self.budget_s * COST_PER_CANDIDATE / cost_s(candidate))))
 
-    def take(self, candidate: Plan | None, seeds: int | None = None) -> bool:
+    def try_adopt(self, candidate: Plan | None, seeds: int | None = None) -> bool:
         """Adopt the candidate if it fails with its own seed or another one. Returns whether it did."""
         if candidate is None or candidate == self.plan:
             return False
-        count = seeds or self.fixed_seeds or self.seeds(candidate)
-        tried = self.first(reseed(candidate, number) for number in range(count))
+        count = seeds or self.fixed_seeds or self.count_seeds_for(candidate)
+        tried = self.adopt_first_failing(reseed(candidate, number) for number in range(count))
         if tried is not None and self.fixed_seeds is None:
-            self.seeds_needed = 0.7 * self.seeds_needed + 0.3 * tried
+            self.seeds_needed = 0.7 * self.seeds_needed + 0.3 * tried  # the newest count weighs 30 %
         return tried is not None
 
-    def first(self, candidates: Iterable[Plan], until_ns: int | None = None) -> int | None:
+    def adopt_first_failing(self, candidates: Iterable[Plan], until_ns: int | None = None) -> int | None:
         """Adopt the first candidate that fails. Returns its position (1 = first), or None if none fails in time."""
         remaining, tried = iter(candidates), 0
         while batch := list(islice(remaining, self.width)):
@@ -283,7 +289,7 @@ class Search:
             keep_only: Reduces a plan to the given items.
         """
         if items:
-            delete_all(items, lambda kept: self.take(keep_only(self.plan, kept)))
+            delete_all(items, lambda kept: self.try_adopt(keep_only(self.plan, kept)))
             self.report(name, self.plan)
 
 
@@ -326,12 +332,13 @@ def shrink(
     try:
         _cut_after_witness(search)
         # Guesses are short runs. The more a full run costs, the more of the budget they get.
-        share = GUESSING_RUNS * (now_ns() - search.began_ns) / 1e9 / max(1, search.runs) / budget_s
+        seconds_per_run = (now_ns() - search.began_ns) / 1e9 / max(1, search.runs)
+        share = GUESSING_RUNS * seconds_per_run / budget_s
         guessed = _guess(search, min(GUESSING_SHARE_MAX, max(GUESSING_SHARE, share)))
         remember(search)
         shrink_quickly(search)
         if not guessed:
-            _guess(search, 5 * GUESSING_SHARE)
+            _guess(search, SECOND_GUESSING_SHARE)
         _delete_groups(search)
         is_minimal = _minimize(search)
         while is_minimal and search.seeds_min < (SEEDS_SMALL if _is_small(search.plan) else SEEDS_MAX):
@@ -345,7 +352,7 @@ def shrink(
         _forget_draws(search)
     except OutOfBudget:
         is_minimal = False
-    seeds = search.seeds(search.plan)
+    seeds = search.count_seeds_for(search.plan)
     return Shrunk(
         plan=search.plan,
         before=Size.of(plan),
@@ -365,9 +372,9 @@ def _cut_after_witness(search: Search) -> None:
         return
     last_s = search.failure.last_s
     if last_s is not None:
-        search.take(edits.end_at(edits.cut_after(search.failure.exact, last_s), last_s), 1)
+        search.try_adopt(edits.end_at(edits.cut_after(search.failure.exact, last_s), last_s), 1)
     if any(fault.after is not None for fault in search.plan.faults or ()):
-        search.take(search.failure.with_fixed_times(), 1)
+        search.try_adopt(search.failure.with_fixed_times(), 1)
     search.report("directly", search.plan)
 
 
@@ -381,7 +388,7 @@ def _guess(search: Search, share: float) -> bool:
     while search.failure is not None:
         size = len(search.plan.faults or ()), len(search.plan.operations or ())
         allowance_s = search.budget_s * (GUESSING_SHARE if search.plan is before else GUESSING_SHARE / 2)
-        tried = search.first(_smaller_guesses(search.failure, size, allowance_s), until_ns)
+        tried = search.adopt_first_failing(_smaller_guesses(search.failure, size, allowance_s), until_ns)
         if tried is None:
             break
         search.seeds_needed = max(1.0, tried / 4)
@@ -407,11 +414,11 @@ def _smaller_guesses(failure: FailingRun, size: tuple[int, int], allowance_s: fl
 
 def _delete_groups(search: Search) -> None:
     """Trim the end, which makes all later trials cheaper. Then delete whole fault kinds, nodes, keys and clients."""
-    search.take(edits.with_little_quiet(search.plan))
+    search.try_adopt(edits.with_little_quiet(search.plan))
     trim_end(search)
     search.delete("kinds of faults", edits.kinds(search.plan), edits.with_kinds)
-    for count in range(3, search.plan.nodes, 2):
-        if search.take(edits.with_nodes(search.plan, count)):
+    for count in range(3, search.plan.nodes, 2):  # clusters have an odd number of nodes
+        if search.try_adopt(edits.with_nodes(search.plan, count)):
             break
     search.delete("keys", edits.keys(search.plan), edits.with_keys)
     search.delete("clients", edits.clients(search.plan), edits.with_clients)
@@ -422,7 +429,7 @@ def _simplify(search: Search) -> None:
     changed = True
     while changed:
         seeds = 1 if draws.is_remembering(search.plan) else SEEDS_MIN
-        changed = any(search.take(candidate, seeds) for candidate in edits.simpler(search.plan, search.started_ns))
+        changed = any(search.try_adopt(candidate, seeds) for candidate in edits.simpler(search.plan, search.started_ns))
     search.report("simpler", search.plan)
 
 
@@ -447,7 +454,7 @@ def _forget_draws(search: Search) -> None:
     if not draws.is_remembering(search.plan):
         return
     plain = (draws.without_memory(search.plan), draws.with_memory(search.plan, ""))
-    seeded = any(search.take(candidate, FORGETTING_SEEDS) for candidate in plain)
+    seeded = any(search.try_adopt(candidate, FORGETTING_SEEDS) for candidate in plain)
     search.fixed_seeds = 1
     if not seeded:
         search.delete("streams", draws.streams(search.plan), draws.with_streams)
@@ -468,10 +475,10 @@ def _delete_fault_pair(search: Search) -> bool:
     if len(faults) <= SMALL_FAULTS:
         return False
     kept = ([fault for fault in faults if fault not in (first, second)] for first, second in combinations(faults, 2))
-    return any(search.take(edits.with_faults(search.plan, fewer)) for fewer in kept)
+    return any(search.try_adopt(edits.with_faults(search.plan, fewer)) for fewer in kept)
 
 
 def _delete_one(search: Search) -> bool:
     """Try to delete a single fault or operation. Returns whether that worked."""
     elements: list[edits.Element] = [*edits.faults(search.plan), *edits.operations(search.plan)]
-    return any(search.take(edits.without(search.plan, element)) for element in elements)
+    return any(search.try_adopt(edits.without(search.plan, element)) for element in elements)

@@ -20,12 +20,12 @@ and faults expose such mistakes. It says nothing about other kinds.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from typing import Any
 
 
 @dataclass(frozen=True, slots=True)
-class Setting:
+class BugSetting:
     """The workload, faults and options of a search. The buggy and the correct store use the same ones.
 
     Attributes:
@@ -54,6 +54,14 @@ class Setting:
     concurrency: int = 6
     recovery_s_max: float | None = None
 
+    def as_fields(self) -> dict[str, Any]:
+        """The same as the fields of a plan."""
+        fields = asdict(self)
+        fields["options"] = dict(self.options)
+        fields["world"] = dict(self.world)
+        fields["thresholds"] = {"recovery_s_max": fields.pop("recovery_s_max")}
+        return fields
+
 
 _QUICK = (("heartbeat_ms", 20), ("election_timeout_ms", 100), ("wait_ms", 300))
 """Fail-over in a fraction of a second, so that a short run sees several."""
@@ -65,22 +73,22 @@ _CONTESTED = (("heartbeat_ms", 15), ("election_timeout_ms", 60), ("wait_ms", 300
 """Makes nodes that start together become candidates within milliseconds of each other."""
 
 
-def _rapid(workload: str, nemesis: tuple[str, ...], target: str = "leader", **others: Any) -> Setting:
+def _rapid(workload: str, nemesis: tuple[str, ...], target: str = "leader", **others: Any) -> BugSetting:
     """Short faults in quick succession, with quick fail-over."""
     options = (*_QUICK, *others.pop("options", ()))
-    return Setting(workload=workload, nemesis=nemesis, target=target, options=options, **others)
+    return BugSetting(workload=workload, nemesis=nemesis, target=target, options=options, **others)
 
 
-SETTINGS: dict[str, Setting] = {
+SETTINGS: dict[str, BugSetting] = {
     "leader cut off": _rapid("register", ("partition",)),
     "leader cut off, members replaced": _rapid("register", ("partition",), options=_AUTOPILOT),
     "leader killed, busy": _rapid("register", ("kill",), rate=800.0, concurrency=10, time_limit_s=2.5, duration_s=0.2),
     "cuts and kills": _rapid("register", ("partition", "kill"), "random", combine=True),
-    "contested elections": Setting(
+    "contested elections": BugSetting(
         nemesis=("kill",), target="all", options=_CONTESTED, interval_s=0.15, duration_s=0.05, time_limit_s=4.0
     ),
     "power cuts": _rapid("register", ("power",), "majority", duration_s=0.1),
-    "one key, no faults": Setting(
+    "one key, no faults": BugSetting(
         nemesis=(), options=(("keys", 1),), rate=1500.0, concurrency=8, time_limit_s=0.5, quiet_s=0.3
     ),
     "sessions": _rapid("session", ("partition", "kill"), "random", combine=True, options=(("read", "session"),)),

@@ -6,6 +6,7 @@ import asyncio
 import sys
 from collections.abc import Awaitable, Mapping
 from pathlib import Path
+from types import MappingProxyType
 from typing import Any
 
 from splitbrain import harness
@@ -98,7 +99,7 @@ class LeaderFollower(System):
     patience = Patience(start_s=85, recover_s=10)
     promises = PROMISES
     bugs = BUGS
-    bug_settings = SETTINGS
+    bug_settings = MappingProxyType({name: setting.as_fields() for name, setting in SETTINGS.items()})
     events = EVENTS
     crash_log = r"Traceback \(most recent call last\)|\bAssertionError\b"
 

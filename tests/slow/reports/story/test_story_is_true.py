@@ -16,7 +16,7 @@ from splitbrain.harness.runs.cost import limit_s
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.keep import write_result
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS, Setting
+from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS, BugSetting
 from tests.support.story_facts import problems
 
 WEAK = {
@@ -38,7 +38,7 @@ WEAK = {
 
 def weak_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
     for name, (workload, options, nemesis, target) in WEAK.items():
-        setting = Setting(workload, nemesis=nemesis, target=target, options=tuple(options.items()), time_limit_s=5.0)
+        setting = BugSetting(workload, nemesis=nemesis, target=target, options=tuple(options.items()), time_limit_s=5.0)
         for seed in seeds:
             yield f"{name}, seed {seed}", PlantedBugs("leader-follower", BUGS, {name: setting}).plan(name, "", seed)
 
