@@ -54,7 +54,7 @@ class Exit:
     out_of_memory: bool = False
 
 
-class ProgramState(Enum):
+class ExpectedState(Enum):
     """What the harness expects of a program."""
 
     NEW = auto()
@@ -75,7 +75,7 @@ class Program:
     """
 
     name: str
-    phase: ProgramState = ProgramState.NEW
+    phase: ExpectedState = ExpectedState.NEW
     start: Start = Start(())  # noqa: RUF009 (it is frozen)
     launched_s: float = 0.0
     quick_exits: int = 0
@@ -89,7 +89,7 @@ class Program:
     @property
     def will_be_restarted(self) -> bool:
         """Whether the harness starts it again if it has exited."""
-        return self.start.restarts and self.phase in (ProgramState.RUNNING, ProgramState.RESTART_PENDING)
+        return self.start.restarts and self.phase in (ExpectedState.RUNNING, ExpectedState.RESTART_PENDING)
 
 
 class SupervisedNode(ABC):
@@ -100,7 +100,7 @@ class SupervisedNode(ABC):
     Attributes:
         members: The cluster that the node belongs to; set by `start_nodes`.
         programs: By name, in the order in which they start.
-        watch_s: The time between two looks for programs that have exited.
+        watch_s: How often to poll for programs that have exited, in seconds.
     """
 
     watch_s = 0.5
@@ -166,7 +166,7 @@ class SupervisedNode(ABC):
     async def pause(self, program: str = "") -> None:
         async with self._lock:
             programs = self.select(program)
-            # A program that is between two of its lives would come back in the middle of the pause.
+            # Restart a program that has just exited first, or it would restart during the pause.
             await self._restart_due([each for each in programs if each.will_be_restarted])
             await self._signal_all(programs, "pause")
 
@@ -222,7 +222,7 @@ class SupervisedNode(ABC):
 
     @abstractmethod
     async def _run_to_end(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
-        """Run a command in the surroundings of a program, and return its output. Raises RemoteError if it fails."""
+        """Run a command as a program's user, with its files. Return the output, or raise RemoteError."""
 
     @abstractmethod
     async def _launch(self, program: str, start: Start) -> None:
@@ -259,13 +259,13 @@ class SupervisedNode(ABC):
             await self._run_before(program, start)
             await self._launch(program.name, start)
             program.start = start
-            program.phase = ProgramState.RUNNING
+            program.phase = ExpectedState.RUNNING
             program.launched_s = asyncio.get_running_loop().time()
             program.failure = ""
             if start.ready_port and program is not programs[-1]:
                 await self._wait_for_port(program)
                 if not start.restarts and await self._find_exit(program.name) is not None:
-                    return  # the others would fail for want of it, and hide the cause
+                    return  # the later programs depend on it, and their errors would hide the cause
 
     async def _ask_system(self) -> dict[str, Start]:
         """Return how each program starts now, in order."""
@@ -285,7 +285,7 @@ class SupervisedNode(ABC):
             for command in start.before:
                 await self._run_to_end(program.name, start, command, BEFORE_S)
         except InfrastructureError as error:
-            is_alone = all(each.phase is not ProgramState.RUNNING for each in self.programs.values())
+            is_alone = all(each.phase is not ExpectedState.RUNNING for each in self.programs.values())
             if is_alone and not self.has_data:
                 await self._wipe()  # else the next start would take half-made files for data
             raise SetupError(str(error)) from error
@@ -306,9 +306,9 @@ class SupervisedNode(ABC):
 
     async def _end(self, program: str, action: Action) -> None:
         async with self._lock:
-            programs = [each for each in self.select(program) if each.phase is not ProgramState.NEW]
+            programs = [each for each in self.select(program) if each.phase is not ExpectedState.NEW]
             for each in programs:
-                each.phase = ProgramState.DOWN
+                each.phase = ExpectedState.DOWN
             await self._signal_all(programs, action)
 
     async def _signal_all(self, programs: Iterable[Program], action: Action) -> None:
@@ -316,13 +316,13 @@ class SupervisedNode(ABC):
 
     async def _needs_attention(self, program: Program) -> bool:
         """Look without the lock, so that a slow node delays no fault."""
-        if program.phase is ProgramState.RUNNING:
+        if program.phase is ExpectedState.RUNNING:
             return await self._find_exit(program.name) is not None
-        return program.phase is ProgramState.RESTART_PENDING
+        return program.phase is ExpectedState.RESTART_PENDING
 
     async def _notice_exit(self, program: Program) -> None:
         """If a program has exited by itself, record that, and decide whether it is due for a restart."""
-        if program.phase is not ProgramState.RUNNING:
+        if program.phase is not ExpectedState.RUNNING:
             return
         ending = await self._find_exit(program.name)
         if ending is None:
@@ -335,16 +335,16 @@ class SupervisedNode(ABC):
     def _count_failure(self, program: Program, description: str) -> None:
         program.quick_exits += 1
         if program.start.restarts and program.quick_exits < QUICK_EXITS_MAX:
-            program.phase = ProgramState.RESTART_PENDING
+            program.phase = ExpectedState.RESTART_PENDING
             return
-        program.phase = ProgramState.DOWN
+        program.phase = ExpectedState.DOWN
         if self.members.formed:  # before that, the set-up fails with the same words
             LOG.warning("%s: %s", self.name, description)
 
     async def _restart_due(self, programs: Iterable[Program]) -> None:
         for program in programs:
             await self._notice_exit(program)
-            if program.phase is not ProgramState.RESTART_PENDING:
+            if program.phase is not ExpectedState.RESTART_PENDING:
                 continue
             try:
                 await self._start_programs([program])
@@ -353,7 +353,7 @@ class SupervisedNode(ABC):
                 self._count_failure(program, program.failure)
 
     async def _describe_absence(self, program: Program) -> str:
-        if program.phase is ProgramState.NEW:
+        if program.phase is ExpectedState.NEW:
             return f"{self.name}: {program.title} was never started"
         if program.will_be_restarted:
             return ""

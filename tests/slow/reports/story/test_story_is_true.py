@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.campaigns.planted_bugs import PlantedBugs
+from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.cli import main
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.cost import limit_s
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.keep import write_result
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS, BugSetting
+from splitbrain.system_under_test.leader_follower.bugs import BUGS, BugSetting
 from tests.support.story_facts import problems
 
 WEAK = {
@@ -39,14 +39,15 @@ WEAK = {
 def weak_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
     for name, (workload, options, nemesis, target) in WEAK.items():
         setting = BugSetting(workload, nemesis=nemesis, target=target, options=tuple(options.items()), time_limit_s=5.0)
+        bugs = planted_bugs.PlantedBugs("leader-follower", BUGS, {name: setting.as_fields()})
         for seed in seeds:
-            yield f"{name}, seed {seed}", PlantedBugs("leader-follower", BUGS, {name: setting}).plan(name, "", seed)
+            yield f"{name}, seed {seed}", bugs.plan(name, "", seed)
 
 
 def planted_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
     for name, bug in BUGS.items():
         for seed in seeds:
-            yield f"{name}, seed {seed}", PlantedBugs("leader-follower", BUGS, SETTINGS).plan(bug.setting, name, seed)
+            yield f"{name}, seed {seed}", planted_bugs.load().plan(bug.setting, name, seed)
 
 
 def check_story(plan: Plan, folder: Path) -> tuple[Any, list[str]]:
