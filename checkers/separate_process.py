@@ -6,8 +6,8 @@ This is the hard limit for code that does not poll its budget, such as a plug-in
 
 The verdict is then "unknown", with the last progress that the checker reported.
 
-The process is a fresh interpreter, since a fork of one with threads can deadlock. It serves one call after another
-until it is killed or its parent ends, so that thousands of small runs start only one.
+The process serves one call after another until it is killed or its parent ends, so that thousands of small runs start
+only one.
 
 Limits: the checker and the history are copied, so what the checker changes in them is lost. Memory is limited by
 RLIMIT_DATA, which only Linux respects.
@@ -20,13 +20,12 @@ import importlib.util
 import os
 import pickle
 import resource
-import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from importlib.machinery import ModuleSpec
-from multiprocessing.connection import Connection, Pipe
+from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -35,16 +34,15 @@ import cloudpickle
 from splitbrain.checkers.facts import failed, undecided, with_facts
 from splitbrain.checkers.protocol import CHECKERS_END, Budget, Checker, CheckerInfo
 from splitbrain.harness.base import clock, output
+from splitbrain.harness.base.child_process import ChildProcess
 from splitbrain.harness.base.deadline import TimeIsUp
 from splitbrain.harness.base.memory import gc_paused
-from splitbrain.harness.base.workers import end_with
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Verdict
 
 START_S: Final = 30.0
 """The process may take this long to start and to import the checker, however little is left of the budget."""
 _STATUS: Final = Path("/proc/self/status")
-_PROGRAM: Final = f"import sys; sys.path[:] = sys.argv[3:]; import {__name__} as module; module.serve()"
 
 T = TypeVar("T")
 
@@ -122,18 +120,11 @@ def call_isolated(function: Callable[[Budget], T], budget: Budget, times: float)
     return result
 
 
-class _Process:
-    """A process that runs `serve`, and the connection to it."""
+class _Process(ChildProcess):
+    """A process that runs `serve`."""
 
     def __init__(self) -> None:
-        self.connection, theirs = Pipe()
-        with theirs:
-            self.child = subprocess.Popen(  # noqa: S603 - this interpreter, and a program of our own
-                [sys.executable, "-c", _PROGRAM, str(os.getpid()), str(theirs.fileno()), *map(str, sys.path)],
-                stdin=subprocess.DEVNULL,
-                pass_fds=[theirs.fileno()],
-                start_new_session=True,  # Ctrl-C reaches only the parent, which decides
-            )
+        super().__init__(f"{__name__}:serve")
 
     def call(self, task: bytes, budget: Budget, times: float) -> Any:
         """Send a task, and relay its progress until it has a result."""
@@ -150,7 +141,7 @@ class _Process:
         except (EOFError, ConnectionError):
             self.kill()
             raise ProcessError(
-                f"its process ended with status {self.child.returncode} before it had a verdict"
+                f"its process ended with status {self.process.returncode} before it had a verdict"
             ) from None
 
     def _receive(self, limit: Budget) -> tuple[str, Any]:
@@ -162,12 +153,6 @@ class _Process:
                     raise ProcessError(content)
                 return kind, content
         raise TimeIsUp
-
-    def kill(self) -> None:
-        """End the process at once."""
-        self.child.kill()
-        self.child.wait()
-        self.connection.close()
 
 
 _idle: list[_Process] = []
@@ -181,7 +166,7 @@ def _take_process() -> _Process:
             process = _idle.pop()
         except IndexError:
             return _Process()
-        if process.child.poll() is None:
+        if process.is_alive():
             return process
         process.kill()
 
@@ -214,11 +199,9 @@ class _ParentsModules:
         return importlib.util.spec_from_file_location(name, self.files[name]) if name in self.files else None
 
 
-def serve() -> None:
-    """Run one task after another. The arguments of the program are its parent's id and the connection."""
-    end_with(int(sys.argv[1]))
+def serve(connection: Connection, _argument: str) -> None:
+    """Run one task after another."""
     output.guard()
-    connection = Connection(int(sys.argv[2]))
     modules = _ParentsModules()
     sys.meta_path.append(modules)
     while True:

@@ -4,8 +4,7 @@
 only waits. So whatever a case does to its process, the executor survives it.
 
 A worker is used again after a simulated run. Each real run gets a fresh one: a driver's threads can outlive their run,
-and could write to the next cluster. Workers are started with `subprocess`, since Dask's processes are daemons, to which
-`multiprocessing` allows no children.
+and could write to the next cluster.
 """
 
 from __future__ import annotations
@@ -13,19 +12,18 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-import sys
 import tempfile
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
-from multiprocessing.connection import Pipe
 from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any, Final
 
 from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base import clock, shutdown
+from splitbrain.harness.base.child_process import ChildProcess
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError
 from splitbrain.harness.campaigns.worker import HardLimit
@@ -35,12 +33,6 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness import set_order
 from splitbrain.harness.runs.execute import scratch_folder
 
-PROGRAM: Final = """
-import sys
-descriptor, parent, on, *sys.path[:] = sys.argv[1:]
-from splitbrain.harness.campaigns.worker import serve
-serve(int(descriptor), int(parent), on)
-"""
 START: Final = HardLimit("start", 120.0)
 """For importing and resolving, until the first phase begins."""
 POLL_S: Final = 0.1
@@ -154,7 +146,7 @@ def _find_crew(crew_id: str) -> _Crew:
     return _crews.setdefault(crew_id, _Crew())
 
 
-class _Worker:
+class _Worker(ChildProcess):
     """A process that runs `worker.serve`.
 
     Attributes:
@@ -163,20 +155,11 @@ class _Worker:
 
     def __init__(self, on: str) -> None:
         self.was_cut_off = False
-        self._connection, other_end = Pipe()
-        with other_end, ExitStack() as unless_started:
-            unless_started.enter_context(self._connection)
+        # Judging uses no linear algebra, so NumPy need not start a thread for each core in each worker.
+        environment = {"OPENBLAS_NUM_THREADS": "1", **os.environ, set_order.VARIABLE: "0"}
+        with ExitStack() as unless_started:
             self._log = unless_started.enter_context(tempfile.TemporaryFile("a+b", buffering=0))
-            self._process = subprocess.Popen(  # noqa: S603 - a constant program
-                [sys.executable, "-u", "-c", PROGRAM, str(other_end.fileno()), str(os.getpid()), on, *sys.path],
-                stdin=subprocess.DEVNULL,
-                stdout=self._log,
-                stderr=self._log,
-                pass_fds=[other_end.fileno()],
-                # Judging uses no linear algebra, so NumPy need not start a thread for each core in each worker.
-                env={"OPENBLAS_NUM_THREADS": "1", **os.environ, set_order.VARIABLE: "0"},
-                start_new_session=True,  # Ctrl-C reaches only the runner, which decides what ends
-            )
+            super().__init__("splitbrain.harness.campaigns.worker:serve", on, log=self._log, environment=environment)
             unless_started.pop_all()
 
     def make(self, case: Case[Any], run: Run, crew: _Crew) -> CaseResult[Any]:
@@ -184,35 +167,23 @@ class _Worker:
         self._log.truncate(0)
         self.was_cut_off = True
         try:
-            self._connection.send((case, run))
+            self.connection.send((case, run))
             result = self._wait(case, crew)
         except (EOFError, OSError):
             return STOPPED if crew.is_dismissed else self._describe_death()
         return replace(result, printed=self._read_log())
 
-    def is_alive(self) -> bool:
-        """Whether an idle worker is still there. It sends nothing, so only the end of its connection can be read."""
-        return not self._connection.poll()
-
     def kill(self) -> None:
-        """Kill the process and its process group."""
-        self._kill_group()
-        self._connection.close()
+        super().kill()
         self._log.close()
-
-    def _kill_group(self) -> None:
-        if self._process.returncode is None:  # after `wait`, the id may belong to somebody else
-            with suppress(ProcessLookupError, PermissionError):
-                os.killpg(self._process.pid, signal.SIGKILL)
-            self._process.wait()
 
     def _wait(self, case: Case[Any], crew: _Crew) -> CaseResult[Any]:
         limit = START
         used_s = 0.0
         last_s = self._read_clock_s()
         while not crew.is_dismissed:
-            if self._connection.poll(POLL_S):
-                message = self._connection.recv()
+            if self.connection.poll(POLL_S):
+                message = self.connection.recv()
                 if isinstance(message, CaseResult):
                     self.was_cut_off = False
                     return message
@@ -230,10 +201,10 @@ class _Worker:
 
     def _stop(self) -> CaseResult[Any]:
         """Tell a real run to remove its cluster. What it has recorded may still show a violation."""
-        os.kill(self._process.pid, signal.SIGTERM)
+        os.kill(self.process.pid, signal.SIGTERM)
         deadline_ns = clock.monotonic_ns() + STOP_S * 1e9
-        while self._connection.poll(max(0.0, (deadline_ns - clock.monotonic_ns()) / 1e9)):
-            message = self._connection.recv()
+        while self.connection.poll(max(0.0, (deadline_ns - clock.monotonic_ns()) / 1e9)):
+            message = self.connection.recv()
             if isinstance(message, CaseResult):
                 self.was_cut_off = False
                 return message
@@ -243,7 +214,7 @@ class _Worker:
         """Real time without the time that the worker waited for a core: a busy machine is no hang."""
         waited_ns = 0
         with suppress(OSError, IndexError, ValueError):  # only Linux says it
-            waited_ns = int(Path(f"/proc/{self._process.pid}/schedstat").read_bytes().split()[1])
+            waited_ns = int(Path(f"/proc/{self.process.pid}/schedstat").read_bytes().split()[1])
         return (clock.monotonic_ns() - waited_ns) / 1e9
 
     def _read_log(self) -> str:
@@ -253,9 +224,9 @@ class _Worker:
     def _describe_death(self) -> CaseResult[Any]:
         # Python closes the connection a moment before it exits. Leave it the time to print why.
         with suppress(subprocess.TimeoutExpired):
-            self._process.wait(STOP_S)
-        self._kill_group()
-        status = self._process.returncode
+            self.process.wait(STOP_S)
+        super().kill()  # the log stays open
+        status = self.process.returncode
         how = f"was killed by signal {-status}" if status < 0 else f"exited with status {status}"
         last_line = self._read_log().strip().rpartition("\n")[2]
         reason = f"Its worker {how}" + (f" after printing {last_line!r}." if last_line else ".")

@@ -15,7 +15,6 @@ from typing import Any, Final
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock, shutdown, system_files
 from splitbrain.harness.base.errors import SplitbrainError
-from splitbrain.harness.base.workers import end_with
 from splitbrain.harness.campaigns.cases import STUCK_S, Case, CaseResult, MistakeInPlanError, Workbench
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.runs.controller import DEADLINES_S
@@ -78,21 +77,18 @@ class _Watchdog(Observer):
             self.on_phase(self._phase)
 
 
-def serve(descriptor: int, parent: int, on: str) -> None:
+def serve(connection: Connection, on: str) -> None:
     """Make cases until the supervisor closes the connection.
 
     Args:
-        descriptor: This end of the connection.
-        parent: The supervisor's process id.
         on: The environment of the first case.
     """
     with suppress(SplitbrainError):  # the case fails for the same reason, and reports it
         enter_namespace(on)  # this may start the program again, so it comes before the first case is read
-    end_with(parent)
-    os.set_inheritable(descriptor, False)
+    os.set_inheritable(connection.fileno(), False)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     shutdown.watch()
-    with Connection(descriptor) as connection, suppress(EOFError, KeyboardInterrupt):
+    with connection, suppress(EOFError, KeyboardInterrupt):
         while connection.poll(IDLE_S):
             case, run = connection.recv()
             connection.send(_make(case, run, connection))

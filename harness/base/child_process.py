@@ -1,0 +1,78 @@
+"""A fresh Python interpreter that serves this process over a connection, and can be killed at any moment.
+
+    child = ChildProcess("my_package.worker:serve", "an argument")      # there: serve(connection, "an argument")
+    child.connection.send(task)
+    ...
+    child.kill()
+
+It is not forked, since a fork of a process with threads can deadlock. It is not started by `multiprocessing` either,
+which allows no children to Dask's processes, since they are daemons.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Mapping
+from contextlib import suppress
+from multiprocessing.connection import Pipe
+from typing import IO, Final
+
+PROGRAM: Final = """
+import sys
+entry, descriptor, parent, argument, *sys.path[:] = sys.argv[1:]
+from multiprocessing.connection import Connection
+from pkgutil import resolve_name
+from splitbrain.harness.base.workers import end_with
+end_with(int(parent))
+resolve_name(entry)(Connection(int(descriptor)), argument)
+"""
+
+
+class ChildProcess:
+    """A process that ends with the thread that started it.
+
+    Args:
+        entry: The function that it runs, as "module:name". It gets its end of the connection, and `argument`.
+        log: Takes its standard output and standard error; None shares ours.
+        environment: Its variables; None for ours.
+    """
+
+    def __init__(
+        self,
+        entry: str,
+        argument: str = "",
+        *,
+        log: IO[bytes] | None = None,
+        environment: Mapping[str, str] | None = None,
+    ) -> None:
+        self.connection, other_end = Pipe()
+        arguments = [entry, str(other_end.fileno()), str(os.getpid()), argument, *map(str, sys.path)]
+        with other_end:
+            try:
+                self.process = subprocess.Popen(  # noqa: S603 - this interpreter, and a constant program
+                    [sys.executable, "-u", "-c", PROGRAM, *arguments],
+                    stdin=subprocess.DEVNULL,
+                    stdout=log,
+                    stderr=log,
+                    pass_fds=[other_end.fileno()],
+                    env=environment,
+                    start_new_session=True,  # Ctrl-C reaches only the parent, which decides what ends
+                )
+            except BaseException:
+                self.connection.close()
+                raise
+
+    def is_alive(self) -> bool:
+        """Whether an idle child is still there. It sends nothing, so only the end of its connection can be read."""
+        return not self.connection.poll()
+
+    def kill(self) -> None:
+        """Kill the child and its process group, and close the connection. It may be called again."""
+        if self.process.returncode is None:  # after `wait`, the id may belong to somebody else
+            with suppress(ProcessLookupError, PermissionError):
+                os.killpg(self.process.pid, signal.SIGKILL)
+            self.process.wait()
+        self.connection.close()
