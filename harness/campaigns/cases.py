@@ -50,7 +50,7 @@ class Expect(Enum):
 
 @dataclass(frozen=True, kw_only=True)
 class CaseResult(Generic[Facts]):
-    """What became of a case.
+    """The result of a case.
 
     Attributes:
         outcome, reason: As in the run's `Result`.
@@ -115,7 +115,7 @@ class Workbench:
 
     Attributes:
         run: A run directory that holds only the plan.
-        watchdog: Must observe every run that the case makes, or the worker is taken to hang.
+        watchdog: Must observe every run that the case makes, or the supervisor kills the worker as hung.
     """
 
     run: Run
@@ -160,7 +160,8 @@ class Workbench:
             if is_shown and finished.recording is None:  # the page of a violation shows the messages
                 finished = replace(finished, recording=self.repeat(finished, "messages").recording)
             self.watchdog.on_phase("report")
-            keep(finished, self.run.path.parent.parent, index=False)
+            store = self.run.path.parents[1]  # <store>/<system>-<workload>/<run>
+            keep(finished, store, index=False)
         return CaseResult(
             outcome=finished.result.outcome,
             reason=finished.result.reason,

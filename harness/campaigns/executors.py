@@ -40,7 +40,7 @@ class Workers:
         make: Makes a case, given the store that its run is meant for.
         count: How many cases can run at once. It is asked again and again, since a cluster can grow.
         dismiss: Ends the running cases. No other case starts afterwards.
-        cases_each: How many cases to have under way for each of these. With two, the next is there when one ends.
+        cases_each: How many cases to submit for each worker. With two, a worker never waits for the next.
         shares_store: Whether the workers are on this machine, and may write into the store.
     """
 
@@ -90,20 +90,20 @@ def _count_cores() -> int:
 
 @contextmanager
 def _open_local(jobs: int) -> Iterator[Workers]:
-    crew_id = secrets.token_hex(8)
+    pool_id = secrets.token_hex(8)
     with ThreadPoolExecutor(jobs, thread_name_prefix="supervisor") as executor:
         yield Workers(
             executor=executor,
-            make=partial(supervisor.make_case, crew_id, True),
+            make=partial(supervisor.make_case, pool_id, True),
             count=lambda: jobs,
-            dismiss=partial(supervisor.dismiss, crew_id),
+            dismiss=partial(supervisor.dismiss, pool_id),
             shares_store=True,
         )
 
 
 @contextmanager
 def _open_dask(scheduler: str, jobs: int | None) -> Iterator[Workers]:
-    crew_id = secrets.token_hex(8)
+    pool_id = secrets.token_hex(8)
 
     def count() -> int:
         try:
@@ -115,14 +115,14 @@ def _open_dask(scheduler: str, jobs: int | None) -> Iterator[Workers]:
     def dismiss() -> None:
         # A worker that cannot be reached ends its processes when they are idle.
         with suppress(Exception):
-            client.run(_dismiss_in_thread, crew_id, on_error="ignore", callback_timeout=DISMISS_S)
+            client.run(_dismiss_in_thread, pool_id, on_error="ignore", callback_timeout=DISMISS_S)
 
     with _connect(scheduler) as client:
         if not client.nthreads():
             sys.stderr.write(f"The Dask cluster at {scheduler} has no worker yet. The runs wait for one.\n")
         yield Workers(
             executor=_Opaque(client.get_executor(pure=False)),
-            make=partial(supervisor.make_case, crew_id, False),
+            make=partial(supervisor.make_case, pool_id, False),
             count=count,
             dismiss=dismiss,
             cases_each=1 if jobs else 2,  # --jobs is a limit: runs may share their nodes
@@ -143,11 +143,11 @@ def _call(task: bytes) -> Any:
     return cloudpickle.loads(task)()
 
 
-async def _dismiss_in_thread(crew_id: str) -> None:
+async def _dismiss_in_thread(pool_id: str) -> None:
     """Dask calls this on the event loop of each of its workers, which must not wait."""
     import asyncio
 
-    await asyncio.to_thread(supervisor.dismiss, crew_id)
+    await asyncio.to_thread(supervisor.dismiss, pool_id)
 
 
 def _connect(scheduler: str) -> Any:

@@ -171,7 +171,7 @@ class MatrixCampaign(Campaign):
         self.size = len(self.cells) * self.runs_each
         self.shard = options.shard
         self.identity = identify(replace(options, shard=WHOLE))
-        self.family = f"matrix-{short_name(options.system)}"
+        self.summary_folder = f"matrix-{short_name(options.system)}"
         self.table = self._table([row_of(cell, ()) for cell in self.cells])
         self._reports: dict[int, list[RunReport]] = {}
         self._remaining = self._list_cases()

@@ -182,7 +182,7 @@ class BugsCampaign(Campaign):
         report: The results, after the campaign. A bug whose searches did not all end is left out.
     """
 
-    family = "bugs"
+    summary_folder = "bugs"
 
     def __init__(
         self,

@@ -56,8 +56,8 @@ class Campaign:
         night: The night that its runs belong to in the index; "" for the day on which each began.
         shard: Which share of a larger campaign it is.
         identity: Equal for all shards of that campaign: `identify(…)` of what decides its cases.
-        family: Set it if the index sums the campaign up in a few records. It then gets a directory of this family in
-            the store, and runs that are kept go to `runs/` in there. Without one, each run has its own record.
+        summary_folder: Set it if the index sums the campaign up in a few records. The campaign then gets a directory
+            in this folder of the store, with its kept runs in `runs/`. Without it, each run has its own record.
         is_in_order: Whether `add` gets results in the order of the cases, and not as they arrive.
         draws_progress: Whether it shows its progress itself.
         is_over: Set it to drop the cases that are under way.
@@ -67,7 +67,7 @@ class Campaign:
     night: str = ""
     shard: Shard = WHOLE
     identity: str = ""
-    family: str = ""
+    summary_folder: str = ""
     is_in_order: bool = False
     draws_progress: bool = False
     is_over: bool = False
@@ -77,14 +77,14 @@ class Campaign:
         raise NotImplementedError
 
     def wants_run(self, case: Any, result: CaseResult[Any]) -> bool:
-        """With a `family`: whether to keep a run that its case found worth keeping. `add` follows at once."""
+        """With a `summary_folder`: whether to keep a run that its case found worth keeping. `add` follows at once."""
         return True
 
     def add(self, case: Any, result: CaseResult[Any]) -> None:
         """Take the result of a case. It may print."""
 
     def conclude(self, folder: Run, result: CampaignResult) -> Sequence[Record]:
-        """With a `family`: write the campaign's own files, and return its records. It is also called after Ctrl-C."""
+        """With a `summary_folder`: write the campaign's own files, and return its records. Also after Ctrl-C."""
         return ()
 
 
@@ -94,12 +94,12 @@ def identify(*parts: object) -> str:
 
 
 def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignResult:
-    """Make all cases of a campaign. If it ends early, the result says why: print it, and call its `finish`.
+    """Run all cases of a campaign. If it ends early, the result says why: print it, and call its `finish`.
 
     Raises:
         StoreError: The campaign's own files cannot be written.
     """
-    folder = create_folder(store, campaign.family) if campaign.family else None
+    folder = create_folder(store, campaign.summary_folder) if campaign.summary_folder else None
     receipt = None if campaign.shard == WHOLE else begin_receipt(store, campaign.identity, campaign.shard)
     if campaign.size == 0:
         sys.stderr.write(f"The shard {campaign.shard} has nothing to run: there are more shards than cases.\n")
@@ -232,7 +232,7 @@ class _Runner:
         self._accept(attempt, result)
 
     def _accept(self, attempt: _Attempt, result: CaseResult[Any]) -> None:
-        """Take the last word on a case. A run with a record of its own is stored at once, whatever the order."""
+        """Record a case's final result. A run with a record of its own is stored at once, whatever the order."""
         case = attempt.case
         self._status.clear()
         if result.printed.strip() and self._prints < PRINTS_MAX:
@@ -240,9 +240,10 @@ class _Runner:
             sys.stderr.write(f"The run of {case.name} with seed {case.plan.seed} printed:\n{result.printed.rstrip()}\n")
         if not self._workers.shares_store:
             result = replace(result, run=None)  # a path from another machine means nothing here
-        if result.is_worth_keeping and case.is_always_kept and not self._campaign.family:
+        if result.is_worth_keeping and case.is_always_kept and not self._campaign.summary_folder:
             run = store_run(self._store, case, result)
-            self.result.unindexed += not index_run(run, case.plan, self._campaign.night)
+            if not index_run(run, case.plan, self._campaign.night):
+                self.result.unindexed += 1
             result = replace(result, run=run, files={})
         self._arrived[attempt.position] = (case, result)
 
@@ -255,7 +256,7 @@ class _Runner:
 
     def _deliver(self, case: Case[Any], result: CaseResult[Any]) -> None:
         self._status.clear()
-        if self._campaign.family and result.is_worth_keeping and self._campaign.wants_run(case, result):
+        if self._campaign.summary_folder and result.is_worth_keeping and self._campaign.wants_run(case, result):
             result = replace(result, run=store_run(self._store, case, result))
         self.result.add(case, result)
         self._campaign.add(case, replace(result, files={}))

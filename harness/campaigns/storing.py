@@ -1,4 +1,11 @@
-"""Puts the run of a case into the client's store. A worker may be another machine, so its names are not trusted."""
+"""Puts the run of a case into the client's store. A worker may be another machine, so its names are not trusted.
+
+| the run | reaches the store |
+|---|---|
+| on real nodes, always kept, and made on this machine | from its first moment, so that it outlives a killed harness |
+| any other with a record of its own in the index | when its result arrives |
+| of a campaign with a `summary_folder` | when the campaign gets its result, if it wants the run |
+"""
 
 from __future__ import annotations
 

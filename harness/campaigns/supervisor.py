@@ -1,4 +1,4 @@
-"""Makes a case in a worker process, and kills the worker if it hangs.
+"""Runs a case in a worker process, and kills the worker if it hangs.
 
 `make_case` is the one task that the runner gives to an executor. It runs in a thread, here or on a Dask worker, and
 only waits. So whatever a case does to its process, the executor survives it.
@@ -42,34 +42,34 @@ PRINTED_BYTES: Final = 2000
 STOPPED: Final[CaseResult[Any]] = CaseResult(outcome="untested", is_interrupted=True)
 
 
-def make_case(crew_id: str, shares_store: bool, case: Case[Any], store: Path) -> CaseResult[Any]:
-    """Make one case, and return its result with the files of its run.
+def make_case(pool_id: str, shares_store: bool, case: Case[Any], store: Path) -> CaseResult[Any]:
+    """Run one case, and return its result with the files of its run.
 
     Args:
-        crew_id: Names the workers of one command, for `dismiss`.
+        pool_id: Names the workers of one command, for `dismiss`.
         shares_store: Whether `store` is a folder of this machine.
         case: What to run.
         store: Where the client keeps runs.
     """
-    with _find_crew(crew_id).working() as crew:
-        if crew.is_dismissed:
+    with _find_pool(pool_id).working() as pool:
+        if pool.is_dismissed:
             return STOPPED
         if shares_store and case.is_always_kept and not case.is_simulated:
             # A real run cannot be repeated, so its history must outlive a harness that is killed.
             run = create_run(store, case.plan)
-            return replace(crew.make(case, run), run=run)
-        # Memory is for the short runs of searches and tables. The user's own plans may be long.
+            return replace(pool.make(case, run), run=run)
+        # Keep only the short runs of searches and tables in memory: a user's plan may record gigabytes.
         with scratch_folder(in_memory=case.is_simulated and not case.is_always_kept) as scratch:
             path = create_run(scratch, case.plan).path
             run = Run(path, destination=store / path.relative_to(scratch))
-            result = crew.make(case, run)
+            result = pool.make(case, run)
             files = _read_files(path) if result.is_worth_keeping else {}
             return replace(result, run_id=run.run_id, files=files)
 
 
-def dismiss(crew_id: str) -> None:
+def dismiss(pool_id: str) -> None:
     """End the running cases and the workers of one command. Returns when none of them is left in this process."""
-    _find_crew(crew_id).dismiss()
+    _find_pool(pool_id).dismiss()
 
 
 def _read_files(folder: Path) -> dict[str, bytes]:
@@ -84,7 +84,7 @@ def _read_files(folder: Path) -> dict[str, bytes]:
 
 
 @dataclass
-class _Crew:
+class _WorkerPool:
     """The workers that one command has in this process."""
 
     is_dismissed: bool = False
@@ -93,7 +93,7 @@ class _Crew:
     _changed: threading.Condition = field(default_factory=threading.Condition)
 
     @contextmanager
-    def working(self) -> Iterator[_Crew]:
+    def working(self) -> Iterator[_WorkerPool]:
         """`dismiss` waits until every thread has left this block."""
         with self._changed:
             self._busy += 1
@@ -105,7 +105,7 @@ class _Crew:
                 self._changed.notify_all()
 
     def make(self, case: Case[Any], run: Run) -> CaseResult[Any]:
-        """Make a case in a worker that suits it."""
+        """Run a case in a worker that suits it."""
         worker = self._take_worker(case)
         is_reusable = False
         try:
@@ -138,12 +138,12 @@ class _Crew:
         return _Worker(case.plan.on)
 
 
-_crews: Final[dict[str, _Crew]] = {}
-"""A dismissed crew stays here, so that a task that arrives late starts no worker."""
+_pools: Final[dict[str, _WorkerPool]] = {}
+"""A dismissed pool stays here, so that a task that arrives late starts no worker."""
 
 
-def _find_crew(crew_id: str) -> _Crew:
-    return _crews.setdefault(crew_id, _Crew())
+def _find_pool(pool_id: str) -> _WorkerPool:
+    return _pools.setdefault(pool_id, _WorkerPool())
 
 
 class _Worker(ChildProcess):
@@ -162,26 +162,26 @@ class _Worker(ChildProcess):
             super().__init__("splitbrain.harness.campaigns.worker:serve", on, log=self._log, environment=environment)
             unless_started.pop_all()
 
-    def make(self, case: Case[Any], run: Run, crew: _Crew) -> CaseResult[Any]:
-        """Send a case, and wait until it is over, it hangs, or the crew is dismissed."""
+    def make(self, case: Case[Any], run: Run, pool: _WorkerPool) -> CaseResult[Any]:
+        """Send a case, and wait until it is over, it hangs, or the pool is dismissed."""
         self._log.truncate(0)
         self.was_cut_off = True
         try:
             self.connection.send((case, run))
-            result = self._wait(case, crew)
+            result = self._wait(case, pool)
         except (EOFError, OSError):
-            return STOPPED if crew.is_dismissed else self._describe_death()
+            return STOPPED if pool.is_dismissed else self._describe_death()
         return replace(result, printed=self._read_log())
 
     def kill(self) -> None:
         super().kill()
         self._log.close()
 
-    def _wait(self, case: Case[Any], crew: _Crew) -> CaseResult[Any]:
+    def _wait(self, case: Case[Any], pool: _WorkerPool) -> CaseResult[Any]:
         limit = START
         used_s = 0.0
         last_s = self._read_clock_s()
-        while not crew.is_dismissed:
+        while not pool.is_dismissed:
             if self.connection.poll(POLL_S):
                 message = self.connection.recv()
                 if isinstance(message, CaseResult):
@@ -213,7 +213,7 @@ class _Worker(ChildProcess):
     def _read_clock_s(self) -> float:
         """Real time without the time that the worker waited for a core: a busy machine is no hang."""
         waited_ns = 0
-        with suppress(OSError, IndexError, ValueError):  # only Linux says it
+        with suppress(OSError, IndexError, ValueError):  # schedstat exists only on Linux
             waited_ns = int(Path(f"/proc/{self.process.pid}/schedstat").read_bytes().split()[1])
         return (clock.monotonic_ns() - waited_ns) / 1e9
 

@@ -58,7 +58,7 @@ class Tally:
 
 @dataclass
 class CampaignResult:
-    """What a campaign came to.
+    """The totals and the exit code of a campaign.
 
     Attributes:
         total: All runs.

@@ -25,7 +25,7 @@ from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.explore import boundaries
 from splitbrain.harness.campaigns.explore.bandit import Bandit
 from splitbrain.harness.campaigns.explore.templates import feasible
-from splitbrain.harness.campaigns.explore.trial import AnomalyKind, Explored, HuntCase, with_template
+from splitbrain.harness.campaigns.explore.trial import AnomalyKey, Explored, HuntCase, with_template
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.statistics import interval, upper_bound
@@ -118,9 +118,9 @@ class Hunt(Campaign):
         """`on_run` draws the progress. It gets each result, and the seconds so far."""
         self.shard = options.shard
         self.identity = identify(msgspec.structs.replace(plan, seed=0), str(options.seeds), options.single_faults)
-        self.family = "explore" if options.keeps_runs else ""
+        self.summary_folder = "explore" if options.keeps_runs else ""
         self.draws_progress = on_run is not None
-        self.groups: dict[AnomalyKind, Group] = {}
+        self.groups: dict[AnomalyKey, Group] = {}
         self.odd_runs = 0
         self.processor_ns = 0
         self.report: dict[str, Any] = {}

@@ -20,7 +20,7 @@ from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink import edits
 
-AnomalyKind = tuple[str, str]
+AnomalyKey = tuple[str, str]
 """The guarantee and the name of an anomaly."""
 
 
@@ -38,8 +38,8 @@ class Explored:
         processor_ns: Processor time.
     """
 
-    anomalies: dict[AnomalyKind, str] = field(default_factory=dict)
-    headlines: dict[AnomalyKind, str] = field(default_factory=dict)
+    anomalies: dict[AnomalyKey, str] = field(default_factory=dict)
+    headlines: dict[AnomalyKey, str] = field(default_factory=dict)
     states: frozenset[str] = frozenset()
     circumstances: frozenset[tuple[str, str, str]] = frozenset()
     compared: bool = False
@@ -62,7 +62,7 @@ class HuntCase(Case[Explored]):
     template: str = ""
     twice: bool = False
     wants_failures: bool = False
-    known: frozenset[AnomalyKind] | None = None
+    known: frozenset[AnomalyKey] | None = None
 
     is_always_kept: ClassVar[bool] = False
 
@@ -74,7 +74,7 @@ class HuntCase(Case[Explored]):
             return bench.conclude(finished, Explored(), is_worth_keeping=self.known is not None)
 
         differs = _describe_difference(finished, bench) if self.twice else ""
-        anomalies: dict[AnomalyKind, str] = {}
+        anomalies: dict[AnomalyKey, str] = {}
         for anomaly in finished.anomalies():
             anomalies.setdefault((anomaly.guarantee, anomaly.name), anomaly.sentence)
         events = finished.history.events
@@ -93,7 +93,7 @@ class HuntCase(Case[Explored]):
         return bench.conclude(finished, explored, is_worth_keeping=is_wanted)
 
 
-def _find_headlines(finished: FinishedRun, kinds: Iterable[AnomalyKind]) -> dict[AnomalyKind, str]:
+def _find_headlines(finished: FinishedRun, kinds: Iterable[AnomalyKey]) -> dict[AnomalyKey, str]:
     from splitbrain.reports.story.kinds import kind_of
 
     verdicts = finished.result.verdicts
