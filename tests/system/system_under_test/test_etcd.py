@@ -15,8 +15,8 @@ pytestmark = pytest.mark.docker
 
 
 def run(folder: Path, capsys: pytest.CaptureFixture[str], *words: str) -> dict[str, Any]:
-    """The result of one run of etcd."""
-    cli.main(["run", "--system", "etcd", "--store", str(folder), "--seed", "1", "--json", *words])
+    """The result of one run."""
+    cli.main(["run", *words, "--store", str(folder), "--seed", "1", "--json"])
     return dict(json.loads(capsys.readouterr().out))
 
 
@@ -24,7 +24,7 @@ def test_linearizable_reads_stay_so_under_faults_of_every_kind(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     faults = ("--nemesis", "partition,kill,pause", "--interval", "0.5", "--duration", "2", "--time-limit", "15")
-    result = run(tmp_path, capsys, *faults)
+    result = run(tmp_path, capsys, "etcd", *faults)
     assert result["outcome"] == "valid", result
     tested = json.loads((Path(result["run"]) / "product.json").read_text())
     assert tested["version"].startswith("3.5.")
@@ -32,11 +32,11 @@ def test_linearizable_reads_stay_so_under_faults_of_every_kind(
 
 
 def test_range_reads_show_no_phantoms(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    result = run(tmp_path, capsys, "--workload", "ranges", "--nemesis", "none", "--time-limit", "3")
+    result = run(tmp_path, capsys, "etcd", "--workload", "ranges", "--nemesis", "none", "--time-limit", "3")
     assert result["outcome"] == "valid", result
 
 
-WATCH = ("--system", "etcd-watch", "--workload", "watch", "--nodes", "3", "--concurrency", "6", "--rate", "100")
+WATCH = ("etcd-watch", "--workload", "watch", "--nodes", "3", "--concurrency", "6", "--rate", "100")
 
 
 def test_watch_streams_resume_without_a_gap(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
