@@ -168,15 +168,9 @@ def test_an_unreachable_dask_cluster_is_a_usage_error(tmp_path):
     assert not (tmp_path / "store").exists()
 
 
-def test_most_of_64_dask_workers_are_busy():
-    command = [sys.executable, ROOT / "benchmarks" / "runs" / "busy_workers.py"]
-    done = subprocess.run(command, capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert [line.split()[0] for line in done.stdout.splitlines()] == ["nightly", "hunt"]
-
-
 def test_a_mistake_that_shows_only_in_a_worker_is_a_usage_error(tmp_path, capsys):
     scenario = tmp_path / "wrong.txt"
-    scenario.write_text("Wrong\nkill Z\nexpect nothing broken\n")
+    aliases = "".join(f"call a follower {name}\n" for name in "ABCDEF")
+    scenario.write_text(f"Too many names\n{aliases}expect nothing broken\n")
     assert main(["run", str(scenario), "--store", str(tmp_path / "store")]) == 254
-    assert "line 2: there is no node 'Z'" in capsys.readouterr().err
+    assert "Every follower already has an alias" in capsys.readouterr().err

@@ -1,0 +1,59 @@
+"""The runner keeps a large cluster busy. Time is virtual here; benchmarks/runs/busy_workers.py measures real Dask."""
+
+from __future__ import annotations
+
+import heapq
+import random
+from concurrent.futures import Executor, Future
+
+import pytest
+
+from splitbrain.harness.campaigns import runner
+from splitbrain.harness.campaigns.cases import CaseResult
+from splitbrain.harness.campaigns.explore.campaign import Hunt, HuntOptions
+from splitbrain.harness.campaigns.explore.trial import Explored
+from splitbrain.harness.campaigns.nightly import NightCampaign
+from splitbrain.harness.campaigns.options import WHOLE
+from splitbrain.harness.runs.resolve import resolve
+from tests.support.campaigns import workers_here
+
+WORKERS = 64
+CASES = 960
+
+
+class VirtualCluster(Executor):
+    """Each case takes a log-normal time. The clock jumps to the end of the next case whenever the runner waits."""
+
+    def __init__(self) -> None:
+        self.now_s = 0.0
+        self.worked_s = 0.0
+        self._running: list[tuple[float, int, Future]] = []
+
+    def submit(self, _task, case, _store):
+        assert len(self._running) < WORKERS
+        duration_s = random.Random(case.plan.seed).lognormvariate(0, 0.5)
+        self.worked_s += duration_s
+        future = Future()
+        heapq.heappush(self._running, (self.now_s + duration_s, case.plan.seed, future))
+        return future
+
+    def finish_next_case(self, *_arguments_of_wait) -> None:
+        self.now_s, seed, future = heapq.heappop(self._running)
+        facts = Explored(states=frozenset({str(seed // 3)}))
+        future.set_result(CaseResult(outcome="valid", is_decided=True, facts=facts))
+
+
+@pytest.mark.parametrize("command", ["nightly", "hunt"])
+def test_at_least_50_of_64_workers_are_busy_on_average(command, tmp_path, monkeypatch):
+    plan = resolve({"seed": 0}).plan
+    if command == "nightly":
+        campaign = NightCampaign([plan], CASES, WHOLE, tmp_path)
+    else:
+        campaign = Hunt(plan, HuntOptions(seeds=range(CASES), keeps_runs=False))
+    cluster = VirtualCluster()
+    monkeypatch.setattr(runner, "wait", cluster.finish_next_case)
+
+    result = runner.run_campaign(campaign, workers_here(executor=cluster, count=WORKERS), tmp_path)
+
+    assert result.total.runs == CASES
+    assert cluster.worked_s / cluster.now_s >= 50
