@@ -1,6 +1,6 @@
 """The leader-follower store under cuts and kills: `pytest examples/my_store/test_leader_follower.py`."""
 
-from splitbrain.harness.testing import simulate
+from splitbrain import simulate
 
 
 @simulate(

@@ -1,11 +1,11 @@
 """The store under cuts and pauses, a seed for each test; one promise is broken, and one holds.
 
-pytest examples/my_store --splitbrain-seeds 200
+pytest examples/my_store --splitbrain-seeds 2
 """
 
 from my_store import MyStore
 
-from splitbrain.harness.testing import simulate
+from splitbrain import simulate
 
 HOSTILE = {
     "nodes": 3,

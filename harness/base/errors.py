@@ -85,8 +85,23 @@ class StoreError(SplitbrainError):
 def nearest(name: str, known: Iterable[str]) -> str:
     """' Did you mean X?' for a typo in a name, or a list of the known names."""
     names = sorted(known)
-    close = difflib.get_close_matches(name, names, n=1, cutoff=0.5)
-    return f" Did you mean {close[0]!r}?" if close else f" Known: {', '.join(names) or 'none'}."
+    meant = find_meant(name, names)
+    return f" Did you mean {meant!r}?" if meant else f" Known: {', '.join(names) or 'none'}."
+
+
+def find_meant(name: str, known: Iterable[str]) -> str | None:
+    """The known name that `name` abbreviates or misspells; None if none is close.
+
+    >>> find_meant("--time", ["--twice", "--time-limit"]), find_meant("my_store", ["postgres"])
+    ('--time-limit', None)
+    """
+    typed = name.lstrip("-").lower()  # the dashes would make all options look alike
+    by_word = {each.lstrip("-").lower(): each for each in known}
+    longer = [word for word in by_word if word.startswith(typed)]
+    if longer and len(typed) >= 3:
+        return by_word[min(longer, key=len)]
+    close = difflib.get_close_matches(typed, by_word, n=1, cutoff=0.6)
+    return by_word[close[0]] if close else None
 
 
 def how_to_install(extra: str) -> str:

@@ -1,7 +1,8 @@
 """Loads a system from a Python file, for `splitbrain run ./my_store.py`.
 
 The plan of such a run has the file's absolute path as its `system`. A run directory may come from someone else, and
-loading a file executes it. So a file is loaded only after the user has asked to run it, which `allow` records:
+loading a file executes it. So a file is loaded only after the user has asked to run it, by a command or in a Python
+test, which `allow` records:
 
 - in the variable SPLITBRAIN_SYSTEM_FILES, for this process and its workers;
 - in `$XDG_STATE_HOME/splitbrain/system-files`, for later commands such as `replay`.
@@ -46,7 +47,7 @@ def short_name(system: str) -> str:
 
 def allow(file: Path) -> str:
     """Record that the user asked to run this file. Returns the `system` of its plans."""
-    path = str(file.resolve() if file.resolve().suffix == ".py" else file.absolute())
+    path = _absolute_name(file)
     if len(path.splitlines()) != 1:
         raise PlanError(f"The name of a system's file cannot have a line break: {path!r}.")
     if path not in _allowed_for_process():
@@ -57,6 +58,12 @@ def allow(file: Path) -> str:
             with _list_path().open("ab") as listed:
                 listed.write(os.fsencode(path) + b"\n")
     return path
+
+
+def _absolute_name(file: Path) -> str:
+    """Follow links, unless that would lose the suffix by which `is_file` knows a file."""
+    target = file.resolve()
+    return str(target if target.suffix == ".py" else file.absolute())
 
 
 def _find_refusal(system: str) -> str:
@@ -75,6 +82,8 @@ def load(system: str) -> Any:
     Raises:
         PlanError: The file is not allowed, cannot be read, raises an exception, or does not define one system.
     """
+    if not Path(system).is_absolute():
+        system = _absolute_name(Path(system))
     if reason := _find_refusal(system):
         raise PlanError(reason)
     if system not in _loaded:

@@ -99,6 +99,8 @@ def main(argv: Sequence[str]) -> int:
         checked = checking.undecided(given.path, str(error))
     system_files.warn_unless_loaded(str(checked.result.plan.get("system", "")))
     print_result(checked.run, checked.result, checked.story, as_json=given.json, details=given.details)
+    if given.html is not None and not given.json:
+        sys.stdout.write(f" page    {given.html}\n")
     return checked.result.exit_code
 
 

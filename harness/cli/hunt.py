@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import re
+import shlex
 import sys
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
@@ -12,6 +13,7 @@ from typing import Final
 from splitbrain.harness.archive.store import default_store
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.base.output import Table
+from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import open_workers
@@ -25,11 +27,23 @@ from splitbrain.harness.cli import planning
 from splitbrain.harness.history.verdict import EXIT_CODES
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.interfaces.protocols import Simulated
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.products.client_programs import CLIENT
+from splitbrain.harness.products.own_server import OwnServer
+from splitbrain.harness.runs.resolve import Selection, resolve, select
 
 RUNS_FOR_A_BUG: Final = 32
 """With --bugs: the fewest runs for a bug, so that the table can say how many of them show it."""
 DEFAULT_KINDS: Final = ("partition", "kill", "pause")
+_ONLY_FOR_RUN: Final = {
+    "runs": "use --seeds N",
+    "dry": "`splitbrain run --dry` checks a plan",
+    "twice": "`splitbrain run --twice` repeats a run",
+    "keep": "`splitbrain run --keep` removes old runs",
+    "matrix": "`splitbrain run --matrix` tests a table of promises",
+}
+"""Options of `splitbrain run` that are refused here, with what to do instead."""
 
 
 def build_parser() -> Parser:
@@ -37,8 +51,9 @@ def build_parser() -> Parser:
     parser = Parser(
         prog="splitbrain hunt",
         usage="splitbrain hunt [SYSTEM | FILE.py | PLAN.toml] [OPTIONS]",
-        description="Run one plan many times in the simulation, with different faults each time. All options of"
-        " `splitbrain run` work here, too; --nemesis says which kinds of faults the system must survive.",
+        description="Run one plan many times in the simulation, with different faults each time. The options of"
+        " `splitbrain run` that describe a plan work here, too; --nemesis says which kinds of faults the system"
+        " must survive.",
         epilog=_EXAMPLES,
     )
     parser.add_argument(
@@ -107,14 +122,27 @@ def main(argv: Sequence[str]) -> int:
 def _parse_plan(words: Sequence[str], *, is_seed_needed: bool) -> Plan:
     # The shards of --single-faults divide the faults of one run, so they must not each draw a seed.
     base = {"nemesis": DEFAULT_KINDS, "seed": 1} if is_seed_needed else {"nemesis": DEFAULT_KINDS}
-    typed, test = planning.parse(words, base)
-    planning.hint_at_time_limit(typed, test.plan)
-    if not test.environment.is_simulated:
-        raise UsageError("splitbrain hunt works in the simulation only: use --on sim.")
-    for name in ("dry", "twice", "keep", "runs", "matrix"):
+    typed, fields = planning.parse_fields(words, base)
+    _require_simulation(select(fields))
+    for name, advice in _ONLY_FOR_RUN.items():
         if getattr(typed, name):
-            raise UsageError(f"splitbrain hunt does not take --{name}.")
-    return test.plan
+            raise UsageError(f"splitbrain hunt does not take --{name}: {advice}.")
+    plan = resolve(fields).plan
+    planning.hint_at_time_limit(typed, plan)
+    return plan
+
+
+def _require_simulation(selection: Selection) -> None:
+    """Suggest --on sim only to a user whom that would help."""
+    refusal = "splitbrain hunt works in the simulation only"
+    system = selection.plan.system
+    if selection.plan.options.get(CLIENT.name) or isinstance(selection.system, OwnServer):
+        raise UsageError(f"{refusal}, where your programs cannot run: use `splitbrain run` with --runs N.")
+    if not isinstance(selection.system, Simulated):
+        command = f"splitbrain run {shlex.quote(system)} --runs N"
+        raise UsageError(f"{refusal}, where {short_name(system)} cannot run: use `{command}`.")
+    if not selection.environment.is_simulated:
+        raise UsageError(f"{refusal}: use --on sim.")
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -34,9 +34,9 @@ EXAMPLES: Final = """examples:
   splitbrain run etcd@3.5 --faults kill  a product from `splitbrain list`
   splitbrain run ./my_store.py           your system; see `splitbrain init`
   splitbrain run plan.toml --runs 20     options from a file, with 20 seeds
-  splitbrain run --server './db --port {port}' --client ./client.py"""
+  splitbrain run --server './db {host}:{port}' --client ./client.py"""
 COMMON: Final = {
-    "what to test": ("--system", "--server", "--client", "--on", "--nodes", "--workload"),
+    "what to test": ("--server", "--client", "--on", "--nodes", "--workload"),
     "load": ("--time-limit", "--concurrency", "--rate", "--seed"),
     "faults": ("--nemesis", "--target", "--interval", "--duration"),
     "runs and results": ("--runs", "--matrix", "--dry", "--json"),
@@ -58,7 +58,7 @@ def build_parser(selection: Selection, defaults: Plan) -> Parser:
         PlanError: One of those three has an option with the name of one of ours.
     """
     parser = Parser(prog="splitbrain run", usage=USAGE, description=EXAMPLES, epilog=_list_names(), add_help=False)
-    parser.advise = _advise_on_option
+    parser.advise = lambda option: _advise_on_option(option, selection)
     parser.add_argument("-h", "--help", action="store_true", help="show the common options")
     parser.add_argument("--help-all", action="store_true", help="show all options")
     _add_subject(parser, defaults)
@@ -206,12 +206,35 @@ class _NeedsOwnServer(argparse.Action):
         parser.error(f"{self.option_strings[0]} is for your own server: use it with --client CMD, and name no system")
 
 
-def _advise_on_option(option: str) -> str:
-    """Say what to add for an option of another environment; "" for any other."""
+def _advise_on_option(option: str, selection: Selection) -> str:
+    """Say whose option it is, if another environment, workload or system has it; "" for any other."""
     name = option.removeprefix("--").replace("-", "_")
-    if option == flag(name) and (names := find_environments_with(name)):
+    if option != flag(name):
+        return ""
+    if names := find_environments_with(name):
         return f"{option} needs --on {' or --on '.join(names)}."
-    return ""
+    owners = []
+    if systems := _find_plugins_with("systems", name):
+        owners.append(f"of {', '.join(systems)}")
+    if workloads := _find_plugins_with("workloads", name):
+        owners.append(f"of --workload {', '.join(workloads)}")
+    if not owners:
+        return ""
+    system = system_files.short_name(selection.plan.system)
+    return f"{option} is no option of {system} with the workload {selection.plan.workload}, but {' and '.join(owners)}."
+
+
+def _find_plugins_with(group: str, option: str) -> list[str]:
+    """The names of the systems or workloads that have an option of this name."""
+    names = []
+    for name in registry.names(group):
+        try:
+            plugin = registry.load(group, name)
+        except PlanError:  # its driver is not installed, for one
+            continue
+        if any(each.name == option for each in getattr(plugin, "options", ())):
+            names.append(name)
+    return names
 
 
 def _list_names() -> str:
@@ -234,13 +257,13 @@ def print_short_help(parser: Parser, selection: Selection) -> None:
     for title, options in COMMON.items():
         lines += ["", f"{title}:"]
         for option in options:
-            lines += _format_option(parser, option)
+            lines += _format_option(parser, option, is_own=isinstance(selection.system, OwnServer))
 
     end = [""]
     if selection.environment_options:
         names = ", ".join(flag(option.name) for option in selection.environment_options)
         end += textwrap.wrap(f"options of {selection.plan.on}: {names}", WIDTH, break_on_hyphens=False, max_lines=2)
-    end.append("--help-all shows all options.")
+    end.append("--help-all shows all options, such as --store.")
 
     own = [flag(option.name) for option in selection.system_options]
     own = [option for option in own if option not in COMMON["what to test"]]
@@ -257,14 +280,15 @@ def print_short_help(parser: Parser, selection: Selection) -> None:
     sys.stdout.write("\n".join([*lines, *end]) + "\n")
 
 
-def _format_option(parser: Parser, option: str) -> list[str]:
+def _format_option(parser: Parser, option: str, *, is_own: bool = False) -> list[str]:
+    """The lines of one option. `is_own` says that this is `run own --help`, to which the others refer."""
     action = parser.find_option(option)
     assert action is not None, option
     label = ", ".join(action.option_strings)
     text = (action.help or "").replace("%%", "%")
     if option in _COMMANDS:
         label += " CMD"
-        text = _COMMANDS[option]
+        text = text if is_own else _COMMANDS[option]
     elif action.choices:
         label += f" {'|'.join(action.choices)}"
     elif action.metavar:
@@ -279,7 +303,7 @@ def _format_option(parser: Parser, option: str) -> list[str]:
 
 
 _COMMANDS: Final = {
-    "--server": "starts a node of your own server; see `run own --help`",
+    "--server": "starts a node of your own server; see `run own --help`. Fills in {node} {host} {port} {peers} {data}",
     "--client": "your client, in any language (docs/test-your-system.md)",
 }
 """What the short help says about the options for the user's own server."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from collections.abc import Sequence
 from dataclasses import asdict
@@ -27,7 +28,7 @@ from splitbrain.harness.runs.stories import list_finished
 from splitbrain.harness.shrink.candidates import Wanted, find_wanted
 from splitbrain.harness.shrink.regression import name_test, render_test
 from splitbrain.harness.shrink.replay import resolve_simulated
-from splitbrain.harness.shrink.shrinker import Shrunk, choose_anomalies, run_exactly, shrink_run
+from splitbrain.harness.shrink.shrinker import Shrunk, Size, choose_anomalies, run_exactly, shrink_run
 
 SEARCH_LIMIT: Final = 60
 STORY_LINES_MAX: Final = 60
@@ -59,21 +60,23 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """Shrink; returns 1, since the result is a violation."""
-    from splitbrain.reports.text import counted
-
     given = build_parser().parse_args(argv)
     if given.bugs is not None:
         return _shrink_bugs(given)
     store = given.store or default_store()
 
-    def report(step: str, plan: Plan) -> None:
-        if given.json:
-            return
-        faults = len(plan.faults or ())
-        operations = len(plan.operations or ())
-        sys.stderr.write(f"  {step:<16} {operations:>6} operations {faults:>4} faults {plan.nodes:>3} nodes\n")
+    reported: set[str] = set()
 
-    failing = run_exactly(_resolve_source(given.run or latest_run(store)))
+    def report(_step: str, plan: Plan) -> None:
+        size = _describe_size(Size.of(plan))
+        if not given.json and size not in reported:
+            reported.add(size)
+            sys.stderr.write(f"  still fails with {size}\n")
+
+    source = given.run or latest_run(store)
+    if source.is_symlink():  # store/latest will lead to the shrunk run
+        source = source.resolve()
+    failing = run_exactly(_resolve_source(source))
     wanted = choose_anomalies(failing, given.anomaly)
     shrunk, test = shrink_run(failing, wanted, given.budget, given.jobs, report)
     small = execute(test, begin_run(test, store), record="messages")
@@ -93,18 +96,39 @@ def main(argv: Sequence[str]) -> int:
     minimal = needed if shrunk.is_minimal else "The time was up, so some of them may not be needed."
     if story.count("\n") > STORY_LINES_MAX:
         story = f"The story has {story.count(chr(10))} lines: {run.path / 'story.txt'}\n"
-    sizes = [
-        f"{counted(size.operations, 'operation')}, {counted(size.faults, 'fault')}, "
-        f"{counted(size.clients, 'client')} and {counted(size.nodes, 'node')}"
-        for size in (before, after)
-    ]
+    other_kind = "" if given.anomaly else _tell_if_other_kind(failing, anomaly, source)
     sys.stdout.write(
-        f"Reduced from {sizes[0]} to {sizes[1]}. {minimal}\n"
-        f"({shrunk.runs} runs, {shrunk.seconds:.1f} processor seconds)\n\n{story}\n"
+        f"Reduced from {_describe_size(before)} to {_describe_size(after)}. {minimal}\n"
+        f"({shrunk.runs} runs, {shrunk.seconds:.1f} processor seconds)\n\n{story}\n{other_kind}"
         f"  run     {run.path}\n  test    {next(run.path.glob('test_no_*.py'))}\n"
         f"  replay  splitbrain replay {run.path}\n"
     )
     return 1
+
+
+def _describe_size(size: Size) -> str:
+    from splitbrain.reports.text import counted
+
+    return (
+        f"{counted(size.operations, 'operation')}, {counted(size.faults, 'fault')}, "
+        f"{counted(size.clients, 'client')} and {counted(size.nodes, 'node')}"
+    )
+
+
+def _tell_if_other_kind(failing: FinishedRun, kept: Anomaly, source: Path) -> str:
+    """A paragraph if the shrunk run's anomaly is less serious than that of the original's headline; "" otherwise."""
+    from splitbrain.reports.story.kinds import kind_of
+
+    verdicts = failing.result.verdicts
+    kinds = [kind_of(each.name, each.guarantee, verdicts) for each in failing.anomalies()]
+    worst = max(kinds, key=lambda kind: kind.severity)
+    if kind_of(kept.name, kept.guarantee, verdicts).severity >= worst.severity:
+        return ""
+    command = shlex.join(["splitbrain", "shrink", str(source), "--anomaly", worst.name])
+    return (
+        f"This is another of the run's anomalies: {kept.name}.\n"
+        f'To keep that of its headline, "{worst.headline}":\n  {command}\n\n'
+    )
 
 
 def _resolve_source(path: Path) -> Test:

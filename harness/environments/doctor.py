@@ -157,7 +157,7 @@ def _check_engine(client: DockerClient) -> Iterator[Diagnosis]:
         "docker",
         "way to containers",
         here,
-        "containers are processes of this machine" if here else f"containers are {elsewhere}",
+        "clients can reach them on this machine" if here else f"containers are {elsewhere}",
         "" if here else "run splitbrain on the Linux machine that runs the engine, or use --on sim",
     )
 
@@ -194,8 +194,10 @@ def _check_faults(environment: Environment, options: Mapping[str, Any]) -> Itera
     lacking = environment.lacking(options) if isinstance(environment, Tunable) else {}
     always = environment.lacking({}) if isinstance(environment, Tunable) else {}
     is_simulated = find_environment(environment.name).is_simulated
-    otherwise = "use --on docker" if is_simulated else "use --on sim, where it is simulated"
+    on_docker = find_environment("docker")(0, None).faults
     for kind, fault in general_faults().items():
+        docker_has_it = environment.name != "docker" and fault.needs <= on_docker
+        otherwise = "use --on docker" if is_simulated or docker_has_it else "use --on sim, where it is simulated"
         if kind in lacking:
             why, _, remedy = lacking[kind].partition("; ")
             yield Diagnosis(environment.name, kind, False, why, remedy or otherwise, "fault")

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import msgspec
 
-from splitbrain.harness.base.errors import UsageError, nearest
+from splitbrain.harness.base.errors import UsageError, find_meant, nearest
 
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.protocols import Option
@@ -72,7 +72,9 @@ class Parser(argparse.ArgumentParser):
             if advice := self.advise(typo[1]):
                 raise UsageError(f"{self.prog}: {advice}")
             known = [option for action in self._actions for option in action.option_strings]
-            raise UsageError(f"{self.prog}: unknown option {typo[1]}.{nearest(typo[1], known)}")
+            meant = find_meant(typo[1], known)
+            hint = f"Did you mean {meant!r}?" if meant else "See --help."
+            raise UsageError(f"{self.prog}: unknown option {typo[1]}. {hint}")
         choice = re.match(r"argument ([^:]+): invalid choice: '?(.*?)'? \(choose from (.*)\)", message)
         if choice is not None:
             known = [word.strip(" '") for word in choice[3].split(",")]

@@ -354,7 +354,7 @@ class System:
         exits = await asyncio.gather(*(cluster.exited(node) for node in cluster.nodes))
         reasons = [reason for reason in exits if reason is not None]
         if reasons:
-            raise SetupError("; ".join(reasons))
+            raise SetupError(_join_exits(reasons))
 
     # ── helpers ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -412,3 +412,21 @@ def _begins_with(version: str, prefix: str) -> bool:
 
 def _version_key(version: str) -> list[int]:
     return [int(part) for part in version.split(".") if part.isdecimal()]
+
+
+def _join_exits(reasons: Sequence[str]) -> str:
+    """Join the reasons why nodes exited, and say each only once.
+
+    >>> _join_exits(["n1: not found", "n2: not found", "n3: killed"])
+    'n1: not found; n2: the same as n1; n3: killed'
+    """
+    first_nodes: dict[str, str] = {}
+    parts = []
+    for reason in reasons:
+        node, _, text = reason.partition(": ")
+        if text and text in first_nodes:
+            parts.append(f"{node}: the same as {first_nodes[text]}")
+        else:
+            first_nodes[text] = node
+            parts.append(reason)
+    return "; ".join(parts)

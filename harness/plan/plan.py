@@ -162,6 +162,8 @@ def read_plan(path: Path) -> Plan:
 def _describe_error(error: str) -> str:
     """An error of msgspec as a sentence about a field of the plan."""
     if (wrong := re.fullmatch(r"Expected `(.+)`, got `(.+)` - at `\$\.(.+)`", error)) is not None:
+        if wrong[2] == "str" and re.fullmatch(r"faults(\[\d+\])?", wrong[3]):  # as in `--faults kill`
+            return "the field 'faults' lists single faults with their times. Name kinds of faults in 'nemesis'."
         return f"the field {wrong[3]!r} must be {wrong[1]}, not {wrong[2]}."
     unknown = re.fullmatch(r"Object contains unknown field `(.+?)`(?: - at `\$\.(thresholds)`)?", error)
     if unknown is not None:

@@ -19,12 +19,14 @@ from typing import Any, Final, Self
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.interfaces.arguments import flag
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.product_protocol import Members, Node, Patience, Start, is_listening
 from splitbrain.harness.interfaces.protocols import Cluster, Option
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_programs import format_address
+from splitbrain.harness.products.placeholders import PLACEHOLDER, refuse_typos
 
 Addresses = Mapping[str, tuple[str, int]]
 DEFAULT_PORT: Final = 7000
@@ -33,7 +35,7 @@ READY_COMMAND_S: Final = 10.0
 INIT_COMMAND_S: Final = 30.0
 INIT_LINES: Final = 5
 """How many lines of a failed init command are quoted."""
-PLACEHOLDER: Final = re.compile(r"(?<!\$)\{(node|host|port|peers|data)\}")
+COMMAND_OPTIONS: Final = ("server", "init_command", "ready_command", "leader_command")
 CANNOT_RUN: Final = (126, 127)
 """Exit statuses of a shell that cannot find or execute a program."""
 
@@ -101,7 +103,7 @@ class OwnServer(System):
         """Return a copy that runs the plan's commands.
 
         Raises:
-            PlanError: A command, an image or a file that the plan needs is missing.
+            PlanError: A command, an image or a file that the plan needs is missing, or a placeholder is mistyped.
         """
         settings = {**self.settings, **plan.options}
         if not settings.get("client"):
@@ -115,6 +117,8 @@ class OwnServer(System):
             raise PlanError("Say which image your server runs in: --image IMAGE, such as python:3.12.")
         if plan.nemesis and re.search("leader|follower", plan.target) and not settings["leader_command"]:
             raise PlanError(f"--target {plan.target} needs --leader-command CMD, which prints the leader's name.")
+        for name in COMMAND_OPTIONS:
+            refuse_typos(flag(name), settings[name])
         system = copy.copy(self)
         system.settings = settings
         system.ports = {"client": int(settings["server_port"]) or DEFAULT_PORT}
@@ -209,7 +213,7 @@ async def _why_not_ready(command: str, node: str, addresses: Addresses) -> str:
     return f"nothing listens at {format_address(*addresses[node])}"
 
 
-async def _run(flag: str, command: str, timeout_s: float, lines: int = 1) -> tuple[bool, str]:
+async def _run(option: str, command: str, timeout_s: float, lines: int = 1) -> tuple[bool, str]:
     """Run a shell command. Returns whether it succeeded, and its last `lines` of output or else how it failed."""
     words = ["timeout", "-s", "KILL", str(timeout_s), "sh", "-c", command]  # kills the command's children, too
     result = await asyncio.to_thread(commands.run, words, timeout_s=timeout_s + commands.TIMEOUT_S)
@@ -217,7 +221,7 @@ async def _run(flag: str, command: str, timeout_s: float, lines: int = 1) -> tup
     output = result.stdout if status == 0 else result.stdout.rstrip() + b"\n" + result.stderr
     quote = " / ".join(output.decode(errors="replace").strip().splitlines()[-lines:])
     if status in CANNOT_RUN:
-        raise SetupError(f"{flag} cannot be run on this machine: {quote}.")
+        raise SetupError(f"{option} cannot be run on this machine: {quote}.")
     if status < 0:
         return False, f"no answer within {timeout_s:g} s" + (f": {quote}" if quote else "")
     return status == 0, quote or f"no output, exit status {status}"

@@ -43,6 +43,7 @@ from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS
 from splitbrain.harness.plan.plan import Fields, build_plan
 from splitbrain.harness.products.client_programs import CLIENT, with_client_programs
 from splitbrain.harness.products.own_server import OwnServer
+from splitbrain.harness.products.placeholders import refuse_in_client
 from splitbrain.harness.runs import suites
 from splitbrain.harness.runs.scenario.language import Scenario, read_stored_scenario
 
@@ -302,6 +303,7 @@ def _apply_commands(system: System, plan: Plan, workload: Workload) -> System:
     if isinstance(system, OwnServer):
         system = system.with_plan(plan)
     if plan.options.get(CLIENT.name):
+        refuse_in_client(str(plan.options[CLIENT.name]))
         return with_client_programs(system, plan, workload)
     return system
 

@@ -5,6 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import msgspec
+
+from splitbrain.harness.base import system_files
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields
@@ -24,13 +28,18 @@ def run_plan(
     """Resolve a plan and execute it, in the environment that it names.
 
     Args:
-        plan: A `Plan`, or the fields that differ from the system's defaults, as in a plan file.
+        plan: A `Plan`, or the fields that differ from the system's defaults, as in a plan file. If its
+            system is a Python file, that is loaded.
         system, workload: Objects of your own, instead of those that the plan names.
         store: Where to keep the run with its reports; None to leave no files.
 
     Raises:
         PlanError, InfrastructureError: `splitbrain run` would refuse the plan on this machine.
     """
+    if isinstance(plan, Plan):
+        plan = msgspec.structs.replace(plan, system=allow_if_file(plan.system))
+    elif isinstance(plan.get("system"), str):
+        plan = {**plan, "system": allow_if_file(plan["system"])}
     test = resolve(plan, system=system, workload=workload)
     require_available(test)
     if store is None:
@@ -38,3 +47,21 @@ def run_plan(
     finished = execute(test, begin_run(test, store), record="messages", processor_limit_s=cost.limit_s(test.plan))
     keep(finished, store)
     return finished
+
+
+def allow_if_file(system: str, folder: Path = Path()) -> str:
+    """Return the plan's `system` for one that the user's code names. A file is trusted like that code.
+
+    Args:
+        system: A registered name, or the path of a Python file.
+        folder: Where to look for the file, before the current folder.
+
+    Raises:
+        PlanError: There is no such file.
+    """
+    if not system_files.is_file(system):
+        return system
+    for file in (folder / system, Path(system)):
+        if file.is_file():
+            return system_files.allow(file)
+    raise PlanError(f"There is no file {system!r} (the current folder is {Path.cwd()}).")

@@ -139,12 +139,14 @@ def judged(request: pytest.FixtureRequest) -> FinishedRun:
     from splitbrain.harness.archive.store import default_store
     from splitbrain.harness.runs import processor_limit
     from splitbrain.harness.runs.resolve import select
-    from splitbrain.harness.testing.plans import run_plan
+    from splitbrain.harness.testing.plans import allow_if_file, run_plan
 
     simulation: Simulation = getattr(request.function, MARK)
     fields = {**simulation.fields, "seed": request.param}
     processor_limit.error_output = request.config.stash[TERMINAL]
     try:
+        if "system" in fields:
+            fields["system"] = allow_if_file(fields["system"], request.path.parent)
         selection = select(fields, system=simulation.system, workload=simulation.workload)
         store = None if selection.environment.is_simulated else default_store()
         with processor_limit.discard_quietly():

@@ -18,8 +18,8 @@ TO_RUN = {Requirement(text).name for text in PROJECT["project"]["dependencies"]}
 DRIVERS = {Requirement(text).name for text in PROJECT["project"]["optional-dependencies"]["products"]}
 TO_DEVELOP = {Requirement(text).name for text in PROJECT["project"]["optional-dependencies"]["dev"]} - DRIVERS
 TO_BUILD = {Requirement(text).name for text in PROJECT["build-system"]["requires"]}
-IMPORTED_IF_THERE = {"clingo", "distributed", "pytest"}
-"""Two extras, and the program that loads our plug-in."""
+IMPORTED_IF_THERE = {"clingo", "distributed"}
+"""Two extras."""
 PACKAGES = ("harness", "system_under_test", "checkers", "workloads", "reports")
 
 

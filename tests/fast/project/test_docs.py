@@ -33,11 +33,14 @@ def test_the_readme_has_commands_for_both_environments() -> None:
         )
 
 
-def test_documented_commands_use_only_splitbrain_and_make() -> None:
+def test_documented_commands_use_only_splitbrain_make_and_pytest() -> None:
     """Commands of other programs would go untested."""
     for page in documents.pages():
         for command in documents.typed_lines(str(page), documents.text(page)):
-            assert command.words[0] in ("splitbrain", "make"), f"{command}: neither splitbrain nor make"
+            programs = ["splitbrain", "make"]
+            if page == Path("docs/pytest.md"):  # test_pytest_plugin.py runs its command
+                programs.append("pytest")
+            assert command.words[0] in programs, f"{command}: not one of {programs}"
             assert not set(command.words) & {"|", ">", ">>", "<", "&&", ";"}, f"{command}: needs a shell"
 
 

@@ -103,6 +103,11 @@ def test_the_repeat_command_names_the_system_first() -> None:
         ("history.jsonl", "`splitbrain check history.jsonl`"),
         (".", "is a folder: name a file in it, such as my_store.py"),
         ("etcd --server x", "--server is for your own server"),
+        ("--time 5", "Did you mean '--time-limit'?"),
+        ("--xyzzy 5", "unknown option --xyzzy. See --help."),
+        ("my_db", "There is no system or file 'my_db'. Known: "),
+        ("etcd --replication async", "--replication is no option of etcd with the workload register, but of "),
+        ("--steps 3", "but of --workload "),
         ("--jobs 2", "add --runs N"),
         ("--runs 2 --twice", "leave out --runs"),
         ("etcd --twice", "--twice needs the simulation"),
@@ -122,6 +127,65 @@ def test_a_dry_run_refuses_what_a_run_refuses_in_the_same_sentence(words: str, a
     assert main(["run", *words.split(), "--dry"]) == code
     assert capsys.readouterr().err == f"{complaint}\n"
     assert not Path("store").exists()
+
+
+@pytest.mark.parametrize("option", ["--server", "--init-command", "--ready-command", "--leader-command"])
+@pytest.mark.parametrize(
+    ("command", "meant"),
+    [
+        ("./db --port {prot}", "{port}"),
+        ("./db --port={PORT}", "{port}"),
+        ("./db {peer}", "{peers}"),
+        ("./db 'a b' {data_dir}/log 'c'", "{data}"),
+        ('curl "http://{hots}:{port}"', "{host}"),
+    ],
+)
+def test_a_mistyped_placeholder_is_refused(option: str, command: str, meant: str, capsys: Output) -> None:
+    assert main(["run", "--server", "s", "--client", "c", option, command, "--dry"]) == 254
+    complaint = capsys.readouterr().err
+    assert f"{option}: " in complaint and f"is no placeholder. Did you mean {meant}?" in complaint
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "./db {node} {host} {port} {peers} {data}",
+        "./db ${PORT} ${prot} ${hosts:-a} {a,b} {}",
+        """./db --config '{"port": {port}, "peers": {"n1": {}}}'""",
+        "./db | awk '{print}' | jq '{nodes}' | xargs -I {line} echo {line}",
+        """python3 -c "print(f'{ports} {done}')" """,
+        "curl -w %{hostname} {{hosts}} '{date}.log'",
+    ],
+)
+def test_other_braces_are_left_alone(command: str, capsys: Output) -> None:
+    assert dry(capsys, f"--server {shlex.quote(command)} --client c --faults kill")["options"]["server"] == command
+
+
+def test_a_placeholder_in_the_client_is_refused(capsys: Output) -> None:
+    assert main(["run", "--server", "s", "--client", "c {host}", "--dry"]) == 254
+    assert "--client: {host} is not filled in" in capsys.readouterr().err
+
+
+def test_the_help_lists_the_placeholders_and_does_not_refer_to_itself(capsys: Output) -> None:
+    own = " ".join(help_of(capsys, "own --help").split())
+    assert "{node} {host} {port} {peers} {data}" in own and "run own --help" not in own
+    assert "{node} {host} {port} {peers} {data}" in help_of(capsys, "--help")
+
+
+@pytest.mark.parametrize(
+    ("words", "advice"),
+    [
+        ("etcd", "use `splitbrain run etcd --runs N`"),
+        ("etcd --on sim", "use `splitbrain run etcd --runs N`"),
+        ("--server s --client c", "use `splitbrain run` with --runs N"),
+        ("leader-follower --client c --on local", "use `splitbrain run` with --runs N"),
+        ("--on docker", "use --on sim"),
+        ("--runs 2", "use --seeds N"),
+    ],
+)
+def test_hunt_names_a_way_out_of_what_it_refuses(words: str, advice: str, capsys: Output) -> None:
+    assert main(["hunt", *words.split()]) == 254
+    assert advice in capsys.readouterr().err
 
 
 def test_a_dry_run_without_an_engine_prints_the_plan_and_fails(capsys: Output, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,7 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain import Plan, resolve, run_plan
 from splitbrain.harness.base import system_files
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.cli import main
 from tests.support import ROOT
 
@@ -90,6 +92,23 @@ def test_the_file_of_someone_elses_run_is_not_executed_until_the_user_runs_it(
 
     assert main(["run", "mine/honest.py", "--dry"]) == 0
     assert main(["replay"]) == 0
+
+
+@pytest.mark.parametrize("kind", [dict, Plan])
+def test_a_file_that_python_code_runs_is_trusted(kind: type) -> None:
+    finished = run_plan(kind(system="mine/honest.py", nodes=3, nemesis=(), time_limit_s=0.3, quiet_s=0.0))
+    assert finished.result.counts.ok
+    assert finished.plan.system == str(Path("mine/honest.py").resolve())
+    with pytest.raises(PlanError, match=r"There is no file 'mine/other\.py'"):
+        run_plan(kind(system="mine/other.py"))
+
+
+def test_the_remedy_works_for_a_relative_path() -> None:
+    with pytest.raises(PlanError, match="never run it here") as refused:
+        resolve({"system": "mine/honest.py"})
+    remedy = str(refused.value).split("`")[1]
+    assert main(shlex.split(remedy)[1:]) == 0
+    assert resolve({"system": "mine/honest.py"}).system.name == "my-store"
 
 
 def test_a_plan_names_a_file_beside_itself(capsys: Output) -> None:

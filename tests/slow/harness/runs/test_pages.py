@@ -20,7 +20,8 @@ STRANGE = '{"process":0,"type":"invoke","f":"dance","value":1}\n{"process":0,"ty
 def test_check_writes_a_page_beside_its_verdict(tmp_path, capsys):
     page = tmp_path / "page.html"
     assert main(["check", str(STALE), "--html", str(page)]) == 1
-    assert "A finished write was missed" in capsys.readouterr().out
+    printed = capsys.readouterr().out
+    assert "A finished write was missed" in printed and printed.endswith(f" page    {page}\n")
     text = page.read_text(encoding="utf-8")
     assert "A finished write was missed</h1>" in text and 'id="columns"' in text
 

@@ -2,15 +2,14 @@
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from tests.support import ROOT
-
-EXAMPLE = ROOT / "examples" / "my_store"
+from tests.support import ROOT, documents
 
 
 def run_pytest(folder, *words):
@@ -19,16 +18,41 @@ def run_pytest(folder, *words):
 
 
 def test_the_example_finds_the_bug_shrinks_it_and_finds_nothing_in_the_honest_store():
-    output = run_pytest(EXAMPLE, ".", "--splitbrain-seeds", "2")
-    assert re.search(r"FAILED test_my_store.py::test_a_read_shows_the_last_write\[seed-\d\]", output)
-    assert "FAILED test_my_store.py::test_a_read_from_the_leader" not in output
+    (command,) = documents.commands(Path("docs/pytest.md"), "pytest")
+    program = Path(sys.executable).with_name("pytest")  # `python -m pytest` would put the current folder on the path
+    environment = {**os.environ, "PYTEST_ADDOPTS": "-p no:cacheprovider"}
+    done = subprocess.run(
+        [program, *command.words[1:]], cwd=ROOT, env=environment, capture_output=True, text=True, timeout=300
+    )
+    output = done.stdout
+    assert done.returncode == command.exit_code, output
+    assert re.search(r"FAILED examples/my_store/test_my_store.py::test_a_read_shows_the_last_write\[seed-\d\]", output)
+    assert not re.search("FAILED .*(test_a_read_from_the_leader|test_leader_follower)", output)
     assert "ERROR" not in output and "passed" in output
     (faults, operations) = map(int, re.search(r"→ (\d+) operations, (\d+) faults", output).groups()[::-1])
     assert faults <= 3 and operations <= 10
     assert "So: " in output and "stale" not in output.split("So: ")[0].splitlines()[-1]
     replay = re.search(r"replay   pytest (\S+) (--splitbrain-seed \d+)", output)
-    again = run_pytest(EXAMPLE, replay[1], *replay[2].split(), "--splitbrain-no-shrink")
+    again = run_pytest(ROOT, replay[1], *replay[2].split(), "--splitbrain-no-shrink")
     assert "1 failed" in again and "shrunk" not in again
+
+
+NAMES_A_FILE = """
+from splitbrain import simulate
+
+@simulate(system={path!r}, nodes=3, time_limit_s=0.3, quiet_s=0.1, seeds=1, nemesis=())
+def test_it(judged):
+    assert judged.test.system.name == "my-store" and judged.result.counts.ok
+"""
+
+
+@pytest.mark.parametrize("path", ["my_store.py", "mine/my_store.py"])
+def test_a_system_file_is_found_beside_the_test_or_from_the_current_folder(tmp_path, monkeypatch, path):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    (tmp_path / "mine").mkdir()
+    shutil.copy(ROOT / "examples/my_store/my_store.py", tmp_path / "mine")
+    (tmp_path / "mine/test_it.py").write_text(NAMES_A_FILE.format(path=path))
+    assert "1 passed" in run_pytest(tmp_path, "mine")
 
 
 DEAD = """
