@@ -169,6 +169,9 @@ def _drive(controller: Controller, processor_limit_s: float | None) -> Failure |
         failure = Failure("infrastructure", mistake_in_file)
     else:
         failure = Failure("harness", f"The harness itself failed: {type(error).__name__}: {error}")
+    # If the clean-up failed too, a note of the error says what was left behind.
+    notes = getattr(error, "__notes__", [])
+    failure = failure._replace(reason=" ".join([failure.reason, *notes]))
     controller.run.log("failed", reason=failure.reason)
     with discard_quietly():  # its frames hold what was running
         error.__traceback__ = None

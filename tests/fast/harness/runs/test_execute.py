@@ -81,6 +81,18 @@ def test_any_other_run_fails_with_its_reason(fields, system, message):
             finished.assert_no_violation()
 
 
+class LeavesContainers(LeaderFollower):
+    async def wait_ready(self, cluster, options, timeout_s):
+        error = SetupError("No node leads.")
+        error.add_note("The containers could not be removed.")
+        raise error
+
+
+def test_a_failed_clean_up_is_reported_after_the_failure_before_it():
+    finished = run_plan(SHORT, system=LeavesContainers())
+    assert finished.result.reason == "No node leads. The containers could not be removed."
+
+
 class Recording(Observer):
     def __init__(self):
         self.seen = []
