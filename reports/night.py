@@ -62,6 +62,7 @@ class NightSummary:
         stories: Of the runs that show something new, by run.
         store: The directory, as commands name it; url: where it is published, "" if nowhere.
         known: The file of marks.
+        troubles: Sentences about jobs and shards that are missing or failed.
     """
 
     night: str
@@ -70,6 +71,7 @@ class NightSummary:
     store: str = "store"
     url: str = ""
     known: str = "known.toml"
+    troubles: Sequence[str] = ()
 
     @property
     def records(self) -> list[Record]:
@@ -83,6 +85,8 @@ class NightSummary:
         if new:
             more = f", and {counted(len(new) - 1, 'more new finding')}" if len(new) > 1 else ""
             return inert(f"New: {new[0].headline[:1].lower()}{new[0].headline[1:]}{more}")
+        if self.troubles:
+            return "Not all jobs passed"
         seen = [finding for finding in self.triage.of(*SEEN) if finding.tonight]
         counts = ((len(seen), "open finding"), (len(self.triage.of("untested")), "untested combination"))
         return ", ".join(["Nothing new", *(counted(number, noun) for number, noun in counts if number)])
@@ -97,7 +101,9 @@ class NightSummary:
         if self.triage.dropped:
             text += f" {counted(len(self.triage.dropped), 'combination')} of the night before did not run."
         undecided = sum(record.outcome not in DECIDED for record in self.records)
-        return text + (f" {counted(undecided, 'run')} proved nothing." if undecided else "")
+        if undecided:
+            text += f" {counted(undecided, 'run')} proved nothing."
+        return " ".join([text, *map(inert, self.troubles)])
 
     def combinations(self) -> Sequence[Combination]:
         """Configurations and faults, the most urgent first."""

@@ -19,7 +19,7 @@ from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.faults.catalogue import system_faults, usable_faults
-from splitbrain.harness.history.verdict import FAILED, answers_by_guarantee, flat
+from splitbrain.harness.history.verdict import FAILED, Verdict, answers_by_guarantee, flat
 from splitbrain.harness.interfaces.environment_kind import find_environment
 from splitbrain.harness.interfaces.matrix import (
     Cell,
@@ -40,7 +40,7 @@ from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.runs.command import repeat_command
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.harness.runs.suites import judged_guarantees
 
 ROWS: Final = ("all", "named", "pairs")
@@ -105,8 +105,9 @@ class MatrixCase(Case[RunReport]):
 
     def make(self, bench: Workbench) -> CaseResult[RunReport]:
         finished = bench.execute(resolve(self.plan))
-        report = _report_run(finished)
-        is_broken = any(report.answers.get(guarantee) == "invalid" for guarantee in self.promised)
+        report = _report_run(finished, self.judged)
+        breaks_promise = any(report.answers.get(guarantee) == "invalid" for guarantee in self.promised)
+        is_broken = breaks_promise or bool(report.unexplained)
         has_failed = report.outcome in FAILED
         result = bench.conclude(finished, report, is_worth_keeping=is_broken or has_failed)
         # The table judges each guarantee by itself, so a run can decide some although it is untested as a whole.
@@ -114,7 +115,7 @@ class MatrixCase(Case[RunReport]):
         return replace(result, is_surprising=is_broken, is_decided=result.is_decided or has_answer)
 
 
-def _report_run(finished: FinishedRun) -> RunReport:
+def _report_run(finished: FinishedRun, judged: Sequence[str]) -> RunReport:
     from splitbrain.checkers.coverage import Coverage
     from splitbrain.checkers.protocol import Budget
 
@@ -124,19 +125,28 @@ def _report_run(finished: FinishedRun) -> RunReport:
     sentences: dict[str, str] = {}
     for verdict in flat(result.verdicts):
         if verdict.answer == "invalid":
-            sentence = verdict.anomalies[0].sentence if verdict.anomalies else verdict.summary
-            sentences |= dict.fromkeys(verdict.guarantees, sentence)
+            sentences |= dict.fromkeys(verdict.guarantees, _first_sentence(verdict))
+    answers = answers_by_guarantee(result.verdicts)
+    if any(answers.get(guarantee) == "invalid" for guarantee in judged):
+        unexplained = finished.malfunctions()  # a broken guarantee takes others with it, but excuses no crash
+    else:
+        unexplained = [verdict for verdict in result.verdicts if verdict.answer == "invalid"]
     coverage = Coverage(faults=plan.nemesis, nodes=plan.nodes)
     return RunReport(
         seed=plan.seed,
         outcome=result.outcome,
         tested=history is not None and coverage.check(history, Budget(60.0)).answer == "valid",
         reason=result.reason,
-        answers=answers_by_guarantee(result.verdicts),
+        answers=answers,
         sentences=sentences,
+        unexplained={verdict.checker: _first_sentence(verdict) for verdict in unexplained},
         repeat=result.repeat,
         figures=None if history is None else measure(history, result),
     )
+
+
+def _first_sentence(verdict: Verdict) -> str:
+    return verdict.anomalies[0].sentence if verdict.anomalies else verdict.summary
 
 
 class MatrixCampaign(Campaign):
@@ -232,12 +242,13 @@ class MatrixCampaign(Campaign):
         return [*(named if rows != "pairs" else []), *(covering(promises, judged) if rows != "named" else [])]
 
     def _table(self, rows: Sequence[Row]) -> Table:
+        observed = [observation.guarantee for row in rows for observation in row.observations]
         return Table(
             system=self.options.system,
             on=self.on,
             command=self.command,
             usual={name: values[0] for name, values in self.promises.dimensions.items()},
-            guarantees=tuple(self.promises.guarantees),
+            guarantees=tuple(dict.fromkeys([*self.promises.guarantees, *observed])),
             rows=tuple(rows),
             statements=self._statements(rows),
         )
@@ -284,11 +295,10 @@ def plan_of(cell: Cell, given: TableOptions, on: str, number: int) -> Plan:
         renamed.name: chosen.pop(option.name, option.default)
         for option, renamed in zip(system.options, named, strict=True)
     }
-    options |= {option.name: option.default for option in workload.options}
     targets = POWER_TARGETS if "power" in cell.faults else TARGETS
     target = {"target": targets[number % len(targets)]} if cell.faults else {}
     time_limit = {"time_limit_s": given.time_limit} if given.time_limit else {}
-    return Plan(
+    plan = Plan(
         system=given.system,
         workload=cell.workload,
         on=on,
@@ -297,3 +307,6 @@ def plan_of(cell: Cell, given: TableOptions, on: str, number: int) -> Plan:
         options=options | chosen,
         **{**_base_settings(system), **target, "combine": len(cell.faults) > 1, **cell.settings, **time_limit},
     )
+    # `select` adapts the workload to the system, such as one without compare-and-set. So the defaults come after it.
+    defaults = {option.name: option.default for option in workload.options}
+    return msgspec.structs.replace(plan, options=defaults | select(plan).plan.options)

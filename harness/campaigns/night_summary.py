@@ -35,13 +35,14 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--annotate", choices=("github", "gitlab"), help="also report findings to this CI service")
 
 
-def finish_night(night: str, made: Sequence[Run], given: argparse.Namespace) -> int:
+def finish_night(night: str, made: Sequence[Run], given: argparse.Namespace, troubles: Sequence[str] = ()) -> int:
     """Write `store/nights/` and the page of all runs, and print the findings; returns the exit code.
 
     Args:
         night: Its name, from `name_night`.
         made: Its runs, which --keep never removes.
         given: The options of `add_options`, and `known`, the file of marks.
+        troubles: Sentences about jobs and shards that are missing or failed. They don't change the exit code.
     """
     from splitbrain.reports.ci import night as formats
     from splitbrain.reports.html.night_page import render_night
@@ -54,7 +55,7 @@ def finish_night(night: str, made: Sequence[Run], given: argparse.Namespace) -> 
     triaged = triage(index.read(store), read_marks(given.known), night)
     examples = {finding.example.run for finding in triaged.of("new")}
     stories = {run: story for run in examples if (story := records.read_story(Run(store / run)))}
-    summary = NightSummary(night, triaged, stories, str(store), given.store_url, str(given.known))
+    summary = NightSummary(night, triaged, stories, str(store), given.store_url, str(given.known), troubles)
     folder = Run(store / overview.NIGHTS)
     for suffix, content in (
         ("html", render_night(summary)),

@@ -102,6 +102,8 @@ class NightCampaign(Campaign):
         kept: The runs that were made, which --keep must not remove.
     """
 
+    provisional_codes = (1, 2, 255)  # a night is judged by its summary alone
+
     def __init__(self, plans: Sequence[Plan], runs: int, shard: Shard, store: Path) -> None:
         self.kept: list[Run] = []
         self._plans = plans
@@ -112,6 +114,7 @@ class NightCampaign(Campaign):
         self.size = len(self._positions)
         self.shard = shard
         self.identity = identify(plans, runs)
+        self.series = identify([msgspec.structs.replace(plan, seed=0) for plan in plans], runs)
         self.night = self._name_night(store)
 
     def next_case(self) -> Case[None] | None:

@@ -31,7 +31,7 @@ from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError
 from splitbrain.harness.campaigns.executors import Workers
 from splitbrain.harness.campaigns.options import WHOLE, Shard
-from splitbrain.harness.campaigns.shards import begin_receipt, write_receipt
+from splitbrain.harness.campaigns.shards import Receipt, ReceiptWriter
 from splitbrain.harness.campaigns.storing import index_run, store_run
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.runs import overview
@@ -56,6 +56,9 @@ class Campaign:
         night: The night that its runs belong to in the index; "" for the day on which each began.
         shard: Which share of a larger campaign it is.
         identity: Equal for all shards of that campaign: `identify(…)` of what decides its cases.
+        series: Set it if a later campaign replaces this one although its identity differs, as the next night does.
+        provisional_codes: The exit codes of a shard that say nothing about the whole. If shards share the runs of a
+            configuration, 2 is one: another shard may have the decided run.
         summary_folder: Set it if the index sums the campaign up in a few records. The campaign then gets a directory
             in this folder of the store, with its kept runs in `runs/`. Without it, each run has its own record.
         is_in_order: Whether `add` gets results in the order of the cases, and not as they arrive.
@@ -67,6 +70,8 @@ class Campaign:
     night: str = ""
     shard: Shard = WHOLE
     identity: str = ""
+    series: str = ""
+    provisional_codes: tuple[int, ...] = ()
     summary_folder: str = ""
     is_in_order: bool = False
     draws_progress: bool = False
@@ -94,27 +99,32 @@ def identify(*parts: object) -> str:
 
 
 def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignResult:
-    """Run all cases of a campaign. If it ends early, the result says why: print it, and call its `finish`.
+    """Run all cases of a campaign. Print the result, and call its `finish`, which raises if it ended early.
 
     Raises:
         StoreError: The campaign's own files cannot be written.
     """
     folder = create_folder(store, campaign.summary_folder) if campaign.summary_folder else None
-    receipt = None if campaign.shard == WHOLE else begin_receipt(store, campaign.identity, campaign.shard)
+    receipt = Receipt(
+        campaign=campaign.identity,
+        series=campaign.series or campaign.identity,
+        began=clock.utc_now().isoformat(timespec="microseconds"),
+        number=campaign.shard.number,
+        count=campaign.shard.count,
+        provisional_codes=campaign.provisional_codes,
+    )
     if campaign.size == 0:
         sys.stderr.write(f"The shard {campaign.shard} has nothing to run: there are more shards than cases.\n")
     runner = _Runner(campaign, workers, store if folder is None else folder.path / "runs")
     result = runner.result
     result.folder = folder
+    result.receipt = ReceiptWriter(store, receipt)
     with runner.catch_interrupts():
         runner.run()
         if folder is not None:
             records = campaign.conclude(folder, result)
             if result.total.runs and not add_to_index(folder, records):
                 result.unindexed += len(records)
-        if receipt is not None:
-            is_complete = result.is_complete and not result.unindexed
-            write_receipt(receipt, campaign.identity, campaign.shard, runs=result.total.runs, is_complete=is_complete)
     if result.total.runs and not campaign.night:  # a night's summary writes this page, with its own marks
         overview.refresh(store, after_batch=True)
     return result
@@ -225,6 +235,11 @@ class _Runner:
         if result.is_interrupted and result.outcome != "violation":  # somebody else sent its worker a signal
             result = replace(result, outcome="harness", reason="Its worker was told to end.", is_lost=True)
         if result.is_lost and attempt.number < ATTEMPTS:
+            self._status.clear()
+            sys.stderr.write(
+                f"The run of {attempt.case.name} with seed {attempt.case.plan.seed} was lost, and is not judged."
+                f" Attempt {attempt.number + 1} of {ATTEMPTS} follows. {result.reason}\n"
+            )
             self._submit(replace(attempt, number=attempt.number + 1))
             return
         if result.is_lost:

@@ -9,7 +9,7 @@ from splitbrain.harness.campaigns.cases import Case, CaseResult, Workbench
 from splitbrain.harness.campaigns.options import Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.runs.scenario.language import Scenario
-from splitbrain.harness.runs.scenario_runs import Played, compare_with_scenario, resolve_scenario
+from splitbrain.harness.runs.scenario_runs import Played, compare_with_scenario, resolve_scenario, write_played
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -21,6 +21,7 @@ class ScenarioCase(Case[Played]):
     def make(self, bench: Workbench) -> CaseResult[Played]:
         finished = bench.execute(resolve_scenario(self.scenario, self.plan.system, self.plan.on))
         played = compare_with_scenario(finished)
+        write_played(finished.run, played)
         result = bench.conclude(finished, played, is_worth_keeping=True)
         return replace(result, is_surprising=played.exit_code == 1 and not result.is_interrupted)
 

@@ -17,6 +17,7 @@ class SeedsCampaign(Campaign):
     """One shard of `runs` seeds, counted from the plan's. `on_run` gets each seed with its result, in order."""
 
     is_in_order = True
+    provisional_codes = (2,)
 
     def __init__(
         self,

@@ -10,6 +10,7 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
+from splitbrain.harness.campaigns.shards import ReceiptWriter
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.history.verdict import FAILED
 from splitbrain.reports.text import counted
@@ -64,6 +65,7 @@ class CampaignResult:
         total: All runs.
         configurations: The runs by the name and the expectation of their cases.
         folder: Its own directory in the store, if it has one.
+        receipt: Tells `runs summary` how it ended.
         workers: The most cases that could run at once.
         unindexed: How many kept runs the index lacks, because it could not be written.
         is_interrupted: Whether Ctrl-C or SIGTERM ended it early.
@@ -73,6 +75,7 @@ class CampaignResult:
     total: Tally = field(default_factory=Tally)
     configurations: dict[tuple[str, Expect], Tally] = field(default_factory=dict)
     folder: Run | None = None
+    receipt: ReceiptWriter | None = None
     workers: int = 0
     unindexed: int = 0
     is_interrupted: bool = False
@@ -93,7 +96,7 @@ class CampaignResult:
         return most_urgent(*(_exit_code(expect, tally) for (_, expect), tally in self.configurations.items()))
 
     def finish(self, exit_code: int | None = None) -> int:
-        """End a command that has printed its results.
+        """End a command that has printed its results, and put its exit code on the receipt.
 
         Args:
             exit_code: Replaces `self.exit_code`, where the command knows more: findings that are known, for example.
@@ -102,6 +105,13 @@ class CampaignResult:
             KeyboardInterrupt, SplitbrainError: The campaign ended early. After Ctrl-C, a violation still gives 1.
         """
         code = self.exit_code if exit_code is None else exit_code
+        if self.receipt is not None and self.error is None:
+            self.receipt.end(
+                runs=self.total.runs,
+                failed_runs=sum(self.total.outcomes[outcome] for outcome in FAILED),
+                is_complete=self.is_complete and not self.unindexed,
+                exit_code=code,
+            )
         if self.is_interrupted:
             if code == 1:
                 shutdown.exit_code = 1

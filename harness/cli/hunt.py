@@ -36,6 +36,7 @@ from splitbrain.harness.runs.resolve import Selection, resolve, select
 RUNS_FOR_A_BUG: Final = 32
 """With --bugs: the fewest runs for a bug, so that the table can say how many of them show it."""
 DEFAULT_KINDS: Final = ("partition", "kill", "pause")
+DEFAULT_SINGLE_KINDS: Final = ("partition", "kill")
 _ONLY_FOR_RUN: Final = {
     "runs": "use --seeds N",
     "dry": "`splitbrain run --dry` checks a plan",
@@ -53,7 +54,7 @@ def build_parser() -> Parser:
         usage="splitbrain hunt [SYSTEM | FILE.py | PLAN.toml] [OPTIONS]",
         description="Run one plan many times in the simulation, with different faults each time. The options of"
         " `splitbrain run` that describe a plan work here, too; --nemesis says which kinds of faults the system"
-        " must survive.",
+        " must survive. The hunt decides where they hit, and when.",
         epilog=_EXAMPLES,
     )
     parser.add_argument(
@@ -95,7 +96,7 @@ def main(argv: Sequence[str]) -> int:
         if rest:
             raise UsageError(f"splitbrain hunt --bugs decides the plan itself: leave out {rest[0]!r}.")
         return _hunt_bugs(given, options)
-    plan = _parse_plan(rest, is_seed_needed=given.single_faults and given.shard is not None)
+    plan = _parse_plan(rest, single_faults=given.single_faults, is_shard=given.shard is not None)
     from splitbrain.reports.terminal.exploration import Grid, summary_lines
 
     grid = Grid(sys.stderr if given.json else sys.stdout)
@@ -119,9 +120,10 @@ def main(argv: Sequence[str]) -> int:
     return result.finish(EXIT_CODES["harness"] if hunt.odd_runs else None)
 
 
-def _parse_plan(words: Sequence[str], *, is_seed_needed: bool) -> Plan:
-    # The shards of --single-faults divide the faults of one run, so they must not each draw a seed.
-    base = {"nemesis": DEFAULT_KINDS, "seed": 1} if is_seed_needed else {"nemesis": DEFAULT_KINDS}
+def _parse_plan(words: Sequence[str], *, single_faults: bool, is_shard: bool) -> Plan:
+    base: dict[str, object] = {"nemesis": DEFAULT_SINGLE_KINDS if single_faults else DEFAULT_KINDS}
+    if single_faults and is_shard:  # the shards divide the faults of one run, so they must not each draw a seed
+        base["seed"] = 1
     typed, fields = planning.parse_fields(words, base)
     _require_simulation(select(fields))
     for name, advice in _ONLY_FOR_RUN.items():
@@ -129,6 +131,8 @@ def _parse_plan(words: Sequence[str], *, is_seed_needed: bool) -> Plan:
             raise UsageError(f"splitbrain hunt does not take --{name}: {advice}.")
     plan = resolve(fields).plan
     planning.hint_at_time_limit(typed, plan)
+    if single_faults or (plan.nemesis and plan.faults is None):
+        _check_freedom(plan, typed)
     return plan
 
 
@@ -143,6 +147,20 @@ def _require_simulation(selection: Selection) -> None:
         raise UsageError(f"{refusal}, where {short_name(system)} cannot run: use `{command}`.")
     if not selection.environment.is_simulated:
         raise UsageError(f"{refusal}: use --on sim.")
+
+
+def _check_freedom(plan: Plan, typed: argparse.Namespace) -> None:
+    """Refuse a plan that rules out faults which the hunt would inject: it would accuse a system that is correct."""
+    for name in ("target", "partition"):
+        chosen = getattr(plan, name)
+        free = getattr(Plan(), name)
+        if chosen != free:
+            raise UsageError(
+                f"splitbrain hunt aims its faults itself, so it cannot keep to the {name} {chosen!r}:"
+                f" use splitbrain run --runs N, or allow all with --{name} {free}."
+            )
+    if typed.interval_s is not None or typed.duration_s is not None:
+        sys.stderr.write("hint: splitbrain hunt times its faults itself, so --interval and --duration do nothing.\n")
 
 
 @dataclass(frozen=True, kw_only=True)

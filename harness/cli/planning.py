@@ -80,7 +80,7 @@ def parse_fields(argv: Sequence[str], base: Fields | None = None) -> tuple[argpa
     typed["thresholds"] = {name.removeprefix("threshold:"): bound for name, bound in bounds.items()}
     fields = merge_fields(fields, typed)
     if "seed" not in fields:
-        fields["seed"] = _seed_from_environment()
+        fields["seed"] = _choose_seed(is_shard=given.shard is not None)
     return given, fields
 
 
@@ -118,8 +118,10 @@ def _find_typed(given: argparse.Namespace, names: Iterable[str]) -> dict[str, An
     return {name: getattr(given, name) for name in names if getattr(given, name) is not None}
 
 
-def _seed_from_environment() -> int:
+def _choose_seed(*, is_shard: bool) -> int:
     text = os.environ.get("SPLITBRAIN_SEED", "")
+    if not text and is_shard:  # shards divide one range of seeds, so they must not each draw their own
+        return 1
     if not text:
         return secrets.randbelow(1_000_000) + 1
     try:

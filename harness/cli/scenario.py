@@ -63,16 +63,15 @@ def main(argv: Sequence[str]) -> int:
 
     def on_played(case: ScenarioCase, result: CaseResult[Played]) -> None:
         assert result.run is not None, "every run is kept"
-        played = result.facts or _unplayed(result)
+        played = result.facts or _unplayed(case, result)
         description = {
             "file": case.name,
-            "title": case.scenario.title,
             "as_told": played.exit_code == 0,
             "run": str(result.run.path),
         }
         descriptions.append(description | asdict(played))
         if not given.json:
-            _print_played(case.scenario.title, played, result.run.path)
+            _print_played(played, result.run.path)
 
     campaign = ScenariosCampaign(cases, given.shard or WHOLE, on_played)
     with open_workers(given.jobs, given.executor, [test.plan]) as workers:
@@ -87,9 +86,10 @@ def main(argv: Sequence[str]) -> int:
     return result.finish(most_urgent(result.exit_code, EXIT_CODES["harness"] if has_failed else 0))
 
 
-def _unplayed(result: CaseResult[Played]) -> Played:
+def _unplayed(case: ScenarioCase, result: CaseResult[Played]) -> Played:
     """Stands for a scenario whose worker hung or died."""
     return Played(
+        title=case.scenario.title,
         exit_code=EXIT_CODES[result.outcome],
         steps=(),
         surprises=(),
@@ -101,9 +101,9 @@ def _unplayed(result: CaseResult[Played]) -> Played:
     )
 
 
-def _print_played(title: str, played: Played, folder: Path) -> None:
+def _print_played(played: Played, folder: Path) -> None:
     sign = {0: "✓", 1: "✗"}.get(played.exit_code, "?")
-    lines = [f"{sign} {title}", *played.steps]
+    lines = [f"{sign} {played.title}", *played.steps]
     lines += [f"  So: {sentence}" for sentence in played.sentences]
     lines += [f"  ✗ {surprise}" for surprise in played.surprises]
     if played.reason:

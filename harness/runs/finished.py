@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.base import output
-from splitbrain.harness.history.verdict import Anomaly, Outcome, flat
+from splitbrain.harness.history.verdict import Anomaly, Outcome, Verdict, flat
 from splitbrain.harness.runs.scenario.play import Playback
 
 if TYPE_CHECKING:
@@ -68,6 +68,12 @@ class FinishedRun:
             if verdict.answer == "invalid":
                 anomalies += verdict.anomalies
         return sorted(anomalies, key=lambda each: (len(each.ops), len(each.sentence), each.guarantee, each.name))
+
+    def malfunctions(self) -> list[Verdict]:
+        """The violations that are not about the workload's guarantees, such as a crash or a malformed answer."""
+        own = {checker.info.name for checker in self.test.checkers}
+        broken = [verdict for verdict in self.result.verdicts if verdict.answer == "invalid"]
+        return [verdict for verdict in broken if verdict.checker not in own]
 
     def assert_valid(self) -> None:
         """Raise AssertionError unless the run is valid: it tested something, and every guarantee held."""

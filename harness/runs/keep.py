@@ -153,10 +153,11 @@ def write_result(run: Run, result: Result, limit_s: float | None = None) -> tupl
 
 def write_reports(run: Run, result: Result) -> Story:
     """Write story.json, report.html and junit.xml; returns the story."""
+    from splitbrain.harness.runs.scenario_runs import read_played
     from splitbrain.reports.ci.junit import render_junit
 
     story, page = render_run(run, result)
     run.write("story.json", story.to_json())
     run.write(run.report_path.name, page)
-    run.write("junit.xml", render_junit(result, story))
+    run.write("junit.xml", render_junit(result, story, read_played(run)))
     return story

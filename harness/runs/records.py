@@ -20,6 +20,7 @@ from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.client_programs import CLIENT
 from splitbrain.harness.runs import judge
 from splitbrain.harness.runs.resolve import find_system, select
+from splitbrain.harness.runs.scenario_runs import Played, read_played
 
 if TYPE_CHECKING:
     from splitbrain.reports.story import Story
@@ -75,7 +76,7 @@ def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: st
     begun = run.first_log_entry()
     measures = {name: value for verdict in result.verdicts for name, value in verdict.measures.items()}
     figures: Any = {field: round(measures[name], 4) for field, name in MEASURES.items() if name in measures}
-    return Record(
+    record = Record(
         run=f"{run.path.parent.name}/{run.run_id}",
         at=str(begun.get("at", ""))[:19] + "+00:00",
         configuration=configuration_of(plan),
@@ -93,6 +94,27 @@ def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: st
         duration_s=round(result.duration_ns / 1e9, 1),
         **figures,
     )
+    played = read_played(run)
+    return record if played is None else _as_played(record, played)
+
+
+def _as_played(record: Record, played: Played) -> Record:
+    """The record of a scenario. Its finding is a surprise, and not an anomaly that it expects."""
+    replace = msgspec.structs.replace
+    settings = dict(sorted({**record.configuration.settings, "scenario": played.title}.items()))
+    record = replace(record, configuration=replace(record.configuration, settings=settings))
+    if played.exit_code == 0:
+        return replace(record, outcome="valid", headline="The scenario went as written", findings=())
+    if played.exit_code == 1 and played.surprises:
+        headline = "The scenario did not go as written"
+        found = Found(anomaly="surprise", headline=headline, text="; ".join(played.surprises), promised=True)
+        return replace(record, outcome="violation", headline=headline, reason="", findings=(found,), decided=1)
+    if played.verdict == "violation" and played.reason:  # it showed what it expects, but did not reach its end
+        headline = "The run failed"
+        return replace(
+            record, outcome="infrastructure", headline=headline, reason=played.reason, findings=(), decided=0
+        )
+    return record
 
 
 def versions_of(begun: Mapping[str, Any], product: Mapping[str, str]) -> dict[str, str]:

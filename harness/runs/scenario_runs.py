@@ -8,14 +8,20 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, Final
 
+import msgspec
+
+from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import PlanError, SplitbrainError
-from splitbrain.harness.history.verdict import FAILED, Outcome
+from splitbrain.harness.history.verdict import FAILED, Outcome, Verdict, flat
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.harness.runs.scenario.language import OPERATIONS, Scenario, ScenarioError, Step, names, typed
 from splitbrain.harness.runs.scenario.play import KINDS
+
+PLAYED: Final = "played.json"
+"""The file in the directory of a scenario's run that says whether it went as written."""
 
 
 @dataclass(frozen=True)
@@ -23,6 +29,7 @@ class Played:
     """The run of a scenario, compared with what the scenario says.
 
     Attributes:
+        title: The scenario's first line.
         exit_code: 0 if everything happened as written, 1 after a surprise, 2 if the run proves nothing or could not be
             decided, 255 if it failed.
         steps: A line for each step, by time.
@@ -33,6 +40,7 @@ class Played:
         sentences: One for each anomaly.
     """
 
+    title: str
     exit_code: int
     steps: tuple[str, ...]
     surprises: tuple[str, ...]
@@ -41,6 +49,19 @@ class Played:
     reason: str
     anomalies: tuple[tuple[str, str], ...]
     sentences: tuple[str, ...]
+
+
+def write_played(run: Run, played: Played) -> None:
+    """Store the comparison. The run's JUnit file and its record follow it, so call this before `keep`."""
+    run.write(PLAYED, msgspec.json.format(msgspec.json.encode(played), indent=1))
+
+
+def read_played(run: Run) -> Played | None:
+    """The stored comparison; None if the run has none."""
+    try:
+        return msgspec.json.decode(run.read_optional(PLAYED), type=Played)
+    except (msgspec.MsgspecError, UnicodeDecodeError):
+        return None
 
 
 def resolve_scenario(scenario: Scenario, system: str | None = None, on: str | None = None) -> Test:
@@ -83,6 +104,8 @@ def _check_steps(scenario: Scenario, test: Test, fields: dict[str, Any]) -> None
         for node in _find_nodes(step):
             if node not in nodes:
                 raise ScenarioError(f"{where}: there is no node {node!r}. Known: {', '.join(sorted(nodes))}.")
+        if step.kind == "cut" and step.words["node"] == step.words["other"]:
+            raise ScenarioError(f"{where}: a node cannot be cut from itself.")
         if step.kind == "call":
             nodes.add(step.words["name"])
         if step.kind in OPERATIONS and step.kind not in test.workload.operations:
@@ -118,7 +141,10 @@ def compare_with_scenario(finished: FinishedRun) -> Played:
     is_decided = result.outcome in ("valid", "violation")
     if is_decided:
         broken = {word for anomaly in anomalies for word in (anomaly.name, anomaly.guarantee)}
+        if result.outcome == "violation" and not broken:  # a checker need not list anomalies
+            broken = {verdict.checker for verdict in result.verdicts if verdict.answer == "invalid"}
         surprises += _compare_verdict(scenario.steps, broken)
+        surprises += _find_unexpected(scenario.steps, finished.malfunctions())
 
     if result.interrupted or result.outcome in FAILED:
         exit_code = result.exit_code
@@ -132,6 +158,7 @@ def compare_with_scenario(finished: FinishedRun) -> Played:
         exit_code = 0
     steps = sorted(playback.steps, key=lambda step: step[0])
     return Played(
+        title=scenario.title,
         exit_code=exit_code,
         steps=tuple(f"{time_ns / 1e9:8.3f} s  {text}" for time_ns, text in steps),
         surprises=tuple(surprises),
@@ -141,6 +168,19 @@ def compare_with_scenario(finished: FinishedRun) -> Played:
         anomalies=tuple(sorted({(anomaly.guarantee, anomaly.name) for anomaly in anomalies})),
         sentences=tuple(anomaly.sentence for anomaly in anomalies),
     )
+
+
+def _find_unexpected(steps: Sequence[Step], malfunctions: Sequence[Verdict]) -> list[str]:
+    """A sentence for each kind of malfunction that no `expect` names."""
+    expected = {step.words["what"] for step in steps if step.kind == "expect"}
+    if "nothing broken" in expected:  # that line reports them all
+        return []
+    sentences: dict[str, str] = {}
+    for verdict in flat(malfunctions):
+        for anomaly in verdict.anomalies:
+            if expected.isdisjoint((anomaly.name, anomaly.guarantee)):
+                sentences.setdefault(anomaly.name, anomaly.sentence)
+    return [f"no line expects {name}: {sentence}" for name, sentence in sentences.items()]
 
 
 def _compare_verdict(steps: Sequence[Step], broken: set[str]) -> list[str]:

@@ -74,9 +74,15 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the options."""
     group = parser.getgroup("splitbrain", "simulated runs over many seeds")
-    group.addoption("--splitbrain-seeds", type=int, default=None, metavar="N", help="seeds per simulated test")
+    group.addoption("--splitbrain-seeds", type=_parse_count, default=None, metavar="N", help="seeds per simulated test")
     group.addoption("--splitbrain-seed", type=int, default=None, metavar="SEED", help="run only this seed")
     group.addoption("--splitbrain-no-shrink", action="store_true", help="do not shrink failing runs")
+
+
+def _parse_count(text: str) -> int:
+    from splitbrain.harness.interfaces import arguments  # not at the top: every start of pytest loads this plug-in
+
+    return arguments.count(text)
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:

@@ -46,6 +46,8 @@ def simulate(
     """
     if "seed" in plan:
         raise TypeError("@simulate chooses the seeds: use first_seed and seeds instead of seed.")
+    if seeds is not None and seeds < 1:
+        raise ValueError(f"@simulate needs at least 1 seed, not {seeds}.")
     if isinstance(system, str):
         plan["system"] = system
         system = None

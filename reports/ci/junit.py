@@ -9,12 +9,15 @@ Results map to JUnit as follows:
 An undecided checker is an error and not "skipped", because servers show skipped cases as green, and a nightly job that
 decides nothing must not look like one that found nothing. Control characters are escaped, so the XML is well-formed.
 
+A scenario has one more case, which fails if it did not go as written. If it did, the violations that it expects are
+skipped.
+
 Limits: at most ten anomalies per case are written out; `time` is the run's own time, which may be virtual.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, Protocol
 from xml.etree import ElementTree
 
 from splitbrain.harness.history.result import Result
@@ -29,15 +32,27 @@ _ANOMALIES_MAX: Final = 10
 _FAULTS_MAX: Final = 50
 
 
-def render_junit(result: Result, story: Story | None = None) -> bytes:
+class ScenarioOutcome(Protocol):
+    """Whether a scenario went as written: its exit code, and a sentence for each line that did not."""
+
+    @property
+    def exit_code(self) -> int: ...
+
+    @property
+    def surprises(self) -> tuple[str, ...]: ...
+
+
+def render_junit(result: Result, story: Story | None = None, scenario: ScenarioOutcome | None = None) -> bytes:
     """Render the XML as UTF-8. The story goes into the failure of the checker that it explains."""
     suite = ElementTree.Element("testsuite", name=inert(result.title, 200))
-    _add_properties(suite, result)
+    _add_properties(suite, result, result.exit_code if scenario is None else scenario.exit_code)
     verdicts = _flatten(result.verdicts)
     undecided = any(verdict.answer == "unknown" and verdict.role != "advisory" for verdict in verdicts)
     _add_run_case(suite, result, undecided)
     for verdict in verdicts:
         _add_checker_case(suite, result, verdict, story)
+    if scenario is not None:
+        _add_scenario_case(suite, result, scenario)
     _add_totals(suite, result)
     suites = ElementTree.Element("testsuites", {**suite.attrib, "name": "splitbrain"})
     suites.append(suite)
@@ -57,8 +72,8 @@ def _flatten(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
     return flattened
 
 
-def _add_properties(suite: ElementTree.Element, result: Result) -> None:
-    facts = {"outcome": result.outcome, "exit_code": str(result.exit_code), "repeat": result.repeat}
+def _add_properties(suite: ElementTree.Element, result: Result, exit_code: int) -> None:
+    facts = {"outcome": result.outcome, "exit_code": str(exit_code), "repeat": result.repeat}
     facts |= {f"plan.{name}": name_text(value, 200) for name, value in sorted(result.plan.items()) if value != {}}
     properties = ElementTree.SubElement(suite, "properties")
     for name, value in facts.items():
@@ -112,6 +127,19 @@ def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdi
         ElementTree.SubElement(case, "skipped", message=reason)
     if summary and verdict.answer == "valid":
         ElementTree.SubElement(case, "system-out").text = summary
+
+
+def _add_scenario_case(suite: ElementTree.Element, result: Result, scenario: ScenarioOutcome) -> None:
+    case = _add_case(suite, result, "scenario")
+    if scenario.surprises:
+        failure = ElementTree.SubElement(case, "failure", type="surprise", message=inert(scenario.surprises[0], 600))
+        failure.text = "\n".join(inert(surprise, 2000) for surprise in scenario.surprises)
+    elif scenario.exit_code:
+        ElementTree.SubElement(case, "error", type=result.outcome, message=inert(result.reason or result.headline, 300))
+    else:
+        for expected in suite.findall("testcase/failure"):
+            expected.tag = "skipped"
+            expected.attrib = {"message": f"The scenario expects this: {expected.attrib['message']}"}
 
 
 def _describe_finding(finding: NumberedAnomaly) -> str:

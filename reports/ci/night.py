@@ -74,9 +74,13 @@ def render_gitlab_annotations(summary: NightSummary) -> bytes:
 def render_night_junit(summary: NightSummary) -> bytes:
     """The file. Known findings are skipped cases, so that a server shows only what needs a look as failed."""
     combinations = summary.combinations()
-    suite = ElementTree.Element("testsuite", name=f"splitbrain {summary.night}", tests=str(len(combinations)))
+    suite = ElementTree.Element("testsuite", name=f"splitbrain {summary.night}")
     for combination in combinations:
         _add_case(suite, combination)
+    for number, trouble in enumerate(summary.troubles, 1):
+        case = ElementTree.SubElement(suite, "testcase", classname="jobs", name=f"trouble {number}", time="0")
+        ElementTree.SubElement(case, "error", message=inert(trouble), type="job")
+    suite.set("tests", str(len(suite)))
     for name, tag in (("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
         suite.set(name, str(len(suite.findall(f"testcase/{tag}"))))
     suites = ElementTree.Element("testsuites", name="splitbrain")

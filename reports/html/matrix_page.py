@@ -178,10 +178,11 @@ class _Picture:
         dots = [(self.faults_left + index * FAULT_PX + 6, kind in cell.faults) for index, kind in enumerate(self.kinds)]
         squares = [self._square(number, row, observation) for observation in row.observations]
         name = inert(cell.name or cell.workload, 100)
+        observed = {observation.guarantee for observation in row.observations}
         blanks = [
             self.marks_left + index * GUARANTEE_PX + SQUARE_PX[0] // 2
             for index, guarantee in enumerate(self.table.guarantees)
-            if guarantee not in cell.promises
+            if guarantee not in observed
         ]
         return Line(top, name, bool(cell.name), values, dots, blanks, squares, f"row-{number}")
 

@@ -34,6 +34,8 @@ from splitbrain.harness.shrink.edits import replace, with_faults
 
 STRIKES: Final = ("kill", "power")
 CUT: Final = "partition"
+KINDS: Final = (*STRIKES, CUT)
+"""The kinds of faults that can be placed at a boundary."""
 NEVER: Final = 1_000_000_000
 
 

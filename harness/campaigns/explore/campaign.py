@@ -111,6 +111,7 @@ class Hunt(Campaign):
     """
 
     is_in_order = True
+    provisional_codes = (2,)
 
     def __init__(
         self, plan: Plan, options: HuntOptions, on_run: Callable[[CaseResult[Explored], float], None] | None = None
@@ -294,8 +295,12 @@ def _list_single_faults(plan: Plan, most: int) -> list[tuple[PlannedFault, ...]]
 
     If there are more than `most`, they are thinned out evenly. If there are fewer, random pairs follow.
     """
+    kinds = [kind for kind in boundaries.KINDS if kind in plan.nemesis]
+    others = [kind for kind in plan.nemesis if kind not in kinds]
+    if others or not kinds:
+        asked = ", ".join(others) or "none"
+        raise UsageError(f"--single-faults needs --nemesis with some of {', '.join(boundaries.KINDS)}, not {asked}.")
     points = boundaries.find_boundaries(plan)
-    kinds = [kind for kind in (*boundaries.STRIKES, boundaries.CUT) if kind in plan.nemesis] or ["kill"]
     all_faults = boundaries.single_faults(points, kinds, 2 * unit_s(plan))
     singles = [(fault,) for fault in boundaries.evenly(all_faults, most)]
     pairs = boundaries.pairs(all_faults, most - len(singles), Streams(plan.seed).stream("pairs"))

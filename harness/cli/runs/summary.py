@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import argparse
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from splitbrain.harness.archive.marks import KNOWN
+from splitbrain.harness.archive.marks import KNOWN, read_marks
 from splitbrain.harness.archive.merging import merge_night, read_source
+from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.campaigns import night_summary
-from splitbrain.harness.campaigns.shards import describe_gaps, read_receipts
+from splitbrain.harness.campaigns.shards import Source, Trouble, judge_shards, read_receipts
+from splitbrain.harness.campaigns.tally import most_urgent
 from splitbrain.harness.interfaces.arguments import Parser
 
 
@@ -28,14 +31,26 @@ def build_parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Merge and summarize; the exit code is that of `splitbrain nightly`."""
+    """Merge and summarize; the exit code is that of `splitbrain nightly`, or of a shard if that is more urgent."""
     given = build_parser().parse_args(argv)
     records = merge_night(given.store, given.sources)
-    code = night_summary.finish_night(records[0].night, [Run(given.store / record.run) for record in records], given)
-    gaps = list(describe_gaps(given.sources))
-    for source in given.sources:
-        is_empty_shard = any(receipt.is_complete and not receipt.runs for receipt in read_receipts(source))
-        if not read_source(source, given.store) and not is_empty_shard:
-            gaps.append(f"There is no judged run in {source}, so its job proved nothing.")
-    sys.stderr.writelines(f"{gap}\n" for gap in gaps)
-    return code or (2 if gaps else 0)
+    troubles = _find_troubles(records, given)
+    sentences = [trouble.sentence for trouble in troubles]
+    made = [Run(given.store / record.run) for record in records]
+    code = night_summary.finish_night(records[0].night, made, given, sentences)
+    sys.stderr.writelines(f"{sentence}\n" for sentence in sentences)
+    return most_urgent(code, *(trouble.exit_code for trouble in troubles))
+
+
+def _find_troubles(records: Sequence[Record], given: argparse.Namespace) -> list[Trouble]:
+    """The jobs and shards that are missing or failed. `records` are the runs that were merged."""
+    marked = {mark.finding for mark in read_marks(given.known)}
+    has_marked = any((*record.combination, found.anomaly) in marked for record in records for found in record.findings)
+    sources = [Source(read_receipts(path), read_source(path, given.store)) for path in given.sources]
+    tonight = {record.run for record in records}
+    troubles = list(judge_shards(sources, tonight, excuses_findings=has_marked or given.fail_on == "new"))
+    for path, source in zip(given.sources, sources, strict=True):
+        is_empty_shard = any(receipt.is_complete and not receipt.runs for receipt in source.receipts)
+        if not source.records and not is_empty_shard:
+            troubles.append(Trouble(2, f"There is no judged run in {path}, so its job proved nothing."))
+    return troubles

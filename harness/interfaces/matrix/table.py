@@ -6,6 +6,8 @@
     may break          no run broke it    not seen
     either             no run decided it  untested
 
+What no cell of the row explains, such as a crash, is BROKEN too, in a column with its checker's name.
+
 A violation always counts. A valid answer counts only if the run tested something: operations succeeded, and the faults
 are proven. Sessions need not have moved between nodes, because in some configurations only the leader serves reads.
 """
@@ -14,7 +16,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import Literal
+from typing import Final, Literal
 
 import msgspec
 
@@ -33,6 +35,7 @@ STATE_WORDS: dict[State, str] = {
     "not-seen": "may break, not seen",
     "untested": "not decided by any run",
 }
+NOT_ALLOWED: Final = Promise(holds=True, reason="Nothing in this row of the table allows it.")
 
 
 class RunReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -43,6 +46,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
         reason: Why the outcome is neither valid nor a violation.
         answers: The checker's answer for each guarantee.
         sentences: The first anomaly of each violated guarantee.
+        unexplained: A sentence for each checker that found a violation which no cell of the row explains.
         repeat: The command that repeats the run.
         figures: Its measurements; None if no history was recorded.
         kept: Its directory, if it broke a promise or failed.
@@ -54,6 +58,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
     reason: str = ""
     answers: dict[str, Answer] = {}
     sentences: dict[str, str] = {}
+    unexplained: dict[str, str] = {}
     repeat: str = ""
     figures: Figures | None = None
     kept: str = ""
@@ -158,7 +163,22 @@ def row_of(cell: Cell, runs: Sequence[RunReport]) -> Row:
     figures = [run.figures for run in runs if run.figures is not None]
     troubles = dict.fromkeys(f"{run.outcome}: {run.reason}" for run in runs if run.reason)
     observations = tuple(_observe(guarantee, promise, runs) for guarantee, promise in cell.promises.items())
+    unexplained = sorted({checker for run in runs for checker in run.unexplained})
+    observations += tuple(_observe_unexplained(checker, runs) for checker in unexplained)
     return Row(cell, observations, together(figures) if figures else None, tuple(runs), tuple(troubles))
+
+
+def _observe_unexplained(checker: str, runs: Sequence[RunReport]) -> Observation:
+    broken = [run for run in runs if checker in run.unexplained]
+    return Observation(
+        guarantee=checker,
+        promise=NOT_ALLOWED,
+        state="broken",
+        broken=len(broken),
+        decided=sum(checker in run.unexplained or _is_conclusive(run) for run in runs),
+        repeat=broken[0].repeat,
+        sentence=broken[0].unexplained[checker],
+    )
 
 
 def _observe(guarantee: str, promise: Promise, runs: Sequence[RunReport]) -> Observation:

@@ -323,6 +323,8 @@ class Player:
         else:
             other = step.words["other"]
             ends = others if other == "all" else [self._node(other)]
+            if ends == [node]:
+                raise ScenarioError(f"Line {step.line}: both names mean {node}, and a node cannot be cut from itself.")
             self._cuts |= {cut for end in ends for cut in ((node, end), (end, node))}
         await (net.cut(sorted(self._cuts)) if self._cuts else net.heal())
 

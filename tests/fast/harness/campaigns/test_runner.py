@@ -104,7 +104,7 @@ def test_cases_and_results_are_not_held_after_they_are_counted(tmp_path):
     assert most <= 12
 
 
-def test_a_case_that_the_executor_loses_is_tried_again_but_not_forever(tmp_path):
+def test_a_case_that_the_executor_loses_is_tried_again_but_not_forever(tmp_path, capsys):
     attempts = {"once": 0, "always": 0}
 
     def make(case, _store):
@@ -116,6 +116,7 @@ def test_a_case_that_the_executor_loses_is_tried_again_but_not_forever(tmp_path)
     campaign = Listed([case("once"), case("always")])
     assert run_campaign(campaign, workers_here(make), tmp_path).finish() == 255
     assert attempts == {"once": 2, "always": ATTEMPTS}
+    assert capsys.readouterr().err.count("was lost, and is not judged") == ATTEMPTS
     assert campaign.by_name()["once"].outcome == "valid"
     (record,) = index.read(tmp_path)
     assert record.outcome == "infrastructure"

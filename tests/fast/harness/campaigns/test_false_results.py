@@ -1,0 +1,208 @@
+"""A campaign is not green when something is broken, and accuses nobody of what the user has ruled out."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+
+from splitbrain.harness.archive import index
+from splitbrain.harness.archive.record import Configuration, Record
+from splitbrain.harness.campaigns import matrix
+from splitbrain.harness.campaigns.cases import CaseResult
+from splitbrain.harness.campaigns.shards import Receipt, Source, judge_shards
+from splitbrain.harness.cli import main, planning
+from splitbrain.harness.runs.resolve import resolve, select
+from splitbrain.harness.testing import simulate
+from tests.support import ROOT
+from tests.support.campaigns import make_cases_here, make_here
+
+SHORT = "--nodes 3 --time-limit 0.3 --quiet-period 0.2 --rate 60 -c 3 --nemesis none"
+STALE_READ = ROOT / "examples" / "scenarios" / "stale-read.txt"
+WRONG_ARROW = "A wrong arrow\nwrite x=1 by alice -> done\nread x by bob -> 2\nexpect nothing broken\n"
+
+
+@pytest.fixture(autouse=True)
+def here(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("SPLITBRAIN_STORE", "store")
+    monkeypatch.delenv("SPLITBRAIN_SEED", raising=False)
+    make_cases_here(monkeypatch)
+
+
+@pytest.fixture
+def panicking(monkeypatch):
+    """Every server of the practice store logs a crash, and goes on."""
+    system = type(select({}).system)
+    program = system.program
+
+    def panic(self, machine, addresses, options):
+        machine.log("panic: index out of range")
+        return program(self, machine, addresses, options)
+
+    monkeypatch.setattr(system, "program", panic)
+
+
+def command(words):
+    return main(words.split())
+
+
+def suite_of(path):
+    return ElementTree.parse(path).find("testsuite").attrib
+
+
+# ── tables ───────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+@pytest.mark.usefixtures("panicking")
+def test_a_crash_breaks_a_table_although_it_has_no_column(capsys):
+    assert main(["run", "--matrix", "--only", "quorum at rest", "--runs", "1", "--time-limit", "0.3"]) == 1
+    assert "panic: index out of range" in capsys.readouterr().out
+    assert [[found.promised for found in record.findings] for record in index.read(Path("store"))] == [[True]]
+    assert list(Path("store").glob("matrix-*/2*/runs/*/2*/verdict.json"))
+
+
+def test_a_table_leaves_out_compare_and_set_if_the_system_lacks_it(monkeypatch):
+    system = select({}).system
+    monkeypatch.setattr(type(system), "operations", system.operations - {"cas"})
+    options = matrix.TableOptions("leader-follower", rows="named")
+    cell = next(cell for cell in matrix.MatrixCampaign(options, "").cells if cell.workload == "register")
+    assert resolve(matrix.plan_of(cell, options, "sim", 0)).plan.options["cas"] is False
+
+
+# ── scenarios ────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+@pytest.mark.usefixtures("panicking")
+def test_a_crash_is_a_surprise_unless_the_scenario_expects_it(capsys):
+    assert main(["run", str(STALE_READ)]) == 1
+    assert "no line expects log-line" in capsys.readouterr().out
+    Path("crash.txt").write_text(STALE_READ.read_text() + "expect log-line\n")
+    assert command("run crash.txt") == 0
+
+
+def test_the_reports_and_the_summary_of_scenarios_say_whether_they_went_as_written():
+    Path("wrong.txt").write_text(WRONG_ARROW)
+    Path("right.txt").write_text(STALE_READ.read_text())
+    assert command("run wrong.txt right.txt --shard 1/2 --store a") == 1
+    assert command("run wrong.txt right.txt --shard 2/2 --store b") == 0
+    assert [suite_of(f"{store}/latest/junit.xml")["failures"] for store in "ab"] == ["1", "0"]
+    assert [record.outcome for store in "ab" for record in index.read(Path(store))] == ["violation", "valid"]
+    assert command("runs summary a b --store both") == 1
+    assert command("run right.txt --store c") == 0
+    assert command("runs summary c --store right") == 0
+
+
+@pytest.mark.parametrize("steps", ["cut n1 from n1", "call n1 A\ncut A from n1"])
+def test_a_node_cannot_be_cut_from_itself(steps, capsys):
+    Path("cut.txt").write_text(f"No cut\nwrite x=1 by alice\n{steps}\nexpect nothing broken\n")
+    assert command("run cut.txt") == 254
+    assert "cannot be cut from itself" in capsys.readouterr().err
+
+
+# ── shards ───────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+@pytest.mark.parametrize("shards", [["1/1"], ["1/2", "2/2"]])
+def test_the_summary_of_a_hunt_with_a_failed_run_fails_too(shards, monkeypatch):
+    def make(case, _store):
+        if case.plan.seed == 1:
+            return CaseResult(outcome="infrastructure", reason="No disk.")
+        return CaseResult(outcome="valid", is_decided=True)
+
+    make_cases_here(monkeypatch, make)
+    assert max(command(f"hunt {SHORT} --seeds 1..4 --shard {shard} --store jobs") for shard in shards) == 255
+    assert command("runs summary jobs") == 255
+
+
+def test_a_missing_shard_is_in_the_reports_until_the_night_is_repeated(monkeypatch):
+    made = []
+
+    def make(case, store):
+        made.append(case.plan.seed)
+        return make_here(case, store)
+
+    make_cases_here(monkeypatch, make)
+    Path("night.toml").write_text("runs = 2\n[[configurations]]\n")
+    assert command(f"nightly night.toml {SHORT} --seed 5 --shard 1/2 --store jobs") == 0
+    assert [command(f"run {SHORT} --runs 1 --shard {number}/2 --store jobs") for number in (1, 2)] == [0, 0]
+    assert made == [5, 1]
+    assert command("runs summary jobs --store first") == 2
+    assert "seeds: 2/2" in Path("first/nights/latest.md").read_text()
+    assert suite_of("first/nights/latest.xml")["errors"] == "1"
+
+    assert command(f"nightly night.toml {SHORT} --seed 7 --store jobs") == 0
+    assert command("runs summary jobs --store second") == 0
+
+
+def test_shards_without_a_seed_take_it_from_the_environment_if_they_can(monkeypatch):
+    monkeypatch.setenv("SPLITBRAIN_SEED", "41")
+    assert planning.parse_fields(["--runs", "2", "--shard", "1/2"])[1]["seed"] == 41
+
+
+def receipt(number, day, campaign="a", **fields):
+    began = f"2026-12-{day:02}T00:00:00.000000+00:00"
+    fields = {"runs": 1, "is_complete": True, **fields}
+    return Receipt(campaign=campaign, series=campaign, began=began, number=number, count=2, **fields)
+
+
+@pytest.mark.parametrize(
+    ("receipts", "excuses_findings", "codes"),
+    [
+        ([receipt(2, 1, exit_code=1)], False, [1]),
+        ([receipt(2, 1, exit_code=1)], True, []),
+        ([receipt(2, 1, exit_code=1, failed_runs=1)], True, [255]),
+        ([receipt(2, 1, exit_code=2)], False, [2]),
+        ([receipt(2, 1, exit_code=2, provisional_codes=(2,))], False, []),
+        ([receipt(2, 1, exit_code=255), receipt(2, 2)], False, []),
+        ([receipt(2, 1), receipt(2, 2, is_complete=False)], False, [2]),
+        ([receipt(1, 2, "b"), receipt(2, 2, "b")], False, [2]),
+    ],
+)
+def test_what_the_receipts_beside_a_good_first_shard_come_to(receipts, excuses_findings, codes):
+    troubles = judge_shards([Source([receipt(1, 1), *receipts], [])], (), excuses_findings=excuses_findings)
+    assert [trouble.exit_code for trouble in troubles] == codes
+
+
+def test_a_campaign_of_an_earlier_summary_is_not_judged_again():
+    run = Record(run="s/old", at="2026-12-01T00:00:05+00:00", configuration=Configuration("s"), outcome="valid")
+    sources = [Source([receipt(1, 1), receipt(1, 2, "b"), receipt(2, 2, "b")], [run])]
+    assert list(judge_shards(sources, {"s/old"}, excuses_findings=False))
+    assert not list(judge_shards(sources, {"s/new"}, excuses_findings=False))
+
+
+# ── hunts and seeds ──────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ("--nemesis kill --target n2", "cannot keep to the target 'n2'"),
+        ("--nemesis partition --partition bridge", "cannot keep to the partition 'bridge'"),
+        ("--single-faults --target leader", "cannot keep to the target 'leader'"),
+        ("--single-faults --nemesis pause", "not pause."),
+        ("--single-faults --nemesis clock,partition", "not clock."),
+        ("--single-faults --nemesis none", "not none."),
+    ],
+)
+def test_a_hunt_refuses_what_it_would_not_keep_to(words, message, capsys):
+    assert command(f"hunt {words}") == 254
+    assert message in capsys.readouterr().err
+
+
+def test_single_faults_have_default_kinds_that_they_can_inject(monkeypatch, capsys):
+    make_cases_here(monkeypatch, lambda _case, _store: CaseResult(outcome="valid", is_decided=True))
+    assert command("hunt --nodes 3 --time-limit 0.1 --quiet-period 0.2 --seed 1 --single-faults --seeds 2 --json") == 0
+    printed = capsys.readouterr()
+    assert "kill and partition" in printed.err
+    assert json.loads(printed.out)["runs"] == 2
+
+
+@pytest.mark.parametrize("count", [0, -1])
+def test_a_test_needs_a_seed(count, pytestconfig):
+    with pytest.raises(ValueError, match="at least 1 seed"):
+        simulate(seeds=count)
+    with pytest.raises(pytest.UsageError, match="at least 1"):
+        pytestconfig._parser.parse_known_args([f"--splitbrain-seeds={count}"])
