@@ -128,7 +128,7 @@ def judge_shards(sources: Sequence[Source], tonight: Collection[str], *, excuses
 
 def _find_current(sources: Sequence[Source], tonight: Collection[str]) -> list[list[Receipt]]:
     """For each campaign that no earlier summary has dealt with, the newest receipt of each shard. Oldest first."""
-    receipts = []
+    receipts: list[Receipt] = []
     past = set()
     for source in sources:
         summarized_at = max((record.at for record in source.records if record.run not in tonight), default="")
