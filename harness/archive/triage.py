@@ -184,7 +184,8 @@ def _triage_combination(
         begun = newest
         while combination.runs.get(begun - 1) and not combination.decided(begun - 1):
             begun -= 1
-        example = combination.runs[newest][-1]
+        # By seed, because runs of one second have no order, and shards must give the same summary as the whole.
+        example = max(reversed(combination.runs[newest]), key=lambda record: record.seed or 0)
         yield Triaged(
             state="untested",
             configuration=example.configuration,
