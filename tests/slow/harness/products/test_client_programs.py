@@ -185,7 +185,7 @@ def test_the_summary_quotes_each_kind_of_failure(command: str, caplog: pytest.Lo
 
 def test_a_program_learns_the_new_address_of_a_node(command: str) -> None:
     async def test(programs: ClientPrograms) -> None:
-        cluster: Any = SimpleNamespace(**vars(CLUSTER))
+        cluster: Any = ClusterAt(dict.fromkeys(("n1", "n2"), ("127.0.0.1", 1)))
         client, echo = ProgramClient(programs, cluster, "n1", PATIENT), Op(process=0, f="echo")
         assert (await client.invoke(echo)).value["addresses"]["n1"] == "127.0.0.1:1"
         cluster.address = lambda node: ("::1", 2)
