@@ -56,7 +56,7 @@ def read_marks(path: Path) -> tuple[Mark, ...]:
         return ()
     except OSError as error:
         raise UsageError(f"{path}: cannot be read: {error.strerror}.") from error
-    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
         raise UsageError(f"{path}: this is not a list of known findings: {error}.") from error
 
 

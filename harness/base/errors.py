@@ -82,6 +82,10 @@ class StoreError(SplitbrainError):
     """A run directory could not be written or read."""
 
 
+class HelpShown(SystemExit):
+    """A parser has printed its help. Any other SystemExit is a failure: its status would read as a verdict."""
+
+
 def nearest(name: str, known: Iterable[str]) -> str:
     """' Did you mean X?' for a typo in a name, or a list of the known names."""
     names = sorted(known)

@@ -15,8 +15,10 @@ text is dropped. Only `terminal.console` may style text; it escapes the text its
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import re
+import stat
 import sys
 from collections.abc import Iterable, Iterator
 from typing import Any, Final, TextIO, cast
@@ -99,11 +101,14 @@ class Output:
         try:
             yield
         except OSError as error:
+            is_reader_gone = isinstance(error, BrokenPipeError)
             with contextlib.suppress(OSError, ValueError):
+                if error.errno == errno.EIO:  # from a terminal that was closed, or from a broken disk
+                    is_reader_gone = stat.S_ISCHR(os.fstat(self._stream.fileno()).st_mode)
                 nowhere = os.open(os.devnull, os.O_WRONLY)
                 os.dup2(nowhere, self._stream.fileno())
                 os.close(nowhere)
-            if self._vital and not isinstance(error, BrokenPipeError):
+            if self._vital and not is_reader_gone:
                 raise StoreError(f"Standard output cannot be written: {error.strerror}.") from error
 
     def __getattr__(self, name: str) -> Any:

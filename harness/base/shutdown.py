@@ -6,7 +6,7 @@ library call, an image build or an unreachable machine. So a watchdog thread, wo
 process after ENDS_S. By then the history is on disk, and any leftover resource is in the ledger
 (`harness.environments.ledger`) or carries our label.
 
-The second Ctrl-C starts the same countdown.
+The second Ctrl-C starts the same countdown. So does SIGHUP, from a terminal that closes, unless it is ignored.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import signal
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from types import FrameType
 from typing import Any, Final
 
@@ -76,16 +76,19 @@ def _wait(signals: int) -> None:
     interrupts = 0
     while interrupts < 2:
         numbers = os.read(signals, 64)
-        interrupts += numbers.count(signal.SIGINT) + 2 * numbers.count(signal.SIGTERM)
+        interrupts += numbers.count(signal.SIGINT)
+        if signal.SIGTERM in numbers or signal.SIGHUP in numbers:
+            break
     _ends_ns = clock.monotonic_ns() + int(ENDS_S * 1e9)
     clock.sleep_s(ENDS_S)
-    os.write(2, f"splitbrain: Ended, since it was not over {ENDS_S:g} s after it was told to end.\n".encode())
+    with suppress(OSError):  # the terminal may be gone
+        os.write(2, f"splitbrain: Ended, since it was not over {ENDS_S:g} s after it was told to end.\n".encode())
     os._exit(exit_code)
 
 
 @contextmanager
 def sigterm_as_ctrl_c() -> Iterator[None]:
-    """Forward SIGTERM to the current Ctrl-C handler, so that the run is torn down and reported."""
+    """Forward SIGTERM and SIGHUP to the current Ctrl-C handler, so that the run is torn down and reported."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
@@ -95,8 +98,16 @@ def sigterm_as_ctrl_c() -> Iterator[None]:
         # A shell lets its background jobs ignore Ctrl-C. They must not ignore SIGTERM.
         (handler if callable(handler) else signal.default_int_handler)(number, frame)
 
-    before = signal.signal(signal.SIGTERM, interrupt)
+    def hang_up(_number: int, _frame: FrameType | None) -> None:
+        # Both the shell and the kernel send one, and the second must not interrupt the teardown.
+        signal.signal(signal.SIGHUP, lambda _number, _frame: None)
+        signal.raise_signal(signal.SIGTERM)
+
+    before = {signal.SIGTERM: signal.signal(signal.SIGTERM, interrupt)}
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as it is under nohup
+        before[signal.SIGHUP] = signal.signal(signal.SIGHUP, hang_up)
     try:
         yield
     finally:
-        signal.signal(signal.SIGTERM, before)
+        for number, handler in before.items():
+            signal.signal(number, handler)

@@ -5,17 +5,21 @@ loading a file executes it. So a file is loaded only after the user has asked to
 test, which `allow` records:
 
 - in the variable SPLITBRAIN_SYSTEM_FILES, for this process and its workers;
-- in `$XDG_STATE_HOME/splitbrain/system-files`, for later commands such as `replay`.
+- in `$XDG_STATE_HOME/splitbrain/system-files`, for later commands such as `replay`, once the file has loaded.
 """
 
 from __future__ import annotations
 
 import contextlib
 import hashlib
+import inspect
 import os
 import shlex
+import stat
 import sys
 import traceback
+from collections.abc import Sequence
+from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
@@ -25,10 +29,12 @@ from splitbrain.harness.base.output import one_line
 
 VARIABLE: Final = "SPLITBRAIN_SYSTEM_FILES"
 """The allowed files, one absolute path on each line."""
-MISTAKES: Final = (NameError, AttributeError, TypeError, ImportError)
+MISTAKES: Final = (NameError, AttributeError, TypeError, ImportError, SystemExit)
 """Errors that no fault of a cluster explains."""
 
 _loaded: dict[str, Any] = {}
+_asked_for: set[str] = set()
+"""The files that were allowed in this very process, and have not loaded yet."""
 
 
 def is_file(system: str) -> bool:
@@ -52,17 +58,22 @@ def allow(file: Path) -> str:
         raise PlanError(f"The name of a system's file cannot have a line break: {path!r}.")
     if path not in _allowed_for_process():
         os.environ[VARIABLE] = "\n".join([*_allowed_for_process(), path])
+    _asked_for.add(path)
+    return path
+
+
+def _remember(path: str) -> None:
+    """Allow a file for later commands."""
     if path not in _allowed_for_user():
         with contextlib.suppress(OSError):  # the run works without the list; later commands say what to do
             _list_path().parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             with _list_path().open("ab") as listed:
                 listed.write(os.fsencode(path) + b"\n")
-    return path
 
 
 def _absolute_name(file: Path) -> str:
     """Follow links, unless that would lose the suffix by which `is_file` knows a file."""
-    target = file.resolve()
+    target = Path(os.path.realpath(file))  # `resolve` raises for a loop of links
     return str(target if target.suffix == ".py" else file.absolute())
 
 
@@ -89,16 +100,22 @@ def load(system: str) -> Any:
     if system not in _loaded:
         file = Path(system)
         try:
+            if not stat.S_ISREG(file.stat().st_mode):  # reading a pipe would block
+                raise PlanError(f"{file}: the system's file cannot be read: it is no regular file.")
             source = file.read_bytes()
         except OSError as error:
             raise PlanError(f"{file}: the system's file cannot be read: {error.strerror}.") from error
         try:
-            module = _execute(file, source)
-            _loaded[system] = _find_system(file, module)
-        except PlanError:
+            with contextlib.redirect_stdout(sys.stderr):  # standard output is for results
+                module = _execute(file, source)
+                _loaded[system] = _find_system(file, module)
+        except (PlanError, KeyboardInterrupt):
             raise
-        except (Exception, SystemExit) as error:
+        except BaseException as error:
             raise PlanError(_describe_error(file, error)) from error
+    if system in _asked_for:
+        _asked_for.remove(system)
+        _remember(system)
     return _loaded[system]
 
 
@@ -129,11 +146,37 @@ def report_mistake(error: BaseException) -> None:
         logging.getLogger("system file").error("%s", sentence)
 
 
+class _SiblingFinder:
+    """Finds the modules beside a system's file, but only when that file or one of them imports them.
+
+    With the folder in `sys.path`, a library's optional import, such as `msvcrt`, would execute a stranger's file in it.
+    """
+
+    def __init__(self, folder: Path, package: str) -> None:
+        self._folder = folder
+        self._own_modules = {package}
+
+    def find_spec(self, name: str, path: Sequence[str] | None, _target: ModuleType | None = None) -> ModuleSpec | None:
+        if path is not None or _find_importer() not in self._own_modules:
+            return None
+        spec = PathFinder.find_spec(name, [str(self._folder)])
+        if spec is not None:
+            self._own_modules.add(name)
+        return spec
+
+
+def _find_importer() -> str:
+    """The top-level name of the module whose import is being served."""
+    for frame, _line in traceback.walk_stack(inspect.currentframe()):
+        module = str(frame.f_globals.get("__name__"))
+        package = module.partition(".")[0]
+        if module != __name__ and package not in ("importlib", "_frozen_importlib"):
+            return package
+    return ""
+
+
 def _execute(file: Path, source: bytes) -> ModuleType:
     """Run the file in a package of its own, so that both `import client` and `from . import client` work."""
-    # The folder comes last, so that a file named redis.py still imports the library of that name.
-    if str(file.parent) not in sys.path:
-        sys.path.append(str(file.parent))
     package = ModuleType(f"system_file_{hashlib.sha256(os.fsencode(file)).hexdigest()[:12]}")
     package.__path__ = [str(file.parent)]
     module = ModuleType(f"{package.__name__}.{file.stem}")
@@ -141,6 +184,8 @@ def _execute(file: Path, source: bytes) -> ModuleType:
     module.__package__ = package.__name__
     sys.modules[package.__name__] = package
     sys.modules[module.__name__] = module
+    # This finder comes last, so that a file named redis.py still imports the library of that name.
+    sys.meta_path.append(_SiblingFinder(file.parent, package.__name__))
     exec(compile(source, file, "exec", dont_inherit=True), vars(module))  # noqa: S102 - the user asked for it
     return module
 

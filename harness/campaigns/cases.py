@@ -21,7 +21,7 @@ from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.command import repeat_command_of
 from splitbrain.harness.runs.cost import limit_s
-from splitbrain.harness.runs.execute import Detail, execute
+from splitbrain.harness.runs.execute import Detail, execute, judge_remains
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.keep import keep
 from splitbrain.harness.runs.observer import Observer
@@ -116,10 +116,13 @@ class Workbench:
     Attributes:
         run: A run directory that holds only the plan.
         watchdog: Must observe every run that the case makes, or the supervisor kills the worker as hung.
+        cut_off_by: If set, an earlier worker has made the run, and ended for this reason. The history that it left in
+            `run` is then only judged, and gets reports only if it shows a violation.
     """
 
     run: Run
     watchdog: Observer
+    cut_off_by: str = ""
 
     def execute(self, test: Test, observers: Sequence[Observer] = (), *, is_search: bool = False) -> FinishedRun:
         """Make the case's run. One that is told to end early is returned too.
@@ -130,6 +133,8 @@ class Workbench:
             is_search: Whether it is one of very many runs. It then gets a limit of processor time, since a broken
                 store may exchange messages forever. And it records no messages, which is faster.
         """
+        if self.cut_off_by:
+            return judge_remains(test, self.run, self.cut_off_by, [self.watchdog])
         self.run.log("run", repeat=repeat_command_of(test), versions=find_versions(test.plan.system))
         try:
             finished = execute(
@@ -155,6 +160,8 @@ class Workbench:
         self, finished: FinishedRun, facts: Facts | None = None, *, is_worth_keeping: bool
     ) -> CaseResult[Facts]:
         """Write the reports of a run that is worth keeping, and return the result of its case."""
+        if self.cut_off_by and finished.result.outcome != "violation":
+            is_worth_keeping = False
         if is_worth_keeping:
             is_shown = finished.result.outcome == "violation" and finished.test.environment.is_simulated
             if is_shown and finished.recording is None:  # the page of a violation shows the messages

@@ -23,7 +23,7 @@ from splitbrain.harness.archive import index
 from splitbrain.harness.archive.record import name_faults, name_night
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
@@ -37,7 +37,10 @@ SEEDS_A_NIGHT: Final = 1000
 def first_seed(day: date) -> int:
     """$SPLITBRAIN_SEED, else a number derived from the date."""
     text = os.environ.get("SPLITBRAIN_SEED", "")
-    return int(text) if text.isdecimal() else day.toordinal() * SEEDS_A_NIGHT
+    try:
+        return int(text) if text else day.toordinal() * SEEDS_A_NIGHT
+    except ValueError as error:
+        raise UsageError(f"SPLITBRAIN_SEED must be a whole number, not {text!r}.") from error
 
 
 class Night(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -61,7 +64,7 @@ def read_night(path: Path) -> Night:
             return msgspec.convert(fields, Night)
     except OSError as error:
         raise PlanError(f"{path}: cannot be read: {error.strerror}.") from error
-    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
         raise PlanError(f"{path}: this does not describe a night: {error}.") from error
     read_plan(path)
     return Night((fields,))

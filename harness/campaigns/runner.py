@@ -235,16 +235,21 @@ class _Runner:
         if result.is_interrupted and result.outcome != "violation":  # somebody else sent its worker a signal
             result = replace(result, outcome="harness", reason="Its worker was told to end.", is_lost=True)
         if result.is_lost and attempt.number < ATTEMPTS:
-            self._status.clear()
-            sys.stderr.write(
-                f"The run of {attempt.case.name} with seed {attempt.case.plan.seed} was lost, and is not judged."
-                f" Attempt {attempt.number + 1} of {ATTEMPTS} follows. {result.reason}\n"
-            )
+            self._report_lost(attempt, result)
             self._submit(replace(attempt, number=attempt.number + 1))
             return
         if result.is_lost:
             result = replace(result, reason=f"The run was lost in each of {ATTEMPTS} attempts. {result.reason}")
         self._accept(attempt, result)
+
+    def _report_lost(self, attempt: _Attempt, result: CaseResult[Any]) -> None:
+        case = attempt.case
+        text = f"Attempt {attempt.number} of {case.name} with seed {case.plan.seed} was lost, so it is made again."
+        text += f" {result.reason}"
+        if result.run is not None and self._workers.shares_store:
+            text += f" What it recorded is in {result.run.path}."
+        self._status.clear()
+        sys.stderr.write(f"{text}\n")
 
     def _accept(self, attempt: _Attempt, result: CaseResult[Any]) -> None:
         """Record a case's final result. A run with a record of its own is stored at once, whatever the order."""

@@ -118,8 +118,23 @@ class _WorkerPool:
             else:
                 worker.kill()
         if worker.was_cut_off and not case.is_simulated:
-            return replace(result, reason=result.reason + _remove_leftovers(case.plan, run))
+            result = replace(result, reason=result.reason + _remove_leftovers(case.plan, run))
+            if run.history_path.exists() and not self.is_dismissed:
+                return self._judge_remains(case, run, result)
         return result
+
+    def _judge_remains(self, case: Case[Any], run: Run, cut_off: CaseResult[Any]) -> CaseResult[Any]:
+        """A real run cannot be repeated, so a violation in what it recorded stands. Otherwise `cut_off` does."""
+        worker = _Worker(case.plan.on)
+        try:
+            judged = worker.make(case, run, self, cut_off_by=cut_off.reason)
+        finally:
+            worker.kill()
+        if judged.outcome == "violation":
+            return judged
+        if worker.was_cut_off:
+            return replace(cut_off, reason=f"{cut_off.reason} Its history could not be judged either.")
+        return cut_off
 
     def dismiss(self) -> None:
         with self._changed:
@@ -162,12 +177,12 @@ class _Worker(ChildProcess):
             super().__init__("splitbrain.harness.campaigns.worker:serve", on, log=self._log, environment=environment)
             unless_started.pop_all()
 
-    def make(self, case: Case[Any], run: Run, pool: _WorkerPool) -> CaseResult[Any]:
+    def make(self, case: Case[Any], run: Run, pool: _WorkerPool, cut_off_by: str = "") -> CaseResult[Any]:
         """Send a case, and wait until it is over, it hangs, or the pool is dismissed."""
         self._log.truncate(0)
         self.was_cut_off = True
         try:
-            self.connection.send((case, run))
+            self.connection.send((case, run, cut_off_by))
             result = self._wait(case, pool)
         except (EOFError, OSError):
             return STOPPED if pool.is_dismissed else self._describe_death()

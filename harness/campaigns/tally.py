@@ -95,6 +95,13 @@ class CampaignResult:
         """1 for a surprise; else 255 if a run failed; else 2 if a configuration proved nothing; else 0."""
         return most_urgent(*(_exit_code(expect, tally) for (_, expect), tally in self.configurations.items()))
 
+    def final_exit_code(self, exit_code: int | None = None) -> int:
+        """What the process exits with after `finish` with the same argument, also if the campaign ended early."""
+        code = self.exit_code if exit_code is None else exit_code
+        if self.is_interrupted:
+            return 1 if code == 1 else 130
+        return code if self.error is None else self.error.exit_code
+
     def finish(self, exit_code: int | None = None) -> int:
         """End a command that has printed its results, and put its exit code on the receipt.
 

@@ -5,6 +5,7 @@ It receives a case and a run directory. It sends a `HardLimit` whenever the run 
 
 from __future__ import annotations
 
+import errno
 import os
 import signal
 from contextlib import suppress
@@ -12,7 +13,6 @@ from dataclasses import dataclass
 from multiprocessing.connection import Connection
 from typing import Any, Final
 
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock, shutdown, system_files
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.cases import STUCK_S, Case, CaseResult, MistakeInPlanError, Workbench
@@ -90,19 +90,24 @@ def serve(connection: Connection, on: str) -> None:
     shutdown.watch()
     with connection, suppress(EOFError, KeyboardInterrupt):
         while connection.poll(IDLE_S):
-            case, run = connection.recv()
-            connection.send(_make(case, run, connection))
+            case, run, cut_off_by = connection.recv()
+            connection.send(_make(case, Workbench(run, _Watchdog(case, connection), cut_off_by)))
 
 
-def _make(case: Case[Any], run: Run, connection: Connection) -> CaseResult[Any] | MistakeInPlanError:
+def _make(case: Case[Any], bench: Workbench) -> CaseResult[Any] | MistakeInPlanError:
     if system_files.is_file(case.plan.system):  # the user allowed it on the client, which may be another machine
         os.environ[system_files.VARIABLE] = case.plan.system
     try:
-        return case.make(Workbench(run, _Watchdog(case, connection)))
+        return case.make(bench)
     except MistakeInPlanError as mistake:
         return mistake
     except SplitbrainError as error:
         return CaseResult(outcome="infrastructure", reason=str(error), is_worth_keeping=True)
-    except Exception as error:  # the other cases go on
+    except (Exception, SystemExit) as error:  # the other cases go on
+        if mistake_in_file := system_files.describe_failure(error):
+            return CaseResult(outcome="infrastructure", reason=mistake_in_file, is_worth_keeping=True)
+        if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
+            reason = f"The run cannot be written to {error.filename or bench.run.path}: {error.strerror}."
+            return CaseResult(outcome="infrastructure", reason=reason, is_worth_keeping=True)
         reason = f"The harness itself failed: {type(error).__name__}: {error}"
         return CaseResult(outcome="harness", reason=reason, is_worth_keeping=True)

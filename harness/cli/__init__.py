@@ -9,6 +9,7 @@ This module imports next to nothing when it is loaded, so that `splitbrain --hel
 from __future__ import annotations
 
 import atexit
+import errno
 import gc
 import sys
 
@@ -96,7 +97,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         except (AttributeError, OSError):  # standard output is closed or full, which is handled below
             pass
     from splitbrain.harness.base import output, shutdown, system_files
-    from splitbrain.harness.base.errors import SplitbrainError, UsageError
+    from splitbrain.harness.base.errors import HelpShown, SplitbrainError, UsageError
 
     debug = "--debug" in arguments
     arguments = [argument for argument in arguments if argument != "--debug"]
@@ -106,12 +107,12 @@ def main(argv: Sequence[str] | None = None) -> int:
             _prepare_process(arguments)
         with output.guarded(), shutdown.sigterm_as_ctrl_c():
             return _dispatch(arguments)
-    except SystemExit as shown:  # argparse exits after --help
-        return int(shown.code or 0)
+    except HelpShown:
+        return 0
     except KeyboardInterrupt:
         _print_error("Interrupted.")
         return shutdown.exit_code
-    except Exception as error:
+    except BaseException as error:  # also `sys.exit` in a plug-in: only a verdict may give 0 or 1
         if debug:
             import traceback
 
@@ -121,6 +122,9 @@ def main(argv: Sequence[str] | None = None) -> int:
             _print_error(str(error))
         elif failure := system_files.describe_failure(error):
             _print_error(failure)
+            return UsageError.exit_code
+        elif isinstance(error, OSError) and error.errno in (errno.ENAMETOOLONG, errno.ELOOP):
+            _print_error(f"The path {str(error.filename)[:100]!r} cannot be used: {error.strerror}.")
             return UsageError.exit_code
         else:
             _print_error(f"The harness itself failed ({type(error).__name__}: {error}); --debug shows where.")

@@ -47,7 +47,7 @@ def build_parser() -> Parser:
         help="length of each run (default: 6 s for most, 30 s for slow products)",
     )
     add_campaign_options(parser)
-    add("--dry", action="store_true", help="print the rows and the promises, and run nothing")
+    add("--dry", action="store_true", help="print the rows and the promises; this loads a .py system")
     arguments.add_store(parser)
     arguments.add_json(parser)
     return parser
@@ -81,7 +81,7 @@ def main(argv: Sequence[str]) -> int:
     assert result.folder is not None
     exit_code = most_urgent(result.exit_code, campaign.table.exit_code)
     if given.json or result.total.runs:
-        _print_table(campaign.table, result.folder.path, exit_code, as_json=given.json)
+        _print_table(campaign.table, result.folder.path, result.final_exit_code(exit_code), as_json=given.json)
     if result.total.runs and not given.json:
         total = result.total
         sys.stdout.write(f"\nRuns: {total.format_outcomes()}. A run fails only if it breaks a promise.\n")

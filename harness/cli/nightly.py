@@ -54,7 +54,10 @@ def main(argv: Sequence[str]) -> int:
         result = run_campaign(campaign, workers, given.store)
     if not result.total.runs or result.error is not None:
         return result.finish()
-    code = night_summary.finish_night(campaign.night, campaign.kept, given)
+    troubles = []
+    if result.is_interrupted:
+        troubles.append(f"The night was interrupted after {result.total.runs} of {campaign.size} runs.")
+    code = night_summary.finish_night(campaign.night, campaign.kept, given, troubles)
     return result.finish(code or (2 if result.unindexed else 0))  # a run that the index lacks is in no summary
 
 

@@ -79,6 +79,7 @@ def parse_fields(argv: Sequence[str], base: Fields | None = None) -> tuple[argpa
     bounds = _find_typed(given, [f"threshold:{name}" for name in THRESHOLDS])
     typed["thresholds"] = {name.removeprefix("threshold:"): bound for name, bound in bounds.items()}
     fields = merge_fields(fields, typed)
+    _require_utf8(fields)
     if "seed" not in fields:
         fields["seed"] = _choose_seed(is_shard=given.shard is not None)
     return given, fields
@@ -111,6 +112,15 @@ def _read_subject(subject: Subject, base: Fields) -> dict[str, Any]:
         # The user's own plan may name a file beside it. A stored run may be someone else's, so it allows nothing.
         fields["system"] = allow_system_file(folder / fields["system"])
     return fields
+
+
+def _require_utf8(fields: Fields) -> None:
+    """A command line may hold any bytes, but a plan is stored as JSON."""
+    for name, value in fields.items():
+        if isinstance(value, dict):
+            _require_utf8(value)
+        elif isinstance(value, str) and value.encode(errors="replace").decode() != value:
+            raise UsageError(f"The value of {name} must be text in UTF-8, not {value!r}.")
 
 
 def _find_typed(given: argparse.Namespace, names: Iterable[str]) -> dict[str, Any]:

@@ -49,7 +49,8 @@ def run_seeds(plan: Plan, runs: int, given: argparse.Namespace) -> int:
                 "failure_rate_interval": interval(total.surprises, total.decided),
                 "confidence": 0.95,
                 "interrupted": result.is_interrupted,
-                "exit_code": result.exit_code,
+                "error": str(result.error or ""),
+                "exit_code": result.final_exit_code(),
                 "results": made,
             }
         )

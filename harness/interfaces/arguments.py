@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import msgspec
 
-from splitbrain.harness.base.errors import UsageError, find_meant, nearest
+from splitbrain.harness.base.errors import HelpShown, UsageError, find_meant, nearest
 
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.protocols import Option
@@ -65,6 +65,10 @@ class Parser(argparse.ArgumentParser):
     def find_option(self, flag: str) -> argparse.Action | None:
         """The option that is typed as `flag`, if there is one."""
         return self._option_string_actions.get(flag)
+
+    def exit(self, status: int = 0, message: str | None = None) -> NoReturn:
+        """End the command after its help. Complaints go through `error`."""
+        raise HelpShown(status)
 
     def error(self, message: str) -> NoReturn:
         """Raise argparse's complaint as a UsageError of one sentence."""
@@ -179,6 +183,8 @@ def count(text: str) -> int:
     """A whole number of at least one."""
     if not text.isdecimal() or int(text) < 1:
         raise argparse.ArgumentTypeError(f"must be a whole number of at least 1, not {text!r}")
+    if int(text) > sys.maxsize:
+        raise argparse.ArgumentTypeError(f"can be at most {sys.maxsize}, not {text!r}")
     return int(text)
 
 

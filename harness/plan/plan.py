@@ -149,7 +149,7 @@ def read_fields(path: Path) -> dict[str, Any]:
         decode = msgspec.toml.decode if path.suffix == ".toml" else msgspec.json.decode
         fields = decode(raw, type=dict[str, Any])
         msgspec.convert(fields, Plan)
-    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
         raise PlanError(f"{path}: {_describe_error(str(error))}") from error
     return fields
 

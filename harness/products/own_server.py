@@ -10,6 +10,7 @@ import asyncio
 import copy
 import re
 import shlex
+import subprocess
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -17,7 +18,7 @@ from types import MappingProxyType
 from typing import Any, Final, Self
 
 from splitbrain.harness.base import commands
-from splitbrain.harness.base.errors import PlanError, SetupError
+from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.interfaces.arguments import flag
 from splitbrain.harness.interfaces.environment_kind import environment_traits
@@ -216,7 +217,7 @@ async def _why_not_ready(command: str, node: str, addresses: Addresses) -> str:
 async def _run(option: str, command: str, timeout_s: float, lines: int = 1) -> tuple[bool, str]:
     """Run a shell command. Returns whether it succeeded, and its last `lines` of output or else how it failed."""
     words = ["timeout", "-s", "KILL", str(timeout_s), "sh", "-c", command]  # kills the command's children, too
-    result = await asyncio.to_thread(commands.run, words, timeout_s=timeout_s + commands.TIMEOUT_S)
+    result = await _run_in_group(words, timeout_s + commands.TIMEOUT_S)
     status = result.returncode
     output = result.stdout if status == 0 else result.stdout.rstrip() + b"\n" + result.stderr
     quote = " / ".join(output.decode(errors="replace").strip().splitlines()[-lines:])
@@ -225,6 +226,28 @@ async def _run(option: str, command: str, timeout_s: float, lines: int = 1) -> t
     if status < 0:
         return False, f"no answer within {timeout_s:g} s" + (f": {quote}" if quote else "")
     return status == 0, quote or f"no output, exit status {status}"
+
+
+async def _run_in_group(words: Sequence[str], timeout_s: float) -> subprocess.CompletedProcess[bytes]:
+    """Run a program in a process group that is killed if this task is cancelled, or if this process dies."""
+    try:
+        process = subprocess.Popen(  # noqa: ASYNC220, S603 - starting takes no time; the command is the user's own
+            words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, process_group=0
+        )
+    except OSError as error:
+        raise InfrastructureError(f"the program {words[0]} cannot be started: {error.strerror}.") from error
+    watchdog = commands.start_watchdog('kill -s KILL -- "-$1"', str(process.pid))
+    try:
+        stdout, stderr = await asyncio.to_thread(process.communicate, timeout=timeout_s)
+    except BaseException as error:
+        watchdog.communicate()  # at the end of its input, it kills the group
+        process.kill()
+        process.wait()
+        if isinstance(error, subprocess.TimeoutExpired):
+            raise InfrastructureError(f"`{' '.join(words)}` did not end within {timeout_s:g} s.") from error
+        raise
+    commands.cancel_watchdog(watchdog)
+    return subprocess.CompletedProcess(words, process.returncode, stdout, stderr)
 
 
 def _addresses(cluster: Members) -> dict[str, tuple[str, int]]:

@@ -122,6 +122,11 @@ def execute_in_scratch(test: Test, observers: Sequence[Observer] = (), *, record
         return execute(test, folder, observers, record=record, processor_limit_s=cost.limit_s(test.plan))
 
 
+def judge_remains(test: Test, run: Run, reason: str, observers: Sequence[Observer] = ()) -> FinishedRun:
+    """Judge the history of a run whose process died for this reason. A violation stands; otherwise the run failed."""
+    return _judge(test, run, Failure("infrastructure", reason), observers)
+
+
 def scratch_folder(*, in_memory: bool = True) -> AbstractContextManager[Path]:
     """A folder for one run, which is removed afterwards. In memory, if that is possible and TMPDIR names no other."""
     shared = Path("/dev/shm")  # noqa: S108 - only for new folders with random names
@@ -148,7 +153,7 @@ def _drive(controller: Controller, processor_limit_s: float | None) -> Failure |
         for observer in controller.observers:
             observer.on_warning(text)
 
-    error: Exception | None = None
+    error: BaseException | None = None
     with logged_to(controller.run.path / "clients.log", warn), limit_processor_time(processor_limit_s) as limit:
         try:
             controller.environment.preflight(controller.system)
@@ -156,7 +161,7 @@ def _drive(controller: Controller, processor_limit_s: float | None) -> Failure |
         except (UnsupportedWorkloadError, ScenarioError) as mistake:
             controller.run.log("failed", reason=str(mistake))
             raise
-        except Exception as raised:  # even after a bug of ours, the recorded history is judged
+        except (Exception, SystemExit) as raised:  # even after a bug of ours, the recorded history is judged
             error = raised
     if error is None:
         return None

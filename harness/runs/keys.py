@@ -13,7 +13,7 @@ import termios
 import threading
 import tty
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Final
 
 from splitbrain.harness.generator.steering import Steering
@@ -35,9 +35,13 @@ def keys_pressed(steering: Steering, say: Callable[[str], None]) -> Iterator[Non
     ended = threading.Event()
 
     def read_keys() -> None:
-        while not ended.is_set():
-            if select.select([terminal], [], [], POLL_S)[0]:
-                press(sys.stdin.read(1), steering, say)
+        with suppress(OSError):  # a terminal that was closed gives an error, or no key
+            while not ended.is_set():
+                if select.select([terminal], [], [], POLL_S)[0]:
+                    key = sys.stdin.read(1)
+                    if not key:
+                        return
+                    press(key, steering, say)
 
     reader = threading.Thread(target=read_keys, name="keys", daemon=True)
     tty.setcbreak(terminal)
@@ -47,7 +51,8 @@ def keys_pressed(steering: Steering, say: Callable[[str], None]) -> Iterator[Non
     finally:
         ended.set()
         reader.join()
-        termios.tcsetattr(terminal, termios.TCSADRAIN, before)
+        with suppress(termios.error):  # the terminal may be gone
+            termios.tcsetattr(terminal, termios.TCSADRAIN, before)
 
 
 def press(key: str, steering: Steering, say: Callable[[str], None]) -> None:

@@ -82,7 +82,7 @@ class Worker:
                 op = await self._inbox
                 try:
                     completion = _check_completion(op, await invoke(op))
-                except Exception as error:  # whatever a client raises, the outcome is unknown
+                except (Exception, SystemExit) as error:  # whatever a client raises, the outcome is unknown
                     completion = op.info(f"{type(error).__name__}: {error}"[:300])
                     self._supervisor.problem(f"{op.f} raised {type(error).__name__}: {error}")
                     system_files.report_mistake(error)
@@ -96,7 +96,7 @@ class Worker:
     async def _close(self) -> None:
         try:
             await self._invoker.close()
-        except Exception as error:  # log it, but don't fail the run
+        except (Exception, SystemExit) as error:  # log it, but don't fail the run
             self._supervisor.problem(f"a client could not be closed: {type(error).__name__}: {error}")
 
 

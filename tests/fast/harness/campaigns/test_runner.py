@@ -116,8 +116,10 @@ def test_a_case_that_the_executor_loses_is_tried_again_but_not_forever(tmp_path,
     campaign = Listed([case("once"), case("always")])
     assert run_campaign(campaign, workers_here(make), tmp_path).finish() == 255
     assert attempts == {"once": 2, "always": ATTEMPTS}
-    assert capsys.readouterr().err.count("was lost, and is not judged") == ATTEMPTS
+    printed = capsys.readouterr().err
+    assert printed.count("was lost, so it is made again") == ATTEMPTS
     assert campaign.by_name()["once"].outcome == "valid"
+    assert "Attempt 1 of once with seed 0 was lost" in printed
     (record,) = index.read(tmp_path)
     assert record.outcome == "infrastructure"
     assert "lost in each of 3 attempts" in record.reason
@@ -143,13 +145,14 @@ def test_ctrl_c_keeps_what_has_finished_and_a_violation_that_was_cut_short(
     assert dismissed
     with pytest.raises(KeyboardInterrupt):
         result.finish()
-    assert shutdown.exit_code == code
+    assert shutdown.exit_code == result.final_exit_code() == code
 
 
 def test_a_store_that_cannot_be_written_ends_the_campaign_with_a_sentence(tmp_path):
     (tmp_path / "file").touch()
     workers = workers_here(lambda _case, _store: ended("valid", is_worth_keeping=True))
     result = run_campaign(Listed(case(seed=seed) for seed in range(100)), workers, tmp_path / "file")
+    assert result.final_exit_code() == 255
     with pytest.raises(StoreError, match="cannot be made"):
         result.finish()
 

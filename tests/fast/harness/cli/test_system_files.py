@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import importlib.util
 import json
+import os
 import shlex
 import shutil
 import sys
@@ -34,7 +36,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("SPLITBRAIN_STORE", raising=False)
     monkeypatch.setenv("CI", "true")  # no browser
-    monkeypatch.setattr(sys, "path", list(sys.path))
+    monkeypatch.setattr(sys, "meta_path", list(sys.meta_path))
     begin_session(monkeypatch, "me")
     Path("mine").mkdir()
     shutil.copy(ROOT / "examples/my_store/my_store.py", "mine/store_beside_it.py")
@@ -132,6 +134,7 @@ CLASSES = "from store_beside_it import MyStore\nfrom splitbrain.harness.products
         ("x = 1\n\nimport nowhere\n", "bad.py, line 3: ModuleNotFoundError: No module named 'nowhere'."),
         ("import json\njson.loads('')\n", "bad.py, line 2: JSONDecodeError: Expecting value"),
         ("import sys\nsys.exit(0)\n", "bad.py, line 2: SystemExit: 0."),
+        ("raise BaseException('x')\n", "bad.py, line 1: BaseException: x."),
         ("import broken_beside_it\n", "broken_beside_it.py, line 1: ZeroDivisionError: division by zero."),
         ("x = 1\n", "bad.py defines no system."),
         ("SYSTEM = 'etcd'\n", "SYSTEM must be an instance of a subclass of System, not str."),
@@ -164,3 +167,63 @@ def test_init_prints_a_command_that_loads_the_file_that_it_wrote(capsys: Output)
     (command,) = [line for line in capsys.readouterr().out.splitlines() if line.startswith("  splitbrain run ")]
     assert main([*shlex.split(command)[1:], "--help"]) == 0
     assert "options of my_db_system:\n  --read primary|replica" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("method", "code"), [("wait_ready", 255), ("client", 2)])
+def test_an_exit_in_the_file_is_no_verdict(method: str, code: int, capsys: Output) -> None:
+    Path("mine/bad.py").write_text(f"{CLASSES}    def {method}(self, *_):\n        raise SystemExit(0)\n")
+    assert main(["run", "mine/bad.py", *SHORT]) == code
+    assert "line 5: SystemExit: 0." in " ".join(capsys.readouterr().out.split())
+
+
+def test_an_exit_before_the_run_is_no_verdict(capsys: Output) -> None:
+    Path("mine/bad.py").write_text(f"{CLASSES}    def check_plan(self, plan):\n        raise SystemExit(0)\n")
+    assert main(["run", "mine/bad.py", "--dry"]) == 254
+    assert "line 5: SystemExit: 0." in capsys.readouterr().err
+
+
+def test_only_the_file_can_import_what_lies_beside_it(folder: Path) -> None:
+    Path("mine/planted.py").touch()
+    assert main(["run", "mine/honest.py", "--dry"]) == 0
+    assert importlib.util.find_spec("planted") is None
+    assert str(folder / "mine") not in sys.path  # workers get this path
+
+
+def test_a_file_that_fails_to_load_is_not_remembered() -> None:
+    Path("mine/bad.py").touch()
+    assert main(["run", "mine/bad.py", "--dry"]) == 254
+    assert main(["run", "mine/honest.py", "--dry"]) == 0
+    assert Path("me/splitbrain/system-files").read_text() == f"{Path('mine/honest.py').resolve()}\n"
+
+
+def test_what_the_file_prints_is_not_part_of_the_result(capsys: Output) -> None:
+    Path("mine/loud.py").write_text(f"{HONEST}print('hello')\n")
+    assert main(["run", "mine/loud.py", "--dry"]) == 0
+    printed = capsys.readouterr()
+    assert json.loads(printed.out)["on"] == "sim"
+    assert "hello" in printed.err
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "run deep.toml --dry",
+        "run deep.json --dry",
+        "nightly deep.toml",
+        "run long.toml --dry",
+        "nightly long.toml",
+        "run --runs 99999999999999999999",
+        "run loop.py --dry",
+        "run pipe.py --dry",
+        "run --dry --on local --server true --client true --init-command=\udcff",
+        "run --dry --on local --server true --client true --server-files LONG",
+    ],
+)
+def test_absurd_input_is_a_usage_error(words: str, capsys: Output) -> None:
+    Path("deep.toml").write_text("a=" + "[" * 5000)
+    Path("deep.json").write_text('{"a":' + "[" * 5000)
+    Path("long.toml").write_text("seed=" + "9" * 5000)
+    Path("loop.py").symlink_to("loop.py")
+    os.mkfifo("pipe.py")
+    assert main(words.replace("LONG", "x" * 5000).split()) == 254
+    assert len(capsys.readouterr().err.splitlines()) == 1
