@@ -47,7 +47,7 @@ def build_parser() -> Parser:
         help="length of each run (default: 6 s for most, 30 s for slow products)",
     )
     add_campaign_options(parser)
-    add("--dry", action="store_true", help="print the rows and the promises; this loads a .py system")
+    add("--dry", action="store_true", help="print the rows and the promises; executes a .py system")
     arguments.add_store(parser)
     arguments.add_json(parser)
     return parser

@@ -165,7 +165,7 @@ def _add_runs(parser: Parser) -> None:
     add("--keep", type=_parse_limit, metavar="LIMIT", help="afterwards, remove the oldest runs beyond 30d, 500 or 20GB")
     arguments.add_json(results)
     add("--twice", action="store_true", help="sim: repeat the run, and check that it is identical")
-    add("--dry", action="store_true", help="only check and print the plan; loads a .py system")
+    add("--dry", action="store_true", help="check and print the plan; executes a .py system")
     add("--debug", action="store_true", help="show the traceback of an error")
 
 

@@ -35,7 +35,7 @@ def build_parser() -> Parser:
     parser.add_argument("files", nargs="+", type=Path, help="scenario files")
     parser.add_argument("--on", default="sim", help="where nodes run: sim or docker (default: sim)")
     parser.add_argument("--system", default=Plan().system, help="system under test (default: %(default)s)")
-    parser.add_argument("--dry", action="store_true", help="only print the plans; this loads a .py system")
+    parser.add_argument("--dry", action="store_true", help="only print the plans; executes a .py system")
     add_campaign_options(parser)
     arguments.add_store(parser)
     arguments.add_json(parser)
