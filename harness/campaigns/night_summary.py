@@ -42,7 +42,7 @@ def finish_night(night: str, made: Sequence[Run], given: argparse.Namespace, tro
         night: Its name, from `name_night`.
         made: Its runs, which --keep never removes.
         given: The options of `add_options`, and `known`, the file of marks.
-        troubles: Sentences about jobs and shards that are missing, failed or interrupted. They don't change the exit code.
+        troubles: Sentences about jobs and shards that are missing, failed or cut short. The exit code ignores them.
     """
     from splitbrain.reports.ci import night as formats
     from splitbrain.reports.html.night_page import render_night
