@@ -61,7 +61,7 @@ def test_a_crash_breaks_a_table_although_it_has_no_column(capsys):
     assert main(["run", "--matrix", "--only", "quorum at rest", "--runs", "1", "--time-limit", "0.3"]) == 1
     assert "panic: index out of range" in " ".join(capsys.readouterr().out.split())
     assert [[found.promised for found in record.findings] for record in index.read(Path("store"))] == [[True]]
-    assert list(Path("store").glob("matrix-*/2*/runs/*/2*/verdict.json"))
+    assert list(Path("store").glob("matrix-*/2*/runs/*/2*/plan.json"))  # `make_here` brings back no other file
 
 
 def test_a_table_leaves_out_compare_and_set_if_the_system_lacks_it(monkeypatch):
