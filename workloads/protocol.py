@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
-from splitbrain.checkers.protocol import Checker
-from splitbrain.checkers.streaming import StreamingChecker
 from splitbrain.harness.generator import Generator
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
+
+if TYPE_CHECKING:  # `run --help` loads a workload, and must not wait for the checkers
+    from splitbrain.checkers.protocol import Checker
+    from splitbrain.checkers.streaming import StreamingChecker
 
 
 @runtime_checkable
