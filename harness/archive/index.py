@@ -18,6 +18,7 @@ import fcntl
 import os
 import re
 import stat
+import sys
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from datetime import date, datetime
 from pathlib import Path
@@ -55,8 +56,12 @@ def add(store: Path, records: Sequence[Record]) -> None:
         index.write(b"".join(line for own in lines.values() for line in own))
 
 
-def read(store: Path) -> list[Record]:
-    """All runs, the oldest first. A line that cannot be read is left out.
+def read(store: Path, *, verify: bool = False) -> list[Record]:
+    """All runs, the oldest first. A damaged index is rebuilt, and standard error says so.
+
+    Args:
+        store: The folder of run directories.
+        verify: Whether to compare the index with every run directory. Only that notices lines that are gone or changed.
 
     Raises:
         StoreError: The index cannot be read or made.
@@ -67,11 +72,36 @@ def read(store: Path) -> list[Record]:
         with open(store / INDEX, "rb", opener=_open_regular) as index:
             fcntl.flock(index, fcntl.LOCK_SH)  # a writer may have emptied it for a moment
             content = index.read()
+            in_folders = _read_folders(store) if verify else []
     except FileNotFoundError:
         return []
     except OSError as error:
         raise StoreError(f"{store / INDEX}: cannot be read: {error.strerror}.") from error
-    return _latest(_decode(content))
+    records = list(_decode(content))
+    latest = _latest(records)
+    lines = {record.to_line() for record in latest} if verify else set()
+    if len(records) == len(content.splitlines()) and all(record.to_line() in lines for record in _latest(in_folders)):
+        return latest
+    return _repair(store, records)
+
+
+def _repair(store: Path, readable: Sequence[Record]) -> list[Record]:
+    """Rebuild a damaged index. Its readable lines stay, since their run directories may be gone."""
+    try:
+        with _locked(store) as index:
+            index.seek(0)  # read it again: another process may have added to it
+            records = _latest([*_decode(index.read()), *_read_folders(store)])
+            index.truncate(0)
+            index.write(b"".join(record.to_line() for record in records))
+    except StoreError as error:
+        sys.stderr.write(f"The index is damaged, so the run directories were read instead. {error}\n")
+        return _latest([*readable, *_read_folders(store)])
+    sys.stderr.write(f"{store / INDEX} was damaged or incomplete. It was rebuilt from the run directories.\n")
+    return records
+
+
+def _read_folders(store: Path) -> list[Record]:
+    return [record for folder in run_folders(store) for record in _decode(_read(Path(folder.path) / RECORD))]
 
 
 def read_run(folder: Path) -> list[Record]:
@@ -88,11 +118,10 @@ def rebuild(store: Path) -> int:
     if not store.is_dir():
         return 0
     with _locked(store) as index:
-        files = [_read(Path(run.path) / RECORD) for run in run_folders(store)]
-        lines = [content.rstrip(b"\n") + b"\n" for content in files if content]
+        records = _read_folders(store)
         index.truncate(0)
-        index.write(b"".join(lines))
-        return len(lines)
+        index.write(b"".join(record.to_line() for record in records))
+        return len({record.run for record in records})
 
 
 def forget_pages(store: Path, runs: Collection[str]) -> None:

@@ -24,7 +24,7 @@ def merge_night(store: Path, sources: Sequence[Path]) -> list[Record]:
         UsageError: The sources hold no judged run.
         StoreError: A run cannot be copied.
     """
-    earlier = index.read(store)
+    earlier = index.read(store, verify=True)
     merged = {record.run: record.date for record in earlier}
     arrived = [(source, record) for source in sources for record in _select_newest(read_source(source, store), merged)]
     if not arrived:

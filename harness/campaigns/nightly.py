@@ -141,4 +141,4 @@ class NightCampaign(Campaign):
     def _name_night(self, store: Path) -> str:
         # Shards may share a store. They test the same combinations with other seeds, which repeats nothing.
         seeds = None if self.shard == WHOLE else {self._identify(position) for position in self._positions}
-        return name_night(clock.utc_now(), set(self._combinations), index.read(store), seeds)
+        return name_night(clock.utc_now(), set(self._combinations), index.read(store, verify=True), seeds)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from pathlib import Path
 
 import pytest
@@ -43,13 +44,24 @@ def test_a_missing_index_is_rebuilt_from_the_runs(tmp_path: Path) -> None:
     assert index.rebuild(tmp_path) == 2
 
 
-def test_a_line_that_was_cut_off_costs_one_run(tmp_path: Path) -> None:
-    index.add(tmp_path, [record(1), record(2)])
+def test_a_line_that_was_cut_off_is_restored_with_one_warning(tmp_path: Path, capsys) -> None:
+    index.add(tmp_path, [record(0), record(1), record(2)])
+    shutil.rmtree(tmp_path / record(0).run)
     path = tmp_path / index.INDEX
     path.write_bytes(path.read_bytes()[:-40])
-    assert index.read(tmp_path) == [record(1)]
     index.add(tmp_path, [record(3)])
-    assert index.read(tmp_path) == [record(1), record(3)]
+    for warnings in (1, 0):
+        assert index.read(tmp_path) == [record(0), record(1), record(2), record(3)]
+        assert capsys.readouterr().err.count("was rebuilt") == warnings
+
+
+@pytest.mark.parametrize("kept", [[], [record(1)], [record(1), record(2, "valid")]])
+def test_a_night_notices_lines_that_are_gone_or_changed(kept: list[Record], tmp_path: Path, capsys) -> None:
+    index.add(tmp_path, [record(1), record(2, "violation")])
+    (tmp_path / index.INDEX).write_bytes(b"".join(each.to_line() for each in kept))
+    for warnings in (1, 0):
+        assert index.read(tmp_path, verify=True) == [record(1), record(2, "violation")]
+        assert capsys.readouterr().err.count("was rebuilt") == warnings
 
 
 @pytest.mark.parametrize(
