@@ -84,9 +84,7 @@ class NightSummary:
         new = self.triage.of("new")
         if new:
             more = f", and {counted(len(new) - 1, 'more new finding')}" if len(new) > 1 else ""
-            return inert(f"New: {new[0].headline[:1].lower()}{new[0].headline[1:]}{more}")
-        if self.troubles:
-            return "Not all jobs passed"
+            return inert(f"{new[0].word.capitalize()}: {new[0].headline[:1].lower()}{new[0].headline[1:]}{more}")
         seen = [finding for finding in self.triage.of(*SEEN) if finding.tonight]
         counts = ((len(seen), "open finding"), (len(self.triage.of("untested")), "untested combination"))
         return ", ".join(["Nothing new", *(counted(number, noun) for number, noun in counts if number)])

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Container, Iterable
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Final, Literal
 
 import msgspec
@@ -18,6 +18,8 @@ from splitbrain.harness.plan import Setting
 
 NO_FAULT: Final = "none"
 DECIDED: Final = ("valid", "violation")
+BETWEEN_NIGHTS: Final = timedelta(hours=12)
+"""After a pause of this length, runs no longer belong to the same night, nor repeat it."""
 
 
 class Found(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -2,7 +2,7 @@
 
 | state | rule |
 |---|---|
-| new | fails in the newest night, and not in the 29 nights before |
+| new | fails in the newest night, and not in the 29 nights before; or it was resolved (a *regression*) |
 | open | failed before, and is neither marked nor resolved |
 | flaky | open, and since it began some runs of the same plan passed |
 | known | the configuration does not promise it, or somebody marked it |
@@ -10,6 +10,9 @@
 | untested | the runs of the newest night prove nothing |
 
 Nights are those that have runs. A night without runs is no evidence, so a weekend makes nothing new.
+
+A finding that fails is new until there is evidence for a milder state: a mark or a missing promise for "known", a
+failure on an earlier day for "open", ten nights of decided runs for "resolved". Repeating a night is no earlier day.
 """
 
 from __future__ import annotations
@@ -17,13 +20,13 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import date, timedelta
+from datetime import date, datetime, timedelta
 from typing import Final, Literal
 
 import msgspec
 
 from splitbrain.harness.archive.marks import Mark
-from splitbrain.harness.archive.record import Configuration, Record, finding_id
+from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Configuration, Record, finding_id
 
 State = Literal["new", "open", "flaky", "untested", "resolved", "known"]
 STATES: Final[tuple[State, ...]] = ("new", "open", "flaky", "untested", "resolved", "known")
@@ -50,6 +53,7 @@ class Triaged:
         tonight: Whether it failed in the newest night.
         example: The newest run that shows it; good: the newest one before it began that passed.
         why: Why it is known or untested; link: where to read more.
+        has_returned: Whether it was resolved before it began this time.
     """
 
     state: State
@@ -66,6 +70,12 @@ class Triaged:
     good: Record | None = None
     why: str = ""
     link: str = ""
+    has_returned: bool = False
+
+    @property
+    def word(self) -> str:
+        """Its state as it is shown."""
+        return "regression" if self.state == "new" and self.has_returned else self.state
 
     @property
     def id(self) -> str:
@@ -117,6 +127,17 @@ class _Combination:
 
     def decided(self, night: int) -> int:
         return sum(record.decided for record in self.runs.get(night, ()))
+
+    def is_resolved(self, failed: int, until: int) -> bool:
+        """Whether enough nights after the night `failed`, and before the night `until`, tested it."""
+        return sum(self.decided(night) > 0 for night in range(failed + 1, until)) >= RESOLVED_AFTER
+
+    def repeats(self, first: int, later: int) -> bool:
+        """Whether a night repeats an earlier one: on the same date, or soon after it across midnight."""
+        before = self.runs[first][-1]
+        after = self.runs[later][0]
+        pause = datetime.fromisoformat(after.at) - datetime.fromisoformat(before.at)
+        return after.date[:10] == before.date[:10] or pause < BETWEEN_NIGHTS
 
     def add(self, night: int, record: Record) -> None:
         self.runs.setdefault(night, []).append(record)
@@ -210,21 +231,24 @@ def _triage_failures(
     last, begun = failing[-1], failing[-1]
     if newest - last >= WINDOW or failures.example is None:
         return None
+    has_returned = False
     for night in reversed(failing):
         if begun - night >= WINDOW:
+            break
+        if combination.is_resolved(night, until=begun):
+            has_returned = True
             break
         begun = night
     first = max(begun, newest - WINDOW + 1)
     failed = sum(count for night, count in failures.nights.items() if night >= first)
     runs = sum(combination.decided(night) for night in range(first, last + 1))
-    clean = sum(combination.decided(night) > 0 for night in range(last + 1, newest + 1))
-    state: State = "flaky" if failed < runs else "open"
-    if clean >= RESOLVED_AFTER:
+    state: State = "new"
+    if combination.is_resolved(last, until=newest + 1):
         state = "resolved"
     elif mark is not None or failures.promised is False:
         state = "known"
-    elif begun == newest:
-        state = "new"
+    elif last < newest or not combination.repeats(begun, last):
+        state = "flaky" if failed < runs else "open"
     return Triaged(
         state=state,
         configuration=failures.example.configuration,
@@ -240,6 +264,7 @@ def _triage_failures(
         good=_last_good(combination, begun),
         why=mark.reason if mark else "the configuration does not promise it" if failures.promised is False else "",
         link=mark.link if mark else "",
+        has_returned=has_returned,
     )
 
 

@@ -71,10 +71,10 @@ def finish_night(night: str, made: Sequence[Run], given: argparse.Namespace, tro
     decided = sum(record.decided for record in summary.records)
     sys.stdout.write(f"{describe_rate(failed, max(failed, decided))}\n\n")
     for finding in triaged.findings:
-        sys.stdout.write(f"  {finding.state:<9} {inert(finding.headline)}: {how_often(finding)}\n")
-        sys.stdout.write(f"            {describe_place(finding)}\n")
+        sys.stdout.write(f"  {finding.word:<10} {inert(finding.headline)}: {how_often(finding)}\n")
+        sys.stdout.write(f"             {describe_place(finding)}\n")
         if finding.state == "untested" and finding.why:
-            sys.stdout.write(f"            why: {inert(finding.why)}\n")
+            sys.stdout.write(f"             why: {inert(finding.why)}\n")
     sys.stdout.write(f"\nsummary  {folder.path / night}.html\n")
     if given.annotate == "github":
         sys.stdout.write(formats.render_github_annotations(summary))

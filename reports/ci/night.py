@@ -31,7 +31,7 @@ def render_night_markdown(summary: NightSummary) -> str:
 
 def _rows(summary: NightSummary) -> Iterator[tuple[str, ...]]:
     for finding in summary.triage.of(*STATES):
-        cells = (finding.state, inert(finding.headline), describe_place(finding), how_often(finding), finding.since)
+        cells = (finding.word, inert(finding.headline), describe_place(finding), how_often(finding), finding.since)
         run, link = escaped(inert(finding.example.run)), _link_run(summary, finding)
         yield *map(escaped, cells), f"[{run}]({link})" if link else run
 
@@ -57,14 +57,14 @@ def render_github_annotations(summary: NightSummary) -> str:
             level = "error" if finding.state == "new" else "warning"
             run = _link_run(summary, finding) or inert(finding.example.run)
             text = f"{inert(finding.headline)}: {describe_place(finding)}; {how_often(finding)}. {run}"
-            lines.append(f"::{level} title=splitbrain ({finding.state})::{text.replace('%', '%25')}\n")
+            lines.append(f"::{level} title=splitbrain ({finding.word})::{text.replace('%', '%25')}\n")
     return "".join(lines)
 
 
 def render_gitlab_annotations(summary: NightSummary) -> bytes:
     """The report `artifacts:reports:annotations`: links that GitLab shows beside the job's log."""
     links = _link_overviews(summary) + [
-        (f"{finding.state}: {inert(finding.headline)} ({describe_place(finding)})", _link_run(summary, finding))
+        (f"{finding.word}: {inert(finding.headline)} ({describe_place(finding)})", _link_run(summary, finding))
         for finding in summary.triage.of(*URGENT)[:_ROWS_MAX]
     ]
     annotations = [{"external_link": {"label": label, "url": url}} for label, url in links if url]
@@ -100,9 +100,9 @@ def _add_case(suite: ElementTree.Element, combination: Combination) -> None:
     elif combination.findings:
         worst = min(combination.findings, key=lambda finding: STATES.index(finding.state))
         tag = "failure" if worst.state in SEEN else "error" if worst.state == "untested" else "skipped"
-        element = ElementTree.SubElement(case, tag, message=inert(f"{worst.state}: {worst.headline}"))
+        element = ElementTree.SubElement(case, tag, message=inert(f"{worst.word}: {worst.headline}"))
         if tag != "skipped":
             element.set("type", worst.state)
             element.text = "\n".join(
-                f"{one.state}: {inert(one.headline)}, {one.example.run}" for one in combination.findings
+                f"{one.word}: {inert(one.headline)}, {one.example.run}" for one in combination.findings
             )

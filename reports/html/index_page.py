@@ -85,7 +85,7 @@ def describe(finding: Triaged) -> dict[str, Any]:
     return {
         "id": finding.id,
         "state": finding.state,
-        "word": WORDS[finding.state],
+        "word": finding.word.capitalize(),
         "headline": inert(finding.headline, 200),
         "where": inert(where, 600),
         "link": address(finding.example),

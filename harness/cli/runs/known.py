@@ -42,7 +42,7 @@ def main(argv: Sequence[str]) -> int:
             sys.stderr.write(f"{store}: no findings in {counted(runs, 'run')}.\n")
         for finding in triaged.findings:
             where = describe_place(finding)
-            sys.stdout.write(f"{finding.id}  {finding.state:<8}  {inert(finding.headline)}  ({where})\n")
+            sys.stdout.write(f"{finding.id}  {finding.word:<10}  {inert(finding.headline)}  ({where})\n")
         return 0
     if not given.reason:
         parser.error("why is it known? Say it in a few words after the finding")

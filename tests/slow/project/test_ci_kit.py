@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -37,11 +38,19 @@ def copy(source: Path, target: Path) -> None:
         shutil.copytree(source, target, symlinks=True, dirs_exist_ok=True)
 
 
+def move_to_tomorrow(folder: Path) -> None:
+    for path in folder.rglob("record.jsonl"):
+        record = json.loads(path.read_text())
+        record["at"] = (datetime.fromisoformat(record["at"]) + timedelta(days=1)).isoformat()
+        path.write_text(json.dumps(record))
+
+
 class FakeCI:
     """Runs each job in an empty folder. Only artefacts and the cache pass from job to job."""
 
     def __init__(self, root: Path) -> None:
         self.root, self.artefacts, self.cache = root, root / "artefacts", root / "cache"
+        self.saved: list[Path] = []
 
     def github(self, name: str, inputs: dict[str, str]) -> int:
         action = yaml.safe_load((ACTIONS / name / "action.yml").read_text())
@@ -80,8 +89,10 @@ class FakeCI:
                     copy(artefact, path / artefact.name)
             case "actions/cache/save":
                 copy(path, self.cache / settings["key"])
+                self.saved.append(self.cache / settings["key"])
             case "actions/cache/restore":
-                for saved in self.cache.glob(f"{settings['restore-keys']}*"):
+                for saved in self.saved[-1:]:  # the newest whose key begins with the restore key
+                    assert saved.name.startswith(settings["restore-keys"])
                     copy(saved, path)
             case _:
                 pytest.fail(f"{action} has no imitation")
@@ -118,9 +129,14 @@ def test_github_gets_one_summary_over_all_jobs_and_remembers_the_night_before(tm
     shutil.rmtree(ci.artefacts)
     assert ci.github("summary", {}) == 254 and not (ci.folder / "summary").exists(), "no job left a run"
     assert ci.github("run", {"name": "broken", "arguments": BROKEN}) == 0
+    assert ci.github("summary", {"fail-on": "new"}) == 1, "a repeated night stays red"
+    assert "1 combination of the night before did not run" in (ci.folder / "summary").read_text()
+
+    shutil.rmtree(ci.artefacts)
+    assert ci.github("run", {"name": "broken", "arguments": BROKEN}) == 0
+    move_to_tomorrow(ci.artefacts)
     assert ci.github("summary", {"fail-on": "new"}) == 0, ci.log
     assert "::warning title=splitbrain (open)::" in ci.log and "::error" not in ci.log
-    assert "1 combination of the night before did not run" in (ci.folder / "summary").read_text()
 
 
 def test_gitlab_gets_one_summary_over_all_jobs_and_remembers_the_night_before(tmp_path: Path) -> None:
@@ -135,6 +151,7 @@ def test_gitlab_gets_one_summary_over_all_jobs_and_remembers_the_night_before(tm
 
     shutil.rmtree(ci.artefacts)
     assert ci.gitlab(".splitbrain-run", SPLITBRAIN_ARGUMENTS=BROKEN) == 0
+    move_to_tomorrow(ci.artefacts)
     assert ci.gitlab(".splitbrain-summary", SPLITBRAIN_FAIL_ON="new") == 0 and "Nothing new" in ci.log
 
 

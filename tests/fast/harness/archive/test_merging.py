@@ -47,7 +47,7 @@ def test_a_batch_that_is_repeated_on_one_date_is_another_night(tmp_path: Path) -
     assert states(store) == [("lost", "new")], "a batch that tests something else shares the night"
     merge_night(store, [job(tmp_path / "c", "01T03", "kill", "lost")])
     job(store, "01T04", "clock", "stale")
-    assert states(store) == [("stale", "new"), ("lost", "open")]
+    assert states(store) == [("stale", "new"), ("lost", "new")], "a repeated night stays red"
     assert triage(index.read(store)).nights == ("2026-12-01", "2026-12-01T030000")
 
 

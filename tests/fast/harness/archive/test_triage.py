@@ -5,6 +5,8 @@ from __future__ import annotations
 import random
 from datetime import date, timedelta
 
+from msgspec.structs import replace
+
 from splitbrain.harness.archive.marks import Mark
 from splitbrain.harness.archive.record import Configuration, Found, Record
 from splitbrain.harness.archive.triage import RESOLVED_AFTER, Triage, likely_share, triage
@@ -87,7 +89,34 @@ def test_a_failure_that_stopped_is_open_until_enough_nights_tested_it() -> None:
 def test_a_failure_is_new_again_after_thirty_nights_without_it() -> None:
     records = [run(0, "lost-write"), *(run(number) for number in range(1, 30))]
     assert states(triage([*records, run(30, "lost-write")])) == {("kill", "lost-write"): "new"}
-    assert states(triage([*records[:-1], run(29, "lost-write")])) == {("kill", "lost-write"): "flaky"}
+    assert [finding.word for finding in triage([*records[:-1], run(29, "lost-write")]).findings] == ["regression"]
+
+
+def test_a_resolved_finding_that_returns_is_a_regression_for_one_night() -> None:
+    def words(clean: int, *more: Record, marks: tuple[Mark, ...] = ()) -> list[str]:
+        records = [run(0, "lost-write"), *(run(number + 1) for number in range(clean)), run(20, "lost-write"), *more]
+        return [finding.word for finding in triage(records, marks).findings]
+
+    assert words(RESOLVED_AFTER - 1) == ["flaky"]
+    assert words(RESOLVED_AFTER) == ["regression"]
+    assert words(RESOLVED_AFTER, run(20, "lost-write", seed=2, night=f"{night(20)}T020200")) == ["regression"]
+    assert words(RESOLVED_AFTER, run(21, "lost-write")) == ["open"]
+    mark = Mark(configuration=STORE.key, fault="kill", anomaly="lost-write", reason="rare")
+    assert words(RESOLVED_AFTER, marks=(mark,)) == ["known"]
+
+
+def test_a_finding_is_resolved_only_while_each_of_its_clean_nights_proves_something() -> None:
+    records = [run(0, "lost-write"), *(run(number + 1) for number in range(RESOLVED_AFTER))]
+    assert triage(records).of("resolved")
+    for number in range(1, len(records)):
+        for stand_in in ([], [run(number, outcome="untested", decided=0)], [run(number, fault="pause")]):
+            assert not triage([*records[:number], *stand_in, *records[number + 1 :]]).of("resolved")
+
+
+def test_a_finding_stays_new_when_its_night_is_repeated_even_after_midnight() -> None:
+    first = replace(run(0, "lost-write"), at=f"{night(0)}T23:00:00+00:00")
+    assert states(triage([first, run(1, "lost-write")])) == {("kill", "lost-write"): "new"}
+    assert states(triage([first, run(1, "lost-write"), run(2, "lost-write")])) == {("kill", "lost-write"): "open"}
 
 
 def test_a_marked_finding_is_known_with_its_reason_and_others_stay_new() -> None:
