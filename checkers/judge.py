@@ -152,7 +152,7 @@ def failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) -> Res
         repeat: The command that repeats the run.
     """
     title = f"{short_name(plan.system)} / {plan.workload} on {plan.on}"
-    headline, data = "The run failed before it recorded anything.", msgspec.to_builtins(plan)
+    headline, data = "The run failed before it recorded anything.", msgspec.to_builtins(plan.masked())
     return Result(outcome, headline, title, Counts(0, 0, 0, 0), (), reason=reason, plan=data, repeat=repeat)
 
 
@@ -168,7 +168,7 @@ def _result(history: History, verdicts: Sequence[Verdict], title: str, plan: Pla
         counts=counts,
         verdicts=tuple(verdicts),
         reason=decision.reason,
-        plan=msgspec.to_builtins(plan) if plan else {},
+        plan=msgspec.to_builtins(plan.masked()) if plan else {},
         duration_ns=max((op.time or 0 for op in history.events[-1:]), default=0),
         faults=_proofs(windows, fault_measures(history, windows)),
         coverage=_coverage(windows, plan.nemesis if plan else ()),

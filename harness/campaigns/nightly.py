@@ -116,8 +116,9 @@ class NightCampaign(Campaign):
         self._remaining = iter(self._positions)
         self.size = len(self._positions)
         self.shard = shard
-        self.identity = identify(plans, runs)
-        self.series = identify([msgspec.structs.replace(plan, seed=0) for plan in plans], runs)
+        masked = [plan.masked() for plan in plans]
+        self.identity = identify(masked, runs)
+        self.series = identify([msgspec.structs.replace(plan, seed=0) for plan in masked], runs)
         self.night = self._name_night(store)
 
     def next_case(self) -> Case[None] | None:

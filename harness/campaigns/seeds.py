@@ -30,7 +30,7 @@ class SeedsCampaign(Campaign):
         seeds = shard.select(range(plan.seed, plan.seed + runs))
         self.size = len(seeds)
         self.shard = shard
-        self.identity = identify(plan, runs)
+        self.identity = identify(plan.masked(), runs)
         self._plan = plan
         self._remaining = iter(seeds)
         self._on_run = on_run

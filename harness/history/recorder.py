@@ -22,6 +22,7 @@ from typing import BinaryIO, Final
 import msgspec
 
 from splitbrain.harness.base.errors import StoreError
+from splitbrain.harness.base.passwords import hide
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 
@@ -77,7 +78,7 @@ class Recorder:
             op.node,
             op.session,
             op.version,
-            op.error,
+            hide(op.error) if isinstance(op.error, str) else op.error,
             op.token,
             op.applied,
         )

@@ -14,6 +14,7 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.base import passwords
 from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.plan.script import PlannedFault, PlannedOp
 
@@ -100,13 +101,32 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         """n1, n2, ..."""
         return tuple(f"n{i + 1}" for i in range(self.nodes))
 
+    def find_passwords(self) -> dict[str, list[str]]:
+        """The passwords in the options, by the option's name."""
+        found = {}
+        for name, value in self.options.items():
+            if isinstance(value, str) and value:
+                found[name] = [value] if _holds_password(name) else passwords.find_passwords(value)
+        return {name: each for name, each in found.items() if each}
+
+    def masked(self) -> Plan:
+        """The plan without its passwords. Only this form may be written or shown."""
+        changed: dict[str, Setting] = {}
+        for name in self.find_passwords():
+            changed[name] = passwords.MASK if _holds_password(name) else passwords.mask(str(self.options[name]))
+        return msgspec.structs.replace(self, options=self.options | changed) if changed else self
+
     def to_json(self) -> bytes:
-        """Canonical JSON: equal plans give equal bytes."""
-        return msgspec.json.format(msgspec.json.encode(self, order="deterministic"), indent=2)
+        """Canonical JSON, without passwords: equal plans give equal bytes."""
+        return msgspec.json.format(msgspec.json.encode(self.masked(), order="deterministic"), indent=2)
 
     def digest(self) -> str:
         """Twelve hex digits that name this plan."""
         return hashlib.sha256(self.to_json()).hexdigest()[:12]
+
+
+def _holds_password(option: str) -> bool:
+    return option.endswith(("password", "passphrase", "secret"))
 
 
 def build_plan(fields: Fields) -> Plan:

@@ -34,6 +34,7 @@ def repeat_command(plan: Plan) -> str:
     """
     if plan.faults is not None or plan.operations is not None:
         return "splitbrain run plan.json"
+    plan = plan.masked()
     defaults = _find_defaults(plan)
     is_built_in = plan.system == Plan().system
     words = ["splitbrain", "run"] if is_built_in else ["splitbrain", "run", plan.system]

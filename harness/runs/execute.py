@@ -13,8 +13,8 @@ Limits: only in the main thread of a process, since it handles Ctrl-C.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, Literal
@@ -23,13 +23,14 @@ import msgspec
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import shutdown, system_files
-from splitbrain.harness.base.errors import BudgetError, HistoryError, SplitbrainError
+from splitbrain.harness.base import passwords, shutdown, system_files
+from splitbrain.harness.base.errors import BudgetError, HistoryError, SplitbrainError, StoreError
 from splitbrain.harness.environments.ledger import temporary_folder
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.recording import MESSAGES
 from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
 from splitbrain.harness.runs import cost
 from splitbrain.harness.runs.client_logs import logged_to
@@ -91,7 +92,8 @@ def execute(
         watch=_build_watch(test),
         scenario=test.scenario,
     )
-    failure = _drive(controller, processor_limit_s)
+    with _hiding_passwords(test.plan, run):
+        failure = _drive(controller, processor_limit_s)
     interrupted = controller.interrupted > 0
     if interrupted and not run.history_path.exists():
         raise KeyboardInterrupt
@@ -146,12 +148,32 @@ def _build_watch(test: Test) -> Callable[[Op], str | None] | None:
     return Watch(test.workload.streaming(test.plan)).event
 
 
+@contextmanager
+def _hiding_passwords(plan: Plan, run: Run) -> Iterator[None]:
+    """Keep the plan's passwords out of errors, and remove them from the logs before anything quotes these."""
+    # A password such as "postgres" may also be the name of a user or a program. It is then no secret.
+    public = " ".join(map(str, [plan.system, *plan.masked().options.values()]))
+    found = [password for each in plan.find_passwords().values() for password in each]
+    hidden = [password for password in found if len(password) < passwords.SHORTEST or password not in public]
+    with passwords.hiding(hidden):
+        try:
+            yield
+        finally:
+            for path in run.path.rglob("*.log") if hidden else ():
+                name = str(path.relative_to(run.path))
+                text = run.read_optional(name).decode(errors="surrogateescape")
+                cleaned = "".join(passwords.hide(line) for line in text.splitlines(keepends=True))
+                if cleaned != text:
+                    with suppress(StoreError):  # a full disk must not cost the verdict
+                        run.write(name, cleaned.encode(errors="surrogateescape"))
+
+
 def _drive(controller: Controller, processor_limit_s: float | None) -> Failure | None:
     """Run the controller. Return a failure instead of raising it, so that the recorded history is still judged."""
 
     def warn(text: str) -> None:
         for observer in controller.observers:
-            observer.on_warning(text)
+            observer.on_warning(passwords.hide(text))
 
     error: BaseException | None = None
     with logged_to(controller.run.path / "clients.log", warn), limit_processor_time(processor_limit_s) as limit:
@@ -176,7 +198,7 @@ def _drive(controller: Controller, processor_limit_s: float | None) -> Failure |
         failure = Failure("harness", f"The harness itself failed: {type(error).__name__}: {error}")
     # If the clean-up failed too, a note of the error says what was left behind.
     notes = getattr(error, "__notes__", [])
-    failure = failure._replace(reason=" ".join([failure.reason, *notes]))
+    failure = failure._replace(reason=passwords.hide(" ".join([failure.reason, *notes])))
     controller.run.log("failed", reason=failure.reason)
     with discard_quietly():  # its frames hold what was running
         error.__traceback__ = None

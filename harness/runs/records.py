@@ -130,6 +130,7 @@ def versions_of(begun: Mapping[str, Any], product: Mapping[str, str]) -> dict[st
 
 def configuration_of(plan: Plan) -> Configuration:
     """What differs from the defaults in a plan, apart from versions, kinds of faults, seed, load and timing."""
+    plan = plan.masked()
     defaults = _default_options(plan)
     settings: dict[str, Setting] = {
         name: value

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import msgspec
 
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base import registry
+from splitbrain.harness.base import passwords, registry
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SplitbrainError, nearest
 from splitbrain.harness.faults.catalogue import system_faults, validate_faults, validate_names
 from splitbrain.harness.faults.schedule.checking import check_lists, check_programs, check_targets
@@ -134,6 +134,7 @@ def resolve(
     nodes_are_set = isinstance(plan, Plan) or "nodes" in plan
     filled = _with_node_count(filled, selection.environment, nodes_are_set=nodes_are_set)
     _check_numbers(filled)
+    _check_passwords(filled)
     test = Test(
         plan=filled,
         system=_apply_commands(selection.system, filled, selection.workload),
@@ -337,6 +338,16 @@ def _check_option(option: Option, value: Setting) -> Setting:
     if isinstance(value, int | float) and not value >= option.least:
         raise PlanError(f"{flag(name)} must be at least {option.least:,}, not {value:,.12g}.")
     return value
+
+
+def _check_passwords(plan: Plan) -> None:
+    """Refuse a plan or a command that was copied from a stored run, where its passwords are masked."""
+    for name, found in plan.find_passwords().items():
+        if passwords.MASK in found:
+            raise PlanError(
+                f"The password in {flag(name)} is masked as {passwords.MASK}, since no run stores one. Give "
+                f"{flag(name)} again, with the password or, in a command, with a variable such as $DB_PASSWORD."
+            )
 
 
 def _check_numbers(plan: Plan) -> None:

@@ -1,0 +1,68 @@
+"""Passwords are found in commands and URLs, and nothing else is taken for one."""
+
+from __future__ import annotations
+
+import pytest
+
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.base.passwords import hide, hiding, mask
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.resolve import resolve
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "psql postgres://app:<>@{host}:{port}/db",
+        "client redis://:<>@h",
+        "client 'app:<>@tcp(h:3306)/db'",
+        "PGPASSWORD=<> psql",
+        "MYSQL_PWD='<>' mysql",
+        'client "host=h password=<> user=app"',
+        "client jdbc:mysql://h/db?password=<>&user=app",
+        "client --password <> --port 1",
+        'client --db-password="<>"',
+        "client --token <>",
+        "java -Ddb.password=<> Client",
+        """client '{"password": "<>"}' """,
+        "redis-server --requirepass <>",
+        "redis-cli -h {host} -a <> ping",
+        "mysql -u app -p<> -h {host}",
+        "mongosh -u app -p <>",
+        "etcdctl --user root:<> get",
+        "curl -H 'Authorization: Bearer <>' {host}",
+    ],
+)
+@pytest.mark.parametrize("password", ["hunter2", "p@s$w0rd!", "a/b+c="])
+def test_a_password_is_masked_and_the_rest_stays(command: str, password: str) -> None:
+    assert mask(command.replace("<>", password)) == command.replace("<>", "***")
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "client db://app:$DB_PASSWORD@{host}",
+        'PGPASSWORD="${SECRET}" psql -p 5432',
+        "client --password $(cat file) --password-file file",
+        "psql --no-password db",
+        "client --password --port 1",
+        "curl http://{host}:{port}/users/@me http://h:80/a@b",
+        "docker run -u 1000:1000 -p 80:80 image",
+        "ALLOW_EMPTY_PASSWORD=yes server",
+    ],
+)
+def test_what_is_no_password_stays(command: str) -> None:
+    assert mask(command) == command
+
+
+def test_a_password_is_hidden_anywhere_but_only_during_its_run() -> None:
+    with hiding(["p%40ss", "1"]):
+        assert hide("n1: p@ss is wrong for db://a:1@h") == "n1: *** is wrong for db://a:***@h"
+    assert hide("p@ss") == "p@ss"
+
+
+def test_a_stored_plan_says_how_to_supply_its_password() -> None:
+    plan = Plan(system="own", on="local", options={"server": "serve", "client": "ask --password hunter2"})
+    assert b"hunter2" not in plan.to_json()
+    with pytest.raises(PlanError, match=r"Give --client again.*\$DB_PASSWORD"):
+        resolve(plan.masked())
