@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
@@ -17,7 +18,6 @@ from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.products.client_programs import CLIENT
 from splitbrain.harness.runs import judge
 from splitbrain.harness.runs.resolve import find_system, select
 from splitbrain.harness.runs.scenario_runs import Played, read_played
@@ -29,6 +29,9 @@ PLANTED: Final = "bug"
 """The option that plants a bug. It stands for a regression of the code, so it is no part of the configuration."""
 DISTINGUISHING: Final = ("nodes", "target", "partition", "combine", "checkers")
 """Fields of a plan that change what can be found. If such plans shared a finding, one would hide the other's."""
+COMPOSE_PROJECT: Final = ("compose_file", "service")
+"""The options of the compose environment that say which system runs there."""
+ADDRESS: Final = re.compile(r"(?<![\w.-])(?:\d{1,3}(?:\.\d{1,3}){3}|localhost)(?::\d+)?(?![\w.-])")
 MEASURES: Final = {
     "ok_share": "ok_share",
     "unavailable_s": "unavailable_s_max",
@@ -129,14 +132,20 @@ def versions_of(begun: Mapping[str, Any], product: Mapping[str, str]) -> dict[st
 
 
 def configuration_of(plan: Plan) -> Configuration:
-    """What differs from the defaults in a plan, apart from versions, kinds of faults, seed, load and timing."""
+    """What differs from the defaults in a plan, apart from versions, addresses, kinds of faults, seed and load.
+
+    That includes what defines the system under test: its commands, before placeholders are filled in, and its image.
+    """
     plan = plan.masked()
     defaults = _default_options(plan)
     settings: dict[str, Setting] = {
-        name: value
+        name: ADDRESS.sub("{address}", value) if isinstance(value, str) else value
         for name, value in plan.options.items()
         if name in defaults and value != defaults[name] and name != PLANTED
     }
+    image = _name_image(str(own_options(plan.options, plan.on).get("image", "")))
+    if image and image != _name_image(find_system(plan.system).image):
+        settings["image"] = image
     for name in DISTINGUISHING:
         if (value := getattr(plan, name)) != getattr(Plan(), name):
             settings[name] = ",".join(sorted(value)) if isinstance(value, tuple) else value
@@ -145,14 +154,25 @@ def configuration_of(plan: Plan) -> Configuration:
     return Configuration(short_name(plan.system).partition("@")[0], plan.workload, plan.on, settings)
 
 
+def _name_image(reference: str) -> str:
+    """The name of an image, without its tag, its digest and the default registry.
+
+    >>> _name_image("docker.io/library/redis:7@sha256:1f"), _name_image("registry:5000/team/db:2")
+    ('redis', 'registry:5000/team/db')
+    """
+    name = re.sub(r":[^:/]*$", "", reference.partition("@")[0])
+    return name.removeprefix("docker.io/").removeprefix("library/")
+
+
 def _default_options(plan: Plan) -> dict[str, Setting]:
-    """The options of the system and the workload; {} where a plug-in is missing."""
+    """The options that are part of a configuration; {} where a plug-in is missing."""
     try:
         selection = select(plan)
     except PlanError:
         return {}
     options = [*selection.system_options, *selection.workload.options]
-    return {option.name: option.default for option in options if option != CLIENT}
+    options += [option for option in selection.environment_options if option.name in COMPOSE_PROJECT]
+    return {option.name: option.default for option in options}
 
 
 def _findings(plan: Plan, result: Result, story: Story) -> list[Found]:

@@ -56,3 +56,15 @@ def test_a_damaged_log_gives_no_versions_and_a_pipe_is_not_read(tmp_path: Path) 
     assert versions_of({"versions": [1]}, {}) == {}
     os.mkfifo(tmp_path / "log.jsonl")
     assert read_origin(tmp_path / "log.jsonl") is None
+
+
+def test_commands_and_images_define_the_system_but_versions_addresses_and_passwords_do_not() -> None:
+    def key(system: str = "own", **options: str) -> str:
+        return configuration_of(Plan(system=system, on="docker", options=dict(options))).key
+
+    usual = {"server": "serve {port}", "client": "ask db://app:one@10.0.0.1:80", "image": "registry:5000/db:1"}
+    for name, other in (("server", "other {port}"), ("client", "other"), ("image", "registry:5000/other:1")):
+        assert key(**usual | {name: other}) != key(**usual)
+    for name, same in (("client", "ask db://app:two@10.0.0.2:81"), ("image", "registry:5000/db@sha256:1f")):
+        assert key(**usual | {name: same}) == key(**usual)
+    assert key("redis", image="redis:6") == key("redis") != key("redis", image="valkey/valkey:8")
