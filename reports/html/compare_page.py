@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from typing import Any, Final
+from urllib.parse import quote
 
 from markupsafe import Markup
 
@@ -44,7 +45,7 @@ def _side(letter: str, side: Side, end_ns: int) -> dict[str, Any]:
         "word": f"{GLYPHS[side.result.outcome][0]} {word(side.result).capitalize()}",
         "headline": side.story.headline,
         "repeat": inert(side.result.repeat or side.name, 400),
-        "page": side.page,
+        "page": quote(side.page, errors="surrogateescape"),
         "names": [row.node for row in rows],
         "picture": _draw_nodes(rows, end_ns),
         "height": ROW_PX * len(rows),

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 from statistics import median
 from typing import Any, Final
+from urllib.parse import quote
 
 from markupsafe import Markup
 
@@ -94,8 +95,13 @@ def describe(finding: Triaged) -> dict[str, Any]:
 
 
 def address(record: Record) -> str:
-    """The run's page, relative to the store; "" once it was removed."""
-    return f"{record.run}/{record.page}" if record.page else ""
+    """The link to the run's page, relative to the store; "" once it was removed.
+
+    A store may come from someone else. Quoting keeps a folder named `javascript:…` from becoming a scheme.
+    """
+    if not record.page:
+        return ""
+    return f"{quote(record.run)}/{quote(record.page, safe='#')}".lstrip("/")
 
 
 def format_night(night: str) -> str:

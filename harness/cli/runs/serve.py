@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import hmac
 import secrets
 import sys
 from collections.abc import Callable, Sequence
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Final
-from urllib.parse import parse_qs, unquote, urlsplit
+from urllib.parse import parse_qs, quote, unquote, urlsplit
 
 import msgspec
 
@@ -35,7 +36,7 @@ def build_parser() -> Parser:
     """The parser of `splitbrain runs serve`."""
     parser = Parser(
         prog="splitbrain runs serve",
-        description="Show all runs in the browser, compare two, and mark findings. Only this machine can see it.",
+        description="Show all runs in the browser, compare two, and mark findings. It prints a private address.",
     )
     parser.add_argument("--port", type=int, default=8000, help="(default: 8000; 0 for any that is free)")
     parser.add_argument("--store", type=Path, help="where runs are kept (default: $SPLITBRAIN_STORE, else ./store)")
@@ -47,7 +48,7 @@ def main(argv: Sequence[str]) -> int:
     """Serve until Ctrl-C; returns 0."""
     given = build_parser().parse_args(argv)
     with make_server(given.store or default_store(), given.known, given.port) as server:
-        sys.stdout.write(f"http://{HOST}:{server.server_port}/  (Ctrl-C ends it)\n")
+        sys.stdout.write(f"http://{HOST}:{server.server_port}/{server.token}/  (keep it private; Ctrl-C ends it)\n")
         sys.stdout.flush()
         try:
             server.serve_forever()
@@ -56,7 +57,25 @@ def main(argv: Sequence[str]) -> int:
     return 0
 
 
-def make_server(store: Path, known: Path, port: int) -> ThreadingHTTPServer:
+class StoreServer(ThreadingHTTPServer):
+    """Serves a store to whoever knows its token.
+
+    Attributes:
+        token: The first part of every address. It is no cookie, since a browser sends those to every port of a host.
+    """
+
+    def __init__(self, store: Path, known: Path, port: int) -> None:
+        super().__init__((HOST, port), _Handler)
+        self.store = store
+        self.known = known
+        self.token = secrets.token_urlsafe(16)
+
+    def derive_token(self, purpose: str) -> str:
+        """A token for one purpose, from which the server's own cannot be found."""
+        return hmac.new(self.token.encode(), purpose.encode(), "sha256").hexdigest()[:32]
+
+
+def make_server(store: Path, known: Path, port: int) -> StoreServer:
     """A server on loopback that shows a store.
 
     Args:
@@ -67,9 +86,8 @@ def make_server(store: Path, known: Path, port: int) -> ThreadingHTTPServer:
     Raises:
         InfrastructureError: The port is taken.
     """
-    own = {"store": store, "known": known, "token": secrets.token_urlsafe(16)}
     try:
-        return ThreadingHTTPServer((HOST, port), type("Handler", (_Handler,), own))
+        return StoreServer(store, known, port)
     except (OSError, OverflowError) as error:
         raise InfrastructureError(f"Cannot listen on port {port}: {error}. Choose another with --port.") from error
 
@@ -77,13 +95,14 @@ def make_server(store: Path, known: Path, port: int) -> ThreadingHTTPServer:
 class _Handler(BaseHTTPRequestHandler):
     """Answers requests for pages.
 
-    Another site may make the reader's browser send requests here. So the Host header must be ours, which stops names
-    that were pointed at this machine, and a mark needs the token that only our own page has.
+    Other users of this machine can connect, and another site may make the reader's browser send requests here. So every
+    address begins with a token, the Host header must be ours, and a mark needs a token that only our own page has.
+
+    A run may come from someone else, and its page can read its own address. So the files of a run are served under a
+    token that opens only that run.
     """
 
-    store: Path
-    known: Path
-    token: str
+    server: StoreServer
 
     def do_GET(self) -> None:
         """A page or a file."""
@@ -96,52 +115,65 @@ class _Handler(BaseHTTPRequestHandler):
     def log_message(self, format: str, *args: object) -> None:
         """Requests are not logged."""
 
-    def _answer(self, respond: Callable[[], None]) -> None:
+    def _answer(self, respond: Callable[[str], None]) -> None:
         host = self.headers.get("Host", "").rpartition(":")[0]
+        token, _, path = self.path.partition("?")[0].removeprefix("/").partition("/")
         try:
             if host not in (HOST, "localhost"):
                 self._send(403, b"This server answers on its own address only.", "text/plain")
+            elif _is_equal(token, self.server.token):
+                respond(self._inside(path))
+            elif self.command == "GET" and _is_equal(token, self._find_run_token(unquote(path))):
+                self._send_file(self._inside(path))
             else:
-                respond()
+                self._send(403, b"Open the address that `splitbrain runs serve` printed.", "text/plain")
         except ConnectionError:
             return  # the reader left the page
         except (SplitbrainError, OSError) as error:
             self._send(400, str(error).encode(), "text/plain")
 
-    def _get(self) -> None:
-        address = urlsplit(self.path)
-        if address.path in ("/", "/index.html"):
+    def _find_run_token(self, path: str) -> str:
+        """The token of the run directory, `<family>/<run>`, in which a path lies."""
+        return self.server.derive_token("run " + "/".join(path.split("/")[:2]))
+
+    def _get(self, path: str) -> None:
+        store = self.server.store
+        if not self.path.startswith(f"/{self.server.token}/"):  # relative links need the slash
+            self._send(303, b"", "text/plain", location=f"/{self.server.token}/")
+        elif path in ("", "index.html"):
             from splitbrain.reports.html.index_page import render_index
 
-            triaged = overview.triage_store(self.store, self.known)
-            self._send(
-                200,
-                render_index(
-                    triaged, store=str(self.store), summary=overview.find_summary(self.store), token=self.token
-                ),
-                "text/html",
-            )
-        elif address.path == "/compare":
-            self._compare(parse_qs(address.query))
+            triaged = overview.triage_store(store, self.server.known)
+            token = self.server.derive_token("mark")
+            page = render_index(triaged, store=str(store), summary=overview.find_summary(store), token=token)
+            self._send(200, page, "text/html")
+        elif path == "compare":
+            self._compare(parse_qs(urlsplit(self.path).query))
+        elif path.count("/") >= 2:
+            self._send(303, b"", "text/plain", location=f"/{self._find_run_token(path)}/{quote(path)}")
         else:
-            file = Run(self.store).file(self._inside(address.path))
-            if file.is_file():
-                # A run may come from someone else: its page must not read the token from ours.
-                self._send(200, file.read_bytes(), TYPES.get(file.suffix, "text/plain"), sandbox=True)
-            else:
-                self._send(404, b"There is no such page.", "text/plain")
+            self._send_file(path)
+
+    def _send_file(self, path: str) -> None:
+        file = Run(self.server.store).file(path)
+        if file.is_file():
+            # In a sandbox, a page cannot read ours.
+            self._send(200, file.read_bytes(), TYPES.get(file.suffix, "text/plain"), sandbox=True)
+        else:
+            self._send(404, b"There is no such page.", "text/plain")
 
     def _compare(self, query: dict[str, list[str]]) -> None:
         from splitbrain.harness.cli.runs.compare import read_side
         from splitbrain.reports.comparison import compare
         from splitbrain.reports.html.compare_page import render_comparison
 
-        runs = [self.store / self._inside(query.get(name, [""])[0]) for name in ("a", "b")]
-        a, b = (read_side(open_run(run).path, self.store.resolve()) for run in runs)
+        store = Run(self.server.store)
+        runs = [store.file(self._inside(query.get(name, [""])[0])) for name in ("a", "b")]
+        a, b = (read_side(open_run(run).path, store.path.resolve()) for run in runs)
         self._send(200, render_comparison(compare(a, b)), "text/html")
 
-    def _post(self) -> None:
-        if not secrets.compare_digest(self.headers.get("X-Token", "").encode(), self.token.encode()):
+    def _post(self, _path: str) -> None:
+        if not _is_equal(self.headers.get("X-Token", ""), self.server.derive_token("mark")):
             self._send(403, b"Load the page again: it was made by another server.", "text/plain")
             return
         length = self.headers.get("Content-Length", "")
@@ -151,7 +183,7 @@ class _Handler(BaseHTTPRequestHandler):
             mark = msgspec.json.decode(self.rfile.read(int(length)), type=_Mark)
         except msgspec.MsgspecError as error:
             raise UsageError(f"This is not a mark: {error}.") from error
-        overview.mark_known(self.store, self.known, mark.id, mark.reason, mark.link)
+        overview.mark_known(self.server.store, self.server.known, mark.id, mark.reason, mark.link)
         self._send(204, b"", "text/plain")
 
     @staticmethod
@@ -166,13 +198,23 @@ class _Handler(BaseHTTPRequestHandler):
             raise UsageError("This path leads out of the store.")
         return "/".join(parts)
 
-    def _send(self, status: int, content: bytes, kind: str, *, sandbox: bool = False) -> None:
+    def _send(self, status: int, content: bytes, kind: str, *, sandbox: bool = False, location: str = "") -> None:
         self.send_response(status)
         self.send_header("Content-Type", f"{kind}; charset=utf-8")
         self.send_header("Content-Length", str(len(content)))
         self.send_header("X-Content-Type-Options", "nosniff")
         self.send_header("Cache-Control", "no-store")
+        self.send_header("Referrer-Policy", "no-referrer")  # the address holds the token
+        self.send_header("X-Frame-Options", "DENY")
+        policy = "frame-ancestors 'none'"
         if sandbox:
-            self.send_header("Content-Security-Policy", "sandbox allow-scripts allow-popups allow-downloads")
+            policy += "; sandbox allow-scripts allow-popups allow-downloads"
+        self.send_header("Content-Security-Policy", policy)
+        if location:
+            self.send_header("Location", location)
         self.end_headers()
         self.wfile.write(content)
+
+
+def _is_equal(given: str, token: str) -> bool:
+    return secrets.compare_digest(given.encode(), token.encode())

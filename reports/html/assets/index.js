@@ -94,8 +94,8 @@ function copyCommand(button, command) {
 function compareChosen() {
   if (view.chosen.length < 2) return;
   const [a, b] = [...view.chosen].sort((one, other) => one.split("/").pop().localeCompare(other.split("/").pop()));
-  if (token) location.href = `/compare?${new URLSearchParams({ a, b })}`;
-  else copyCommand(byId("compare"), `splitbrain runs compare ${quoted(`${store}/${a}`)} ${quoted(`${store}/${b}`)} --html compare.html`);
+  if (token) location.href = `compare?${new URLSearchParams({ a, b })}`;
+  else copyCommand(byId("compare"), `splitbrain runs compare ${quoted(`${store}/${decodeURIComponent(a)}`)} ${quoted(`${store}/${decodeURIComponent(b)}`)} --html compare.html`);
 }
 
 async function markKnown(id, reason, link) {
@@ -103,7 +103,7 @@ async function markKnown(id, reason, link) {
     copyCommand(byId("mark"), `splitbrain runs known ${id} ${quoted(reason)}${link ? ` --link ${quoted(link)}` : ""} --store ${quoted(store)}`);
     return;
   }
-  const answer = await fetch("/known", { method: "POST", headers: { "content-type": "application/json", "x-token": token }, body: JSON.stringify({ id, reason, link }) });
+  const answer = await fetch("known", { method: "POST", headers: { "content-type": "application/json", "x-token": token }, body: JSON.stringify({ id, reason, link }) });
   if (answer.ok) location.reload();
   else byId("stale").replaceChildren(await answer.text()), (byId("stale").hidden = false);
 }

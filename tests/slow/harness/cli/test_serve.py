@@ -15,7 +15,7 @@ from splitbrain.harness.archive import index
 from splitbrain.harness.archive.marks import read_marks
 from splitbrain.harness.archive.record import Configuration, Found, Record
 from splitbrain.harness.cli import main
-from splitbrain.harness.cli.runs.serve import make_server
+from splitbrain.harness.cli.runs.serve import StoreServer, make_server
 
 
 @pytest.fixture
@@ -33,57 +33,57 @@ def store(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def port(store: Path) -> Iterator[int]:
+def server(store: Path) -> Iterator[StoreServer]:
     with make_server(store, store.parent / "known.toml", 0) as server:
         server.daemon_threads = False  # so that closing the server joins the request threads
         thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05})
         thread.start()
-        yield server.server_port
+        yield server
         server.shutdown()
         thread.join()
 
 
-def fetch(port: int, path: str, body: object = None, **headers: str) -> tuple[int, str]:
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=300)
+def ask(server: StoreServer, path: str, body: object = None, **headers: str) -> tuple[http.client.HTTPResponse, str]:
+    connection = http.client.HTTPConnection("127.0.0.1", server.server_port, timeout=300)
     http_headers = {name.replace("_", "-"): value for name, value in headers.items()}
     connection.request("GET" if body is None else "POST", path, body and msgspec.json.encode(body), http_headers)
     response = connection.getresponse()
     text = response.read().decode()
     connection.close()
+    return ask(server, response.headers["Location"]) if response.status == 303 else (response, text)
+
+
+def fetch(server: StoreServer, path: str, body: object = None, **headers: str) -> tuple[int, str]:
+    response, text = ask(server, f"/{server.token}{path}", body, **headers)
     return response.status, text
 
 
-def test_it_shows_all_runs_and_marks_a_finding_for_its_own_page_only(port: int, store: Path) -> None:
-    status, page = fetch(port, "/")
+def test_it_shows_all_runs_and_marks_a_finding_for_its_own_page_only(server: StoreServer, store: Path) -> None:
+    status, page = fetch(server, "/")
     assert status == 200 and "1 finding needs a look" in page and "store<b>" not in page
     mark = {"id": re.findall(r'data-id="(\w+)"', page)[0], "reason": "until 2.0"}
-    assert fetch(port, "/known", mark, X_Token="guessed")[0] == 403
+    assert fetch(server, "/known", mark, X_Token="guessed")[0] == 403
     token = re.findall(r'data-token="([\w-]+)"', page)[0]
-    assert fetch(port, "/known", {**mark, "id": "00000000"}, X_Token=token)[0] == 400
-    assert fetch(port, "/known", mark, X_Token=token)[0] == 204
+    assert fetch(server, "/known", {**mark, "id": "00000000"}, X_Token=token)[0] == 400
+    assert fetch(server, "/known", mark, X_Token=token)[0] == 204
     assert [stored.reason for stored in read_marks(store.parent / "known.toml")] == ["until 2.0"]
-    assert "Nothing needs a look" in fetch(port, "/")[1]
+    assert "Nothing needs a look" in fetch(server, "/")[1]
 
 
-def test_it_serves_files_of_the_store_and_no_others(port: int) -> None:
-    assert fetch(port, "/s/1/report.html") == (200, "the run")
-    assert fetch(port, "/s/1/nothing.html")[0] == 404
+def test_it_serves_files_of_the_store_and_no_others(server: StoreServer) -> None:
+    assert fetch(server, "/s/1/report.html") == (200, "the run")
+    assert fetch(server, "/s/1/nothing.html")[0] == 404
     for path in ("/../secret", "/%2e%2e/secret", "/s/1/link.html"):
-        status, text = fetch(port, path)
+        status, text = fetch(server, path)
         assert status == 400 and text != "secret"
-    assert fetch(port, "/", Host=f"elsewhere.example:{port}")[0] == 403
+    assert fetch(server, "/", Host=f"elsewhere.example:{server.server_port}")[0] == 403
 
 
-def test_the_page_of_a_run_cannot_read_the_token(port: int) -> None:
+def test_the_page_of_a_run_cannot_read_the_token(server: StoreServer) -> None:
     """A run may come from someone else. In a sandbox its page has an origin of its own."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=300)
-    policies = []
-    for path in ("/", "/s/1/report.html"):
-        connection.request("GET", path)
-        response = connection.getresponse()
-        response.read()
-        policies.append(response.headers["Content-Security-Policy"] or "")
-    connection.close()
+    responses = [ask(server, f"/{server.token}{path}")[0] for path in ("/", "/s/1/report.html", "/nothing")]
+    policies = [response.headers["Content-Security-Policy"] for response in responses]
+    assert all("frame-ancestors 'none'" in policy for policy in policies)
     assert "sandbox" not in policies[0]
     assert "sandbox" in policies[1] and "allow-same-origin" not in policies[1]
 
@@ -104,14 +104,39 @@ def test_findings_are_listed_and_marked_on_the_command_line(store: Path, capsys:
     )
 
 
-def test_malformed_requests_get_an_answer(port: int) -> None:
-    token = re.findall(r'data-token="([\w-]+)"', fetch(port, "/")[1])[0]
-    assert fetch(port, "/%00")[0] == 400 and fetch(port, "/" + "x" * 300)[0] in (400, 404)
-    assert fetch(port, "/known", b"", X_Token="é")[0] == 403
+def test_malformed_requests_get_an_answer(server: StoreServer) -> None:
+    token = re.findall(r'data-token="([\w-]+)"', fetch(server, "/")[1])[0]
+    assert fetch(server, "/%00")[0] == 400 and fetch(server, "/" + "x" * 300)[0] in (400, 404)
+    assert fetch(server, "/known", b"", X_Token="é")[0] == 403
     for length in ("many", "-1", "99999"):
-        assert fetch(port, "/known", b"", X_Token=token, Content_Length=length)[0] == 400
+        assert fetch(server, "/known", b"", X_Token=token, Content_Length=length)[0] == 400
 
 
 def test_a_misspelt_store_is_not_taken_for_a_clean_one(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     main(["runs", "known", "--store", str(tmp_path / "stroe")])
     assert "no findings in 0 runs" in capsys.readouterr().err
+
+
+def test_nothing_is_answered_without_the_token_and_that_of_a_run_opens_only_this_run(server: StoreServer) -> None:
+    of_run = server.derive_token("run s/1")
+    assert ask(server, f"/{of_run}/s/1/report.html")[1] == "the run"
+    for prefix in ("", "/guessed", f"/{of_run}"):
+        for path in ("/", "/index.jsonl", "/compare?a=s/1&b=s/1", "/s/2/report.html"):
+            assert ask(server, prefix + path)[0].status == 403
+        assert ask(server, f"{prefix}/known", b"", X_Token=server.derive_token("mark"))[0].status == 403
+    assert ask(server, "/s/1/report.html")[0].status == 403
+    assert ask(server, f"/{of_run}/s/1/../../index.jsonl")[0].status == 400
+
+
+def test_a_comparison_follows_no_link(server: StoreServer, store: Path) -> None:
+    (store.parent / "plan.json").write_text("{}")
+    (store / "s" / "2").symlink_to(store.parent)
+    status, text = fetch(server, "/compare?a=s/2&b=s/2")
+    assert status == 400 and "is a symbolic link" in text
+
+
+def test_the_name_of_a_folder_becomes_no_script(server: StoreServer, store: Path) -> None:
+    [run] = index.read(store)
+    index.add(store, [msgspec.structs.replace(run, run="javascript:alert(1)/1")])
+    page = fetch(server, "/")[1]
+    assert "javascript:" not in page and 'href="javascript%3Aalert%281%29/1/report.html"' in page
