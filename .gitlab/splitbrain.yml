@@ -32,6 +32,7 @@
   resource_group: splitbrain-$CI_COMMIT_REF_SLUG # two summaries at once would overwrite each other's cache
   variables:
     SPLITBRAIN_FAIL_ON: any
+    SPLITBRAIN_JOBS: "0" # how many jobs run tests; with 0, a job is missed only if the night before had it
     SPLITBRAIN_KNOWN: known.toml
     SPLITBRAIN_KEEP: 80MB # by default, GitLab refuses artefacts above 100 MB
   cache:
@@ -42,6 +43,7 @@
     - rm -f store/nights/latest.* store/nights/annotations.json # never publish the last night's reports again
     - >-
       splitbrain runs summary splitbrain-jobs/* --store store --annotate gitlab
+      --expect-jobs "$SPLITBRAIN_JOBS" --pipeline "$CI_PIPELINE_ID"
       --fail-on "$SPLITBRAIN_FAIL_ON" --known "$SPLITBRAIN_KNOWN" --keep "$SPLITBRAIN_KEEP"
       --store-url "$CI_JOB_URL/artifacts/file/store"
   artifacts:

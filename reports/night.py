@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from splitbrain.harness.archive.evidence import Gap
 from splitbrain.harness.archive.record import DECIDED, Record
 from splitbrain.harness.archive.triage import STATES, Triage, Triaged, likely_share
 from splitbrain.harness.history.verdict import FAILED
@@ -13,6 +14,8 @@ from splitbrain.reports.story import Story
 from splitbrain.reports.text import counted, inert
 
 SEEN: Final = ("new", "open", "flaky")
+DETAIL_MAX: Final = 1500
+"""Characters that are shown of the detail of a gap."""
 
 
 def how_often(finding: Triaged) -> str:
@@ -59,19 +62,19 @@ class NightSummary:
 
     Attributes:
         night: Its date; triage: of the store, up to this night.
+        gaps: The evidence that it lacks. It has no default: a night is not clean until somebody has looked.
         stories: Of the runs that show something new, by run.
         store: The directory, as commands name it; url: where it is published, "" if nowhere.
         known: The file of marks.
-        troubles: Sentences about jobs and shards that are missing or failed.
     """
 
     night: str
     triage: Triage
+    gaps: Sequence[Gap]
     stories: Mapping[str, Story] = field(default_factory=dict)
     store: str = "store"
     url: str = ""
     known: str = "known.toml"
-    troubles: Sequence[str] = ()
 
     @property
     def records(self) -> list[Record]:
@@ -87,7 +90,12 @@ class NightSummary:
             return inert(f"{new[0].word.capitalize()}: {new[0].headline[:1].lower()}{new[0].headline[1:]}{more}")
         seen = [finding for finding in self.triage.of(*SEEN) if finding.tonight]
         counts = ((len(seen), "open finding"), (len(self.triage.of("untested")), "untested combination"))
-        return ", ".join(["Nothing new", *(counted(number, noun) for number, noun in counts if number)])
+        first = "Nothing new"
+        if self.gaps:
+            more = f", and {counted(len(self.gaps) - 1, 'more gap')}" if len(self.gaps) > 1 else ""
+            opening = "Not all jobs passed" if self.gaps[0].state == "failed" else "Incomplete night"
+            first = f"{opening}: {inert(self.gaps[0].clause)}{more}"
+        return ", ".join([first, *(counted(number, noun) for number, noun in counts if number)])
 
     @property
     def lead(self) -> str:
@@ -96,12 +104,12 @@ class NightSummary:
         clean = sum(one.state == "valid" for one in combinations)
         runs = sum(record.runs for record in self.records)
         text = f"{counted(runs, 'run')} of {counted(len(combinations), 'combination')}; {clean} found nothing."
+        if self.gaps:
+            text += f" The night is not shown to be clean: its evidence has {counted(len(self.gaps), 'gap')}."
         if self.triage.dropped:
             text += f" {counted(len(self.triage.dropped), 'combination')} of the night before did not run."
         undecided = sum(record.outcome not in DECIDED for record in self.records)
-        if undecided:
-            text += f" {counted(undecided, 'run')} proved nothing."
-        return " ".join([text, *map(inert, self.troubles)])
+        return text + (f" {counted(undecided, 'run')} proved nothing." if undecided else "")
 
     def combinations(self) -> Sequence[Combination]:
         """Configurations and faults, the most urgent first."""
@@ -119,7 +127,7 @@ class NightSummary:
         return finding.tonight and (finding.configuration.key, finding.fault) == combination
 
     def exit_code(self, fail_on: str) -> int:
-        """1 if a finding of this night counts; else 2 if a combination proved nothing or a run crashed; else 0.
+        """1 if a finding of this night counts; else 2 if evidence is lacking or proves nothing; else 0.
 
         Args:
             fail_on: "new", or "any" for every finding that is not known.
@@ -128,4 +136,4 @@ class NightSummary:
         if any(finding.tonight for finding in self.triage.of(*counted_states)):
             return 1
         crashed = any(combination.crashed for combination in self.combinations())
-        return 2 if crashed or self.triage.of("untested") or not self.records else 0
+        return 2 if self.gaps or crashed or self.triage.of("untested") or not self.records else 0

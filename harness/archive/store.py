@@ -61,6 +61,11 @@ class Run:
         return self.path.name
 
     @property
+    def name_in_store(self) -> str:
+        """`<family>/<run>`, as records and receipts name it."""
+        return f"{self.path.parent.name}/{self.run_id}"
+
+    @property
     def history_path(self) -> Path:
         """The history: `history.jsonl` during the run, the compressed file afterwards."""
         recorded, packed = self.file(HISTORY), self.file(PACKED)

@@ -11,11 +11,13 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from splitbrain.harness.archive import index
+from splitbrain.harness.archive.evidence import Gap
 from splitbrain.harness.archive.marks import read_marks
 from splitbrain.harness.archive.pruning import parse_limit
 from splitbrain.harness.archive.store import Run, default_store
-from splitbrain.harness.archive.triage import triage
+from splitbrain.harness.archive.triage import Triage, triage
 from splitbrain.harness.campaigns.statistics import describe_rate
+from splitbrain.harness.campaigns.tally import most_urgent
 from splitbrain.harness.runs import overview, records
 
 
@@ -35,27 +37,29 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--annotate", choices=("github", "gitlab"), help="also report findings to this CI service")
 
 
-def finish_night(night: str, made: Sequence[Run], given: argparse.Namespace, troubles: Sequence[str] = ()) -> int:
+def finish_night(night: str, made: Sequence[Run], gaps: Sequence[Gap], given: argparse.Namespace) -> int:
     """Write `store/nights/` and the page of all runs, and print the findings; returns the exit code.
 
     Args:
         night: Its name, from `name_night`.
         made: Its runs, which --keep never removes.
+        gaps: The evidence that it lacks, from `find_gaps`.
         given: The options of `add_options`, and `known`, the file of marks.
-        troubles: Sentences about jobs and shards that are missing, failed or cut short. The exit code ignores them.
     """
     from splitbrain.reports.ci import night as formats
     from splitbrain.reports.html.night_page import render_night
-    from splitbrain.reports.night import NightSummary, describe_place, how_often
+    from splitbrain.reports.night import DETAIL_MAX, NightSummary, describe_place, how_often
     from splitbrain.reports.text import inert
 
     store: Path = given.store
     if given.keep:
         overview.prune(store, given.keep, given.known, made)
     triaged = triage(index.read(store), read_marks(given.known), night)
+    if night not in triaged.nights:  # it has no judged run, and must not show an earlier night's
+        triaged = Triage()
     examples = {finding.example.run for finding in triaged.of("new")}
     stories = {run: story for run in examples if (story := records.read_story(Run(store / run)))}
-    summary = NightSummary(night, triaged, stories, str(store), given.store_url, str(given.known), troubles)
+    summary = NightSummary(night, triaged, gaps, stories, str(store), given.store_url, str(given.known))
     folder = Run(store / overview.NIGHTS)
     for suffix, content in (
         ("html", render_night(summary)),
@@ -70,6 +74,9 @@ def finish_night(night: str, made: Sequence[Run], given: argparse.Namespace, tro
     failed = sum(combination.failed for combination in summary.combinations())
     decided = sum(record.decided for record in summary.records)
     sys.stdout.write(f"{describe_rate(failed, max(failed, decided))}\n\n")
+    for gap in gaps:
+        sys.stdout.write(f"  {gap.state:<10} {inert(gap.subject)}\n")
+        sys.stdout.write(f"             {inert(gap.detail, DETAIL_MAX)}\n")
     for finding in triaged.findings:
         sys.stdout.write(f"  {finding.word:<10} {inert(finding.headline)}: {how_often(finding)}\n")
         sys.stdout.write(f"             {describe_place(finding)}\n")
@@ -80,4 +87,4 @@ def finish_night(night: str, made: Sequence[Run], given: argparse.Namespace, tro
         sys.stdout.write(formats.render_github_annotations(summary))
     elif given.annotate == "gitlab":
         folder.write("annotations.json", formats.render_gitlab_annotations(summary))
-    return summary.exit_code(given.fail_on)
+    return most_urgent(summary.exit_code(given.fail_on), *(gap.exit_code for gap in gaps))

@@ -120,6 +120,8 @@ class NightCampaign(Campaign):
         self.identity = identify(masked, runs)
         self.series = identify([msgspec.structs.replace(plan, seed=0) for plan in masked], runs)
         self.night = self._name_night(store)
+        planned = [self._identify(position) for position in self._positions]
+        self.planned = tuple((", ".join(combination), seed) for combination, seed in planned)
 
     def next_case(self) -> Case[None] | None:
         position = next(self._remaining, None)

@@ -24,16 +24,17 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.harness.archive import receipts
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.store import Run, create_folder
 from splitbrain.harness.base import clock
-from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError
+from splitbrain.harness.base.errors import InfrastructureError, SplitbrainError, StoreError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanError
 from splitbrain.harness.campaigns.executors import Workers
 from splitbrain.harness.campaigns.options import WHOLE, Shard
-from splitbrain.harness.campaigns.shards import Receipt, ReceiptWriter
 from splitbrain.harness.campaigns.storing import index_run, store_run
 from splitbrain.harness.campaigns.tally import CampaignResult
+from splitbrain.harness.history.verdict import FAILED
 from splitbrain.harness.runs import overview
 from splitbrain.harness.runs.progress import StatusLine
 from splitbrain.harness.runs.records import add_to_index
@@ -59,6 +60,8 @@ class Campaign:
         series: Set it if a later campaign replaces this one although its identity differs, as the next night does.
         provisional_codes: The exit codes of a shard that say nothing about the whole. If shards share the runs of a
             configuration, 2 is one: another shard may have the decided run.
+        planned: For a night: the name and the seed of each case, which its receipt records before the first begins.
+        leaves_receipt: False if it writes nothing into the store.
         summary_folder: Set it if the index sums the campaign up in a few records. The campaign then gets a directory
             in this folder of the store, with its kept runs in `runs/`. Without it, each run has its own record.
         is_in_order: Whether `add` gets results in the order of the cases, and not as they arrive.
@@ -72,6 +75,8 @@ class Campaign:
     identity: str = ""
     series: str = ""
     provisional_codes: tuple[int, ...] = ()
+    planned: tuple[tuple[str, int], ...] = ()
+    leaves_receipt: bool = True
     summary_folder: str = ""
     is_in_order: bool = False
     draws_progress: bool = False
@@ -105,26 +110,47 @@ def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignR
         StoreError: The campaign's own files cannot be written.
     """
     folder = create_folder(store, campaign.summary_folder) if campaign.summary_folder else None
-    receipt = Receipt(
+    receipt = receipts.Receipt(
         campaign=campaign.identity,
         series=campaign.series or campaign.identity,
-        began=clock.utc_now().isoformat(timespec="microseconds"),
+        began=clock.utc_now(),
         number=campaign.shard.number,
         count=campaign.shard.count,
+        night=campaign.night,
+        planned=campaign.planned,
+        folder="" if folder is None else folder.name_in_store,
         provisional_codes=campaign.provisional_codes,
     )
+    receipt_folder = None
+    if campaign.leaves_receipt:
+        try:
+            receipt_folder = create_folder(store, receipts.FAMILY)
+            receipts.write_receipt(receipt_folder, receipt)
+        except StoreError as error:
+            return CampaignResult(folder=folder, error=error)
     if campaign.size == 0:
         sys.stderr.write(f"The shard {campaign.shard} has nothing to run: there are more shards than cases.\n")
     runner = _Runner(campaign, workers, store if folder is None else folder.path / "runs")
     result = runner.result
     result.folder = folder
-    result.receipt = ReceiptWriter(store, receipt)
+    result.receipt = receipt_folder
     with runner.catch_interrupts():
         runner.run()
         if folder is not None:
             records = campaign.conclude(folder, result)
             if result.total.runs and not add_to_index(folder, records):
                 result.unindexed += len(records)
+            if result.total.runs:
+                result.made.append(folder.name_in_store)
+        if receipt_folder is not None:
+            receipt = msgspec.structs.replace(
+                receipt,
+                made=tuple(result.made),
+                failed_runs=sum(result.total.outcomes[outcome] for outcome in FAILED),
+                is_complete=result.is_complete and not result.unindexed,
+                exit_code=result.exit_code,
+            )
+            receipts.write_receipt(receipt_folder, receipt)
     if result.total.runs and not campaign.night:  # a night's summary writes this page, with its own marks
         overview.refresh(store, after_batch=True)
     return result
@@ -264,6 +290,7 @@ class _Runner:
             run = store_run(self._store, case, result)
             if not index_run(run, case.plan, self._campaign.night):
                 self.result.unindexed += 1
+            self.result.made.append(run.name_in_store)
             result = replace(result, run=run, files={})
         self._arrived[attempt.position] = (case, result)
 

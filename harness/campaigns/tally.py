@@ -6,11 +6,11 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from splitbrain.harness.archive.receipts import write_exit_code
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
-from splitbrain.harness.campaigns.shards import ReceiptWriter
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.history.verdict import FAILED
 from splitbrain.reports.text import counted
@@ -65,8 +65,9 @@ class CampaignResult:
         total: All runs.
         configurations: The runs by the name and the expectation of their cases.
         folder: Its own directory in the store, if it has one.
-        receipt: Tells `runs summary` how it ended.
         workers: The most cases that could run at once.
+        receipt: The directory of its receipt.
+        made: The directories that should have a record, relative to the store.
         unindexed: How many kept runs the index lacks, because it could not be written.
         is_interrupted: Whether Ctrl-C or SIGTERM ended it early.
         error: What else ended it early, such as a full disk.
@@ -75,8 +76,9 @@ class CampaignResult:
     total: Tally = field(default_factory=Tally)
     configurations: dict[tuple[str, Expect], Tally] = field(default_factory=dict)
     folder: Run | None = None
-    receipt: ReceiptWriter | None = None
     workers: int = 0
+    receipt: Run | None = None
+    made: list[str] = field(default_factory=list)
     unindexed: int = 0
     is_interrupted: bool = False
     error: SplitbrainError | None = None
@@ -113,12 +115,7 @@ class CampaignResult:
         """
         code = self.exit_code if exit_code is None else exit_code
         if self.receipt is not None and self.error is None:
-            self.receipt.end(
-                runs=self.total.runs,
-                failed_runs=sum(self.total.outcomes[outcome] for outcome in FAILED),
-                is_complete=self.is_complete and not self.unindexed,
-                exit_code=code,
-            )
+            write_exit_code(self.receipt, code)
         if self.is_interrupted:
             if code == 1:
                 shutdown.exit_code = 1

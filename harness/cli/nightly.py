@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from splitbrain.harness.archive.evidence import Evidence, find_gaps
+from splitbrain.harness.archive.jobs import read_job
 from splitbrain.harness.archive.marks import KNOWN, find_marks, read_marks
 from splitbrain.harness.base import clock, system_files
 from splitbrain.harness.base.errors import UsageError
@@ -54,11 +56,10 @@ def main(argv: Sequence[str]) -> int:
         result = run_campaign(campaign, workers, given.store)
     if not result.total.runs or result.error is not None:
         return result.finish()
-    troubles = []
-    if result.is_interrupted:
-        troubles.append(f"The night was interrupted after {result.total.runs} of {campaign.size} runs.")
-    code = night_summary.finish_night(campaign.night, campaign.kept, given, troubles)
-    return result.finish(code or (2 if result.unindexed else 0))  # a run that the index lacks is in no summary
+    assert result.receipt is not None, "a night leaves a receipt"
+    job = read_job(given.store, [result.receipt.name_in_store, *result.made])
+    gaps = find_gaps(Evidence([job], is_one_shard=True))
+    return result.finish(night_summary.finish_night(campaign.night, campaign.kept, gaps, given))
 
 
 def parse_configurations(night: nightly.Night, folder: Path, words: Sequence[str], seed: int) -> list[dict[str, Any]]:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import DECIDED, Configuration, Found, Record
+from splitbrain.harness.archive.record import DECIDED, SCENARIO, Configuration, Found, Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
 from splitbrain.harness.base.system_files import short_name
@@ -104,7 +104,7 @@ def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: st
 def _as_played(record: Record, played: Played) -> Record:
     """The record of a scenario. Its finding is a surprise, and not an anomaly that it expects."""
     replace = msgspec.structs.replace
-    settings = dict(sorted({**record.configuration.settings, "scenario": played.title}.items()))
+    settings = dict(sorted({**record.configuration.settings, SCENARIO: played.title}.items()))
     record = replace(record, configuration=replace(record.configuration, settings=settings))
     if played.exit_code == 0:
         return replace(record, outcome="valid", headline="The scenario went as written", findings=())

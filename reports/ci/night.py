@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 
 from splitbrain.harness.archive.triage import STATES, URGENT, Triaged
 from splitbrain.reports.ci.markdown import escaped
-from splitbrain.reports.night import SEEN, Combination, NightSummary, describe_place, how_often
+from splitbrain.reports.night import DETAIL_MAX, SEEN, Combination, NightSummary, describe_place, how_often
 from splitbrain.reports.text import inert, json_text
 
 _ROWS_MAX: Final = 200
@@ -20,6 +20,11 @@ def render_night_markdown(summary: NightSummary) -> str:
     lines = [f"## {escaped(summary.headline)}", "", escaped(summary.lead), ""]
     if summary.url:
         lines += [" · ".join(f"[{label}]({url})" for label, url in _link_overviews(summary)), ""]
+    if summary.gaps:
+        lines += ["**Not shown**", ""]
+        for gap in summary.gaps[:_ROWS_MAX]:
+            lines.append(f"- {escaped(inert(gap.clause))}. {escaped(inert(gap.detail, DETAIL_MAX))}")
+        lines.append("")
     rows = list(_rows(summary))
     if rows:
         lines += ["| state | finding | where | failed | since | run |", "| --- | --- | --- | --- | --- | --- |"]
@@ -50,8 +55,11 @@ def _link_overviews(summary: NightSummary) -> list[tuple[str, str]]:
 
 
 def render_github_annotations(summary: NightSummary) -> str:
-    """Workflow commands: an error for each new finding, a warning for every other one that needs a look."""
+    """Workflow commands: an error for each gap and new finding, a warning for other findings that need a look."""
     lines = []
+    for gap in summary.gaps:
+        text = f"{inert(gap.clause)}. {inert(gap.detail, DETAIL_MAX)}"
+        lines.append(f"::error title=splitbrain ({gap.state})::{text.replace('%', '%25')}\n")
     for finding in summary.triage.of(*URGENT):
         if finding.tonight:
             level = "error" if finding.state == "new" else "warning"
@@ -74,13 +82,14 @@ def render_gitlab_annotations(summary: NightSummary) -> bytes:
 def render_night_junit(summary: NightSummary) -> bytes:
     """The file. Known findings are skipped cases, so that a server shows only what needs a look as failed."""
     combinations = summary.combinations()
-    suite = ElementTree.Element("testsuite", name=f"splitbrain {summary.night}")
+    tests = len(combinations) + len(summary.gaps)
+    suite = ElementTree.Element("testsuite", name=f"splitbrain {summary.night}", tests=str(tests))
+    for gap in summary.gaps:
+        case = ElementTree.SubElement(suite, "testcase", classname="not shown", name=inert(gap.subject))
+        error = ElementTree.SubElement(case, "error", message=inert(gap.clause), type=gap.state)
+        error.text = inert(gap.detail, DETAIL_MAX)
     for combination in combinations:
         _add_case(suite, combination)
-    for number, trouble in enumerate(summary.troubles, 1):
-        case = ElementTree.SubElement(suite, "testcase", classname="jobs", name=f"trouble {number}", time="0")
-        ElementTree.SubElement(case, "error", message=inert(trouble), type="job")
-    suite.set("tests", str(len(suite)))
     for name, tag in (("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
         suite.set(name, str(len(suite.findall(f"testcase/{tag}"))))
     suites = ElementTree.Element("testsuites", name="splitbrain")

@@ -14,7 +14,7 @@ from splitbrain.reports.html.index_page import WORDS, address, describe, format_
 from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.html.svg import element, group, share
-from splitbrain.reports.night import Combination, NightSummary
+from splitbrain.reports.night import DETAIL_MAX, Combination, NightSummary
 from splitbrain.reports.text import inert
 
 
@@ -46,6 +46,7 @@ def render_night(summary: NightSummary) -> bytes:
         summary=summary,
         day=format_night(summary.night),
         counts=[(state, counts[state]) for state in STATES if counts[state]],
+        gaps=[(gap.state, inert(gap.subject), inert(gap.detail, DETAIL_MAX)) for gap in summary.gaps],
         new=[finding for finding in findings if finding["state"] == "new"],
         others=[finding for finding in findings if finding["state"] != "new"],
         combinations=[_combination(one) for one in summary.combinations()],

@@ -5,6 +5,9 @@ inputs:
   fail-on:
     description: "`any` fails the job for every finding that is not known, `new` only for new ones."
     default: any
+  jobs:
+    description: How many jobs use the run action. With 0, a job is missed only if the night before had it.
+    default: "0"
   known:
     description: The file of known findings.
     default: known.toml
@@ -37,12 +40,15 @@ runs:
       shell: bash
       env:
         FAIL_ON: ${{ inputs.fail-on }}
+        JOBS: ${{ inputs.jobs }}
+        PIPELINE: ${{ github.run_id }}
         KNOWN: ${{ inputs.known }}
         KEEP: ${{ inputs.keep }}
         STORE_URL: ${{ inputs.store-url }}
       run: |
         code=0
         splitbrain runs summary splitbrain-jobs/* --store store --annotate github \
+          --expect-jobs "$JOBS" --pipeline "$PIPELINE" \
           --fail-on "$FAIL_ON" --known "$KNOWN" --keep "$KEEP" --store-url "$STORE_URL" || code=$?
         # A verdict fails the job only in the last step, after the store is saved.
         [ "$code" -le 2 ] || exit "$code"

@@ -120,6 +120,7 @@ class Hunt(Campaign):
         self.shard = options.shard
         self.identity = identify(msgspec.structs.replace(plan, seed=0), str(options.seeds), options.single_faults)
         self.summary_folder = "explore" if options.keeps_runs else ""
+        self.leaves_receipt = options.keeps_runs
         self.draws_progress = on_run is not None
         self.groups: dict[AnomalyKey, Group] = {}
         self.odd_runs = 0

@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-import argparse
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 
 from splitbrain.harness.archive.marks import KNOWN, read_marks
-from splitbrain.harness.archive.merging import merge_night, read_source
-from splitbrain.harness.archive.record import Record
+from splitbrain.harness.archive.merging import merge_night
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.campaigns import night_summary
-from splitbrain.harness.campaigns.shards import Source, Trouble, judge_shards, read_receipts
-from splitbrain.harness.campaigns.tally import most_urgent
 from splitbrain.harness.interfaces.arguments import Parser
 
 
@@ -26,6 +21,10 @@ def build_parser() -> Parser:
     )
     parser.add_argument("sources", type=Path, nargs="+", metavar="STORE", help="the store that each job wrote")
     parser.add_argument("--known", type=Path, default=KNOWN, metavar="FILE", help=f"marks (default: {KNOWN})")
+    parser.add_argument(
+        "--expect-jobs", type=int, default=0, metavar="N", help="how many jobs there are (default: as the night before)"
+    )
+    parser.add_argument("--pipeline", default="", metavar="ID", help="equal for all attempts at one night in CI")
     night_summary.add_options(parser)
     return parser
 
@@ -33,24 +32,13 @@ def build_parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """Merge and summarize; the exit code is that of `splitbrain nightly`, or of a shard if that is more urgent."""
     given = build_parser().parse_args(argv)
-    records = merge_night(given.store, given.sources)
-    troubles = _find_troubles(records, given)
-    sentences = [trouble.sentence for trouble in troubles]
-    made = [Run(given.store / record.run) for record in records]
-    code = night_summary.finish_night(records[0].night, made, given, sentences)
-    sys.stderr.writelines(f"{sentence}\n" for sentence in sentences)
-    return most_urgent(code, *(trouble.exit_code for trouble in troubles))
-
-
-def _find_troubles(records: Sequence[Record], given: argparse.Namespace) -> list[Trouble]:
-    """The jobs and shards that are missing or failed. `records` are the runs that were merged."""
-    marked = {mark.finding for mark in read_marks(given.known)}
-    has_marked = any((*record.combination, found.anomaly) in marked for record in records for found in record.findings)
-    sources = [Source(read_receipts(path), read_source(path, given.store)) for path in given.sources]
-    tonight = {record.run for record in records}
-    troubles = list(judge_shards(sources, tonight, excuses_findings=has_marked or given.fail_on == "new"))
-    for path, source in zip(given.sources, sources, strict=True):
-        is_empty_shard = any(receipt.is_complete and not receipt.runs for receipt in source.receipts)
-        if not source.records and not is_empty_shard:
-            troubles.append(Trouble(2, f"There is no judged run in {path}, so its job proved nothing."))
-    return troubles
+    merged = merge_night(
+        given.store,
+        given.sources,
+        pipeline=given.pipeline,
+        expected_jobs=given.expect_jobs,
+        marks=read_marks(given.known),
+        only_new_fails=given.fail_on == "new",
+    )
+    made = [Run(given.store / record.run) for record in merged.records]
+    return night_summary.finish_night(merged.night, made, merged.gaps, given)

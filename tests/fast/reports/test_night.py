@@ -33,7 +33,7 @@ def run(day: int, fault: str, *anomalies: str, promised: bool = True, decided: i
 
 def summary(*records: Record) -> NightSummary:
     story = Story(headline="", moments=(Moment(number=1, time_ns=5, form="fault", text="The power <fails>."),))
-    return NightSummary("2026-12-02", triage(records), {"s/2-kill": story})
+    return NightSummary("2026-12-02", triage(records), (), {"s/2-kill": story})
 
 
 NEW = summary(run(1, "kill"), run(1, "clock"), run(2, "kill", "lost-write"), run(2, "pause", "old", promised=False))

@@ -51,12 +51,18 @@ class FakeCI:
     def __init__(self, root: Path) -> None:
         self.root, self.artefacts, self.cache = root, root / "artefacts", root / "cache"
         self.saved: list[Path] = []
+        self.pipeline = 1
+
+    def begin_pipeline(self) -> None:
+        shutil.rmtree(self.artefacts, ignore_errors=True)
+        self.pipeline += 1
 
     def github(self, name: str, inputs: dict[str, str]) -> int:
         action = yaml.safe_load((ACTIONS / name / "action.yml").read_text())
         self.folder, self.log = Path(tempfile.mkdtemp(dir=self.root)), ""
         context = {f"inputs.{key}": inputs.get(key, spec.get("default")) for key, spec in action["inputs"].items()}
-        context |= {"github.workflow": "nightly", "github.run_id": self.folder.name, "github.run_attempt": "1"}
+        context |= {"github.workflow": "nightly", "github.run_id": str(self.pipeline)}
+        context["github.run_attempt"] = self.folder.name
         runner = {"GITHUB_ACTION_PATH": str(ACTIONS / name), "GITHUB_STEP_SUMMARY": "summary", "GITHUB_OUTPUT": "out"}
         for step in action["runs"]["steps"]:
             settings = {
@@ -106,6 +112,7 @@ class FakeCI:
             copy(self.cache, self.folder)
             copy(self.artefacts, self.folder)
         runner = {"CI_JOB_ID": self.folder.name, "CI_JOB_URL": "https://ci.example/7"}
+        runner["CI_PIPELINE_ID"] = str(self.pipeline)
         done = bash("\n".join(job["before_script"] + job["script"]), self.folder, runner | job["variables"] | variables)
         self.log = done.stdout + done.stderr
         for kept, target in ((job["artifacts"], self.artefacts), (job.get("cache", {}), self.cache)):
@@ -126,16 +133,18 @@ def test_github_gets_one_summary_over_all_jobs_and_remembers_the_night_before(tm
     pages = set(re.findall(r"\(https://pages\.example/(.*?)\)", summary))
     assert len(pages) == 3 and all((ci.artefacts / "splitbrain-store" / page).is_file() for page in pages)
 
-    shutil.rmtree(ci.artefacts)
+    ci.begin_pipeline()
     assert ci.github("summary", {}) == 254 and not (ci.folder / "summary").exists(), "no job left a run"
     assert ci.github("run", {"name": "broken", "arguments": BROKEN}) == 0
     assert ci.github("summary", {"fail-on": "new"}) == 1, "a repeated night stays red"
     assert "1 combination of the night before did not run" in (ci.folder / "summary").read_text()
 
-    shutil.rmtree(ci.artefacts)
+    ci.begin_pipeline()
     assert ci.github("run", {"name": "broken", "arguments": BROKEN}) == 0
     move_to_tomorrow(ci.artefacts)
-    assert ci.github("summary", {"fail-on": "new"}) == 0, ci.log
+    assert ci.github("summary", {"fail-on": "new"}) == 2, ci.log
+    assert "::error title=splitbrain (missing)::job splitbrain-jobs/splitbrain-job-a good one is missing" in ci.log
+    assert ci.github("summary", {"fail-on": "new", "jobs": "1"}) == 0, ci.log
     assert "::warning title=splitbrain (open)::" in ci.log and "::error" not in ci.log
 
 
@@ -149,10 +158,12 @@ def test_gitlab_gets_one_summary_over_all_jobs_and_remembers_the_night_before(tm
     pages = [ci.artefacts / link.removeprefix("https://ci.example/7/artifacts/file/") for link in links]
     assert len(pages) == 3 and all(page.is_file() for page in pages)
 
-    shutil.rmtree(ci.artefacts)
+    ci.begin_pipeline()
     assert ci.gitlab(".splitbrain-run", SPLITBRAIN_ARGUMENTS=BROKEN) == 0
     move_to_tomorrow(ci.artefacts)
-    assert ci.gitlab(".splitbrain-summary", SPLITBRAIN_FAIL_ON="new") == 0 and "Nothing new" in ci.log
+    assert ci.gitlab(".splitbrain-summary", SPLITBRAIN_FAIL_ON="new") == 2 and "is missing" in ci.log
+    assert ci.gitlab(".splitbrain-summary", SPLITBRAIN_FAIL_ON="new", SPLITBRAIN_JOBS="1") == 0, ci.log
+    assert "Nothing new" in ci.log
 
 
 @pytest.mark.parametrize(

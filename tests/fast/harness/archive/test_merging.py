@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from splitbrain.harness.archive import index
 from splitbrain.harness.archive.merging import merge_night
 from splitbrain.harness.archive.record import Configuration, Found, Record
 from splitbrain.harness.archive.triage import triage
+from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.cli import main
 
@@ -21,6 +23,7 @@ def job(store: Path, at: str, fault: str, *anomalies: str) -> Path:
         at=f"2026-12-{at}:00:00+00:00",
         configuration=Configuration("store"),
         faults=(fault,),
+        page="",  # as after --keep: only the record is left
         outcome="violation" if anomalies else "valid",
         findings=tuple(Found(name, name) for name in anomalies),
     )
@@ -57,7 +60,7 @@ def test_an_artefact_reaches_nothing_outside_of_the_store(tmp_path: Path) -> Non
     (tmp_path / "secret").write_text("secret")
     (source / record.run / "report.html").symlink_to(tmp_path / "secret")
     (source / record.run / index.RECORD).write_bytes(record.to_line() + replace(record, run="../a").to_line())
-    assert len(merge_night(tmp_path / "store", [source])) == 1
+    assert len(merge_night(tmp_path / "store", [source]).records) == 1
     assert not (tmp_path / "a").exists() and not (tmp_path / "store" / record.run / "report.html").exists()
 
 
@@ -77,7 +80,7 @@ def test_a_job_may_use_one_store_night_after_night(tmp_path: Path) -> None:
 def test_a_job_that_left_no_run_does_not_pass(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     words = ["runs", "summary", "--store", str(tmp_path / "store"), str(job(tmp_path / "a", "01T01", "kill"))]
     assert (main(words), main([*words, str(tmp_path / "dead")])) == (0, 2)
-    assert "dead, so its job proved nothing" in capsys.readouterr().err
+    assert "dead is missing" in capsys.readouterr().out
 
 
 def test_an_artefact_cannot_control_the_terminal(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -93,3 +96,57 @@ def test_the_page_marks_findings_in_the_file_that_the_night_read(tmp_path: Path)
     source = job(tmp_path / "a", "01T01", "kill", "lost")
     main(["runs", "summary", str(source), "--store", str(tmp_path / "store"), "--known", "plans/known.toml"])
     assert "--known plans/known.toml" in (tmp_path / "store/nights/latest.html").read_text()
+
+
+def gaps(store: Path, *jobs: Path, **options) -> list[str]:
+    return [gap.clause.replace(f"{store.parent}/", "") for gap in merge_night(store, jobs, **options).gaps]
+
+
+def test_a_job_that_did_not_run_again_is_stale_unless_its_pipeline_is_the_same(tmp_path: Path) -> None:
+    for pipelines, expected in ((("", ""), ["job a is stale"]), (("1", "2"), ["job a is stale"]), (("1", "1"), [])):
+        folder = tmp_path / "-".join(pipelines)
+        a = job(folder / "a", "01T01", "kill", "lost")
+        b = job(folder / "b", "01T01", "pause")
+        assert gaps(folder / "store", a, b, pipeline=pipelines[0]) == []
+        job(b, "01T02", "pause")
+        for _ in range(2):
+            assert gaps(folder / "store", a, b, pipeline=pipelines[1]) == expected
+    assert states(folder / "store") == [("lost", "new")], "running another job again does not make the night green"
+
+
+def test_a_pipeline_that_is_run_again_days_later_stays_red(tmp_path: Path) -> None:
+    for at, pipeline, state in (("01T01", "1", "new"), ("04T01", "1", "new"), ("05T01", "2", "open")):
+        merge_night(tmp_path / "store", [job(tmp_path / at, at, "kill", "lost")], pipeline=pipeline)
+        assert states(tmp_path / "store") == [("lost", state)]
+
+
+def test_a_job_from_days_ago_is_stale_though_no_summary_has_seen_it(tmp_path: Path) -> None:
+    jobs = [job(tmp_path / "a", "01T01", "kill"), job(tmp_path / "b", "03T01", "pause")]
+    assert gaps(tmp_path / "store", *jobs) == ["job a is stale"]
+
+
+def test_a_summary_cannot_be_repeated_the_next_day(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    a = job(tmp_path / "a", "01T01", "kill")
+    assert gaps(tmp_path / "store", a) == gaps(tmp_path / "store", a) == []
+    tomorrow = clock.utc_now() + timedelta(days=1)
+    monkeypatch.setattr(clock, "utc_now", lambda: tomorrow)
+    assert gaps(tmp_path / "store", a) == ["job a is stale"]
+
+
+def test_a_job_of_the_night_before_is_missed_until_the_user_says_that_it_is_gone(tmp_path: Path) -> None:
+    store = tmp_path / "store"
+    assert gaps(store, job(tmp_path / "1", "01T01", "kill"), job(tmp_path / "2", "01T01", "pause")) == []
+    assert gaps(store, job(tmp_path / "3", "02T01", "kill"), job(tmp_path / "4", "02T01", "clock")) == []
+    assert gaps(store, job(tmp_path / "5", "03T01", "kill")) == ["job 4 is missing"]
+    assert gaps(store, job(tmp_path / "6", "04T01", "kill")) == ["job 4 is missing"]
+    assert gaps(store, job(tmp_path / "7", "05T01", "kill"), expected_jobs=1) == []
+    assert gaps(store, job(tmp_path / "8", "06T01", "kill")) == []
+    assert gaps(store, job(tmp_path / "9", "07T01", "kill"), expected_jobs=2) == ["a job is missing"]
+
+
+def test_a_killed_run_counts_against_its_own_night_only(tmp_path: Path) -> None:
+    a = job(tmp_path / "a", "01T01", "kill")
+    (a / "s/20261201T010500-000000").mkdir()
+    for _ in range(2):
+        assert gaps(tmp_path / "store", a) == ["run a/s/20261201T010500-000000 is unfinished"]
+    assert gaps(tmp_path / "store", job(a, "02T01", "kill")) == []

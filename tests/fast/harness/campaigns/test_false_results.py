@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import json
+from datetime import UTC, datetime
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import Configuration, Record
+from splitbrain.harness.archive.evidence import Evidence, find_gaps
+from splitbrain.harness.archive.jobs import Job
+from splitbrain.harness.archive.receipts import Receipt
 from splitbrain.harness.campaigns import matrix
 from splitbrain.harness.campaigns.cases import CaseResult
-from splitbrain.harness.campaigns.shards import Receipt, Source, judge_shards
 from splitbrain.harness.cli import main, planning
 from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.harness.testing import simulate
@@ -130,7 +132,7 @@ def test_a_missing_shard_is_in_the_reports_until_the_night_is_repeated(monkeypat
     assert [command(f"run {SHORT} --runs 1 --shard {number}/2 --store jobs") for number in (1, 2)] == [0, 0]
     assert made == [5, 1]
     assert command("runs summary jobs --store first") == 2
-    assert "seeds: 2/2" in Path("first/nights/latest.md").read_text()
+    assert "shard 2/2 is missing" in Path("first/nights/latest.md").read_text()
     assert suite_of("first/nights/latest.xml")["errors"] == "1"
 
     assert command(f"nightly night.toml {SHORT} --seed 7 --store jobs") == 0
@@ -143,9 +145,13 @@ def test_shards_without_a_seed_take_it_from_the_environment_if_they_can(monkeypa
 
 
 def receipt(number, day, campaign="a", **fields):
-    began = f"2026-12-{day:02}T00:00:00.000000+00:00"
-    fields = {"runs": 1, "is_complete": True, **fields}
-    return Receipt(campaign=campaign, series=campaign, began=began, number=number, count=2, **fields)
+    began = datetime(2026, 12, day, tzinfo=UTC)
+    fields = {"series": campaign, "count": 2, "is_complete": True, **fields}
+    return Receipt(campaign=campaign, began=began, number=number, **fields)
+
+
+def job_of(name, *receipts):
+    return Job(Path(name), receipts={f"receipts/{position}": each for position, each in enumerate(receipts)})
 
 
 @pytest.mark.parametrize(
@@ -162,15 +168,29 @@ def receipt(number, day, campaign="a", **fields):
     ],
 )
 def test_what_the_receipts_beside_a_good_first_shard_come_to(receipts, excuses_findings, codes):
-    troubles = judge_shards([Source([receipt(1, 1), *receipts], [])], (), excuses_findings=excuses_findings)
-    assert [trouble.exit_code for trouble in troubles] == codes
+    gaps = find_gaps(Evidence([job_of("jobs", receipt(1, 1), *receipts)], excuses_findings=excuses_findings))
+    assert [gap.exit_code for gap in gaps] == codes
+
+
+def test_a_night_with_other_seeds_replaces_a_killed_one_only_in_its_store():
+    killed = receipt(1, 1, "a", series="night", count=1, is_complete=False)
+    later = receipt(1, 2, "b", series="night", count=1)
+    assert not find_gaps(Evidence([job_of("one", killed, later)]))
+    gaps = find_gaps(Evidence([job_of("one", killed), job_of("two", later)]))
+    assert [gap.clause for gap in gaps] == ["job one is unfinished"]
 
 
 def test_a_campaign_of_an_earlier_summary_is_not_judged_again():
-    run = Record(run="s/old", at="2026-12-01T00:00:05+00:00", configuration=Configuration("s"), outcome="valid")
-    sources = [Source([receipt(1, 1), receipt(1, 2, "b"), receipt(2, 2, "b")], [run])]
-    assert list(judge_shards(sources, {"s/old"}, excuses_findings=False))
-    assert not list(judge_shards(sources, {"s/new"}, excuses_findings=False))
+    assert command(f"run {SHORT} --runs 2 --seed 1 --shard 1/2 --store jobs") == 0
+    assert command("runs summary jobs") == 2
+    assert [command(f"run {SHORT} --runs 1 --seed 5 --shard {number}/2 --store jobs") for number in (1, 2)] == [0, 0]
+    assert command("runs summary jobs") == 0
+
+
+def test_a_late_shard_completes_the_campaign_in_its_store():
+    for number, code in ((1, 2), (2, 0)):
+        assert command(f"run {SHORT} --runs 2 --seed 1 --shard {number}/2 --store jobs") == 0
+        assert command("runs summary jobs") == code
 
 
 # ── hunts and seeds ──────────────────────────────────────────────────────────────────────────────────────────────────

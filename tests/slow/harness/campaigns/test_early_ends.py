@@ -81,6 +81,7 @@ def test_a_lost_attempt_without_a_violation_is_named_and_made_again(tmp_path, ca
     assert code == 0
     (lost,) = folders - {run.path.resolve()}
     assert f"Its worker was killed by signal 9. What it recorded is in {lost}." in capsys.readouterr().err
+    assert main(["runs", "summary", str(tmp_path / "store"), "--store", str(tmp_path / "merged")]) == 0
 
 
 @pytest.fixture
@@ -104,10 +105,13 @@ def test_the_json_of_interrupted_runs_has_the_exit_code_of_the_process(capsys):
 def test_an_interrupted_night_says_how_many_runs_are_missing():
     Path("night.toml").write_text("runs = 5\n[[configurations]]\n")
     assert main(["nightly", "night.toml", *SHORT.split(), "--store", "store"]) == 130
-    assert "interrupted after 2 of 5 runs" in Path("store/nights/latest.md").read_text()
+    assert "No result for 3 of 5 planned runs" in Path("store/nights/latest.md").read_text()
     suite = ElementTree.parse("store/nights/latest.xml").find("testsuite")
     assert suite.get("tests") == "2"
-    assert suite.findall("testcase/error")[-1].get("message") == "The night was interrupted after 2 of 5 runs."
+    (error,) = suite.findall("testcase/error")
+    assert error.get("message") == "job store is unfinished"
+    assert "interrupted" in error.text
+    assert "No result for 3 of 5 planned runs" in error.text
 
 
 @pytest.mark.parametrize(("inherited", "ends"), [(signal.SIG_DFL, 1), (signal.SIG_IGN, 0)])

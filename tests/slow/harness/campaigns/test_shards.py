@@ -75,7 +75,7 @@ def test_twenty_shards_equal_the_whole_night_and_a_missing_one_is_noticed(capsys
     shutil.rmtree("merged")
     valid = [job for job, code in zip(jobs, codes, strict=True) if code == 0]
     assert main(["runs", "summary", *valid, "--store", "merged"]) == 2
-    assert f"{codes.index(1) + 1}/20" in capsys.readouterr().err
+    assert f"shard {codes.index(1) + 1}/20" in capsys.readouterr().out
 
 
 def test_shards_that_share_a_store_share_a_night_until_one_is_repeated():

@@ -81,7 +81,7 @@ def test_a_story_on_containers_is_taken_down(tmp_path: Path) -> None:
     story = ROOT / "examples" / "scenarios" / "zombie-leader.txt"
     words = [*RUN[:3], "run", str(story), "--on", "docker", "--store", str(tmp_path / "store")]
     with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as playing:
-        while not (runs := list(tmp_path.glob("store/*/2*"))) or not made_by(runs[0].name):
+        while not (runs := list(tmp_path.glob("store/leader-follower-*/2*"))) or not made_by(runs[0].name):
             assert playing.poll() is None, "it ended before"
             time.sleep(0.05)
         playing.send_signal(signal.SIGTERM)

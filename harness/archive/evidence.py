@@ -1,0 +1,313 @@
+"""The evidence that the claim "this night is clean" needs, compared with what was recorded.
+
+    gaps = find_gaps(Evidence(jobs))
+
+`NEEDS` lists the evidence. Each need yields a `Gap` for whatever it does not find, and a night with a gap is not clean.
+What the runs found, and whether they prove anything, is for `triage.py`.
+"""
+
+from __future__ import annotations
+
+import gzip
+import zlib
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import Final, Literal, NamedTuple
+
+from splitbrain.harness.archive.index import RECORD
+from splitbrain.harness.archive.jobs import CountedJob, Job
+from splitbrain.harness.archive.receipts import FAMILY, Receipt
+from splitbrain.harness.archive.record import SCENARIO, Record
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.history.verdict import FAILED
+
+NAMED_MAX: Final = 10
+MEANINGS: Final = {1: "found a violation or a surprise", 2: "left something undecided", 255: "had runs that failed"}
+"""What the exit code of a shard says."""
+_CHUNK: Final = 1 << 20
+
+
+@dataclass(frozen=True)
+class Gap:
+    """Evidence that a night lacks.
+
+    Attributes:
+        state: What became of it.
+        subject: What it is, by name: "job jobs/kill".
+        detail: A sentence about what is not shown, or what to do.
+        job: The name of the job that it belongs to; "" if that is not there.
+        exit_code: The summary's exit code is at least as urgent as this.
+    """
+
+    state: Literal["missing", "unfinished", "damaged", "stale", "failed"]
+    subject: str
+    detail: str
+    job: str = ""
+    exit_code: Literal[1, 2, 255] = 2
+
+    @property
+    def clause(self) -> str:
+        """ "job jobs/kill is missing"."""
+        verb = "has" if self.state == "failed" else "is"
+        return f"{self.subject} {verb} {self.state}"
+
+
+@dataclass(frozen=True)
+class Evidence:
+    """What was recorded for a night, and what was expected of it.
+
+    Attributes:
+        jobs: The jobs that count for it.
+        stale: Why each of the other jobs does not, by name.
+        absent: The jobs of the night before that are gone.
+        expected_jobs: How many jobs the user has announced; 0 if they have not.
+        is_one_shard: Whether the claim is about a single shard, and not about its whole campaign.
+        excuses_findings: Whether the user lets some findings pass, so that a shard's exit code 1 decides nothing.
+    """
+
+    jobs: Sequence[Job]
+    stale: Mapping[str, str] = field(default_factory=dict)
+    absent: Sequence[CountedJob] = ()
+    expected_jobs: int = 0
+    is_one_shard: bool = False
+    excuses_findings: bool = False
+
+
+class _Attempt(NamedTuple):
+    """One execution of a shard."""
+
+    job: Job
+    receipt: Receipt
+
+    @property
+    def name(self) -> str:
+        shard = f" (shard {self.receipt.number}/{self.receipt.count})" if self.receipt.count > 1 else ""
+        return f"job {self.job.name}{shard}"
+
+
+def _find_campaigns(evidence: Evidence) -> list[list[_Attempt]]:
+    """For each campaign that no later one replaces, the last attempt at each of its shards."""
+    attempts = [_Attempt(job, receipt) for job in evidence.jobs for receipt in job.receipts.values()]
+    last: dict[tuple[str, int], dict[int, _Attempt]] = {}
+    for attempt in sorted(attempts, key=lambda attempt: attempt.receipt.began):
+        last.setdefault(attempt.receipt.whole, {})[attempt.receipt.number] = attempt
+
+    campaigns = [[by_number[number] for number in sorted(by_number)] for by_number in last.values()]
+    campaigns.sort(key=lambda shards: max(shard.receipt.began for shard in shards))
+    current = []
+    for position, shards in enumerate(campaigns):
+        if not any(_replaces(later, shards) for later in campaigns[position + 1 :]):
+            current.append(shards)
+    return current
+
+
+def _replaces(later: Sequence[_Attempt], earlier: Sequence[_Attempt]) -> bool:
+    new = later[0].receipt
+    old = earlier[0].receipt
+    if sum(shard.receipt.is_complete for shard in later) < new.count:
+        return False
+    # Other seeds in another store are another job, and no repetition.
+    has_same_stores = {shard.job.name for shard in earlier} <= {shard.job.name for shard in later}
+    return new.campaign == old.campaign or (new.series == old.series and has_same_stores)
+
+
+def _need_every_job(evidence: Evidence) -> Iterator[Gap]:
+    for absent in evidence.absent:
+        tested = _name_some(sorted(absent.combinations))
+        advice = "If you removed it, give the number of jobs with --expect-jobs."
+        yield Gap("missing", f"job {absent.name}", f"Earlier nights had it test {tested}. {advice}")
+    for job in evidence.jobs:
+        if not job.folders:
+            yield Gap("missing", f"job {job.name}", "Its store holds no run.", job.name)
+    names = [*(job.name for job in evidence.jobs), *evidence.stale]
+    if len(names) < evidence.expected_jobs:
+        detail = f"Only {len(names)} of {evidence.expected_jobs} jobs left a store: {_name_some(names)}."
+        yield Gap("missing", "a job", detail)
+
+
+def _need_fresh_jobs(evidence: Evidence) -> Iterator[Gap]:
+    for name, reason in evidence.stale.items():
+        yield Gap("stale", f"job {name}", reason, name)
+
+
+def _need_every_shard(evidence: Evidence) -> Iterator[Gap]:
+    if evidence.is_one_shard:
+        return
+    for shards in _find_campaigns(evidence):
+        count = shards[0].receipt.count
+        numbers = {shard.receipt.number for shard in shards}
+        missing = (number for number in range(1, count + 1) if number not in numbers)
+        for number in islice(missing, NAMED_MAX):
+            detail = f"It did not run, or with other plans or seeds. {len(numbers)} of {count} shards are here."
+            yield Gap("missing", f"shard {number}/{count}", detail)
+
+
+def _need_every_plan(evidence: Evidence) -> Iterator[Gap]:
+    for job in evidence.jobs:
+        planned = {receipt.night for receipt in job.receipts.values()}
+        if any(record.night and record.night not in planned for record in job.records):
+            detail = "Without its receipt, nothing says that all its runs are here."
+            yield Gap("missing", f"the plan of job {job.name}", detail, job.name)
+
+
+def _need_every_shard_to_pass(evidence: Evidence) -> Iterator[Gap]:
+    for shards in _find_campaigns(evidence):
+        for shard in shards:
+            job, receipt = shard
+            if not receipt.is_complete:
+                detail = "It was interrupted or killed, it failed, or it is still running."
+                yield Gap("unfinished", shard.name, detail + _describe_unmade(job, receipt), job.name)
+            code = _count_code(receipt, excuses_findings=evidence.excuses_findings)
+            # What an unfinished shard left undecided needs no second gap.
+            if code != 0 and (receipt.is_complete or code != 2):
+                detail = f"It {MEANINGS[code]}, and exited with {receipt.exit_code}."
+                yield Gap("failed", shard.name, detail, job.name, exit_code=code)
+
+
+def _count_code(receipt: Receipt, *, excuses_findings: bool) -> Literal[0, 1, 2, 255]:
+    """What the exit code of a shard counts as in the summary."""
+    is_final = receipt.exit_code not in receipt.provisional_codes
+    if receipt.exit_code == 0:
+        return 0
+    if receipt.exit_code == 2:
+        return 2 if is_final else 0
+    if receipt.exit_code != 1:
+        return 255 if is_final else 0
+    # The findings of a campaign that is not divided are in its records.
+    if is_final and receipt.count > 1 and not excuses_findings:
+        return 1
+    return 255 if receipt.failed_runs and 255 not in receipt.provisional_codes else 0  # the 1 has hidden these runs
+
+
+def _need_every_run_that_was_made(evidence: Evidence) -> Iterator[Gap]:
+    for job in evidence.jobs:
+        folders = job.folders
+        for receipt in job.receipts.values():
+            for run in receipt.made if receipt.is_complete else ():
+                if run not in folders:
+                    detail = f"The job made it, but it is gone.{_describe_unmade(job, receipt)}"
+                    yield Gap("missing", f"run {job.store / run}", detail, job.name)
+
+
+def _describe_unmade(job: Job, receipt: Receipt) -> str:
+    made = Counter((", ".join(each.combination), each.seed) for each in job.records if each.night == receipt.night)
+    unmade = Counter[tuple[str, int | None]](receipt.planned) - made
+    if not unmade:
+        return ""
+    names = _name_some([f"{combination}, seed {seed}" for combination, seed in unmade])
+    return f" No result for {unmade.total()} of {len(receipt.planned)} planned runs: {names}."
+
+
+def _need_a_record_of_every_run(evidence: Evidence) -> Iterator[Gap]:
+    for job in evidence.jobs:
+        for folder in job.unreadable:
+            run = Run(job.store / folder)
+            if folder.startswith(f"{FAMILY}/"):
+                yield Gap("damaged", f"the plan of job {job.name}", f"{run.path} holds no readable receipt.", job.name)
+            elif _needs_no_record(job, folder):
+                continue
+            elif (run.path / RECORD).exists() or run.read_optional("verdict.json"):
+                yield Gap("damaged", f"run {run.path}", f"Its {RECORD} is missing or cannot be read.", job.name)
+            else:
+                detail = "It has no verdict: it was killed, or it is still running."
+                yield Gap("unfinished", f"run {run.path}", detail, job.name)
+
+
+def _needs_no_record(job: Job, folder: str) -> bool:
+    run = Run(job.store / folder)
+    if run.read_optional("shrunk.json"):  # it repeats a run that has a record
+        return True
+    for receipt in job.receipts.values():
+        if receipt.folder == folder and receipt.is_complete and not receipt.made:  # a shard without cases
+            return True
+    if run.read_optional("verdict.json"):
+        return False
+    # The run of a worker that died is made again.
+    plan = run.read_optional("plan.json")
+    later = [each for each in job.records if each.run[:-7] >= folder[:-7]]  # without the random end of the names
+    return bool(plan) and any(Run(job.store / each.run).read_optional("plan.json") == plan for each in later)
+
+
+def _need_intact_runs(evidence: Evidence) -> Iterator[Gap]:
+    for job in evidence.jobs:
+        by_run: dict[str, list[Record]] = {}
+        for record in job.records:
+            by_run.setdefault(record.run, []).append(record)
+        for name, records in by_run.items():
+            run = Run(job.store / name)
+            try:
+                unfinished = _inspect(run, records)
+            except UsageError as error:
+                yield Gap("damaged", f"run {run.path}", str(error).removeprefix(f"{run.path}/"), job.name)
+                continue
+            if unfinished:
+                yield Gap("unfinished", f"run {run.path}", unfinished, job.name)
+
+
+def _inspect(run: Run, records: Sequence[Record]) -> str:
+    """Why a run did not finish; "" if it did.
+
+    Raises:
+        UsageError: Its files do not support its records.
+    """
+    record = records[0]
+    if len(run.read_optional(RECORD).splitlines()) != len(records):
+        raise UsageError(f"A line of its {RECORD} cannot be read.")
+    if record.outcome in FAILED:
+        return record.reason or "It failed."
+    if any(each.outcome == "violation" and not each.findings for each in records):
+        raise UsageError("It shows a violation, but its record names no anomaly.")
+    if not record.page and not run.file("plan.json").exists():  # --keep has left only the record
+        return ""
+    if record.kind != "run":
+        page = record.page.partition("#")[0]
+        if ".." in page or page.startswith("/") or not run.read_optional(page):
+            raise UsageError(f"Its {page} is missing or empty.")
+        return ""
+    run.plan()
+    result = run.result()
+    # The record of a scenario says whether it went as written, which may be a violation.
+    if result.outcome != record.outcome and SCENARIO not in record.configuration.settings:
+        raise UsageError(f"Its verdict says {result.outcome}, but its record says {record.outcome}.")
+    if record.operations:
+        _read_history(run)
+    return "It was told to end early." if result.interrupted else ""
+
+
+def _read_history(run: Run) -> None:
+    """Read a history to its end, where gzip compares its checksum."""
+    path = run.history_path
+    size = 0
+    try:
+        with gzip.open(path) if path.suffix == ".gz" else path.open("rb") as file:
+            while chunk := file.read(_CHUNK):
+                size += len(chunk)
+    except (OSError, EOFError, zlib.error):
+        size = 0
+    if not size:
+        raise UsageError("Its history is missing or cannot be read.")
+
+
+def _name_some(names: Sequence[str]) -> str:
+    more = f"; and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
+    return "; ".join(names[:NAMED_MAX]) + more
+
+
+NEEDS: Final[tuple[Callable[[Evidence], Iterator[Gap]], ...]] = (
+    _need_every_job,
+    _need_fresh_jobs,
+    _need_every_shard,
+    _need_every_plan,
+    _need_every_shard_to_pass,
+    _need_every_run_that_was_made,
+    _need_a_record_of_every_run,
+    _need_intact_runs,
+)
+
+
+def find_gaps(evidence: Evidence) -> list[Gap]:
+    """Everything that a clean night needs and this one lacks; jobs come before runs."""
+    return [gap for need in NEEDS for gap in need(evidence)]

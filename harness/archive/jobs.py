@@ -1,0 +1,135 @@
+"""What the store of one CI job holds, and which jobs earlier summaries counted (`nights/summaries.jsonl`)."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Annotated, Final
+
+import msgspec
+
+from splitbrain.harness.archive import index
+from splitbrain.harness.archive.receipts import FAMILY, Receipt, read_receipt
+from splitbrain.harness.archive.record import Record
+from splitbrain.harness.archive.store import Run
+
+SUMMARIES: Final = "nights/summaries.jsonl"
+_DATED: Final = re.compile(r"\d{8}T\d{6}-[0-9a-f]{6}", re.ASCII)
+_LONGEST_S: Final = 7 * 86_400
+
+
+@dataclass
+class Job:
+    """What one job left for one night. Directories are named `<family>/<run>`.
+
+    Attributes:
+        store: The job's store.
+        records: Of its judged runs.
+        receipts: Of its campaigns, by directory.
+        unreadable: The directories that have neither.
+    """
+
+    store: Path
+    records: list[Record] = field(default_factory=list)
+    receipts: dict[str, Receipt] = field(default_factory=dict)
+    unreadable: list[str] = field(default_factory=list)
+
+    @property
+    def name(self) -> str:
+        return str(self.store)
+
+    @property
+    def folders(self) -> set[str]:
+        return {*(record.run for record in self.records), *self.receipts, *self.unreadable}
+
+    @property
+    def combinations(self) -> set[str]:
+        return {", ".join(record.combination) for record in self.records}
+
+    @property
+    def shards(self) -> set[str]:
+        """The shares of divided campaigns that it ran, such as "3/20"."""
+        return {f"{each.number}/{each.count}" for each in self.receipts.values() if each.count > 1}
+
+    def find_times(self) -> list[datetime]:
+        """The moments at which it is known to have been at work, in order."""
+        times = []
+        for record in self.records:
+            began = datetime.fromisoformat(record.at)
+            times.append(began)
+            with suppress(OverflowError):
+                times.append(began + timedelta(seconds=min(record.duration_s, _LONGEST_S)))
+        for folder in (*self.receipts, *self.unreadable):
+            with suppress(ValueError):
+                times.append(datetime.strptime(Path(folder).name[:15], "%Y%m%dT%H%M%S").replace(tzinfo=UTC))
+        return sorted(times)
+
+
+def list_folders(store: Path) -> list[str]:
+    """The directories of runs, campaigns and receipts in a store."""
+    folders = []
+    for entry in index.run_folders(store) if store.is_dir() else ():
+        path = Path(entry.path)
+        if _DATED.fullmatch(path.name) or (path / index.RECORD).exists():
+            folders.append(f"{path.parent.name}/{path.name}")
+    return folders
+
+
+def read_job(store: Path, folders: Iterable[str]) -> Job:
+    """Read these directories of a job's store."""
+    job = Job(store)
+    for folder in folders:
+        if folder.startswith(f"{FAMILY}/") and (receipt := read_receipt(Run(store / folder))):
+            job.receipts[folder] = receipt
+        elif records := index.read_run(store / folder):
+            job.records += records
+        else:
+            job.unreadable.append(folder)
+    return job
+
+
+class CountedJob(msgspec.Struct, frozen=True, kw_only=True):
+    """A job as a summary remembers it.
+
+    Attributes:
+        name, combinations, shards: As in `Job`.
+        unindexed: Its directories that the index does not know.
+        is_whole: Whether it lacked no evidence.
+    """
+
+    name: str
+    combinations: frozenset[str]
+    shards: frozenset[str]
+    unindexed: tuple[str, ...] = ()
+    is_whole: bool = False
+
+
+class Summary(msgspec.Struct, frozen=True, kw_only=True):
+    """One call of `splitbrain runs summary`. Its `jobs` include those that it expected in vain."""
+
+    night: str
+    at: Annotated[datetime, msgspec.Meta(tz=True)]
+    pipeline: str
+    jobs: tuple[CountedJob, ...]
+
+
+def read_summaries(store: Path) -> list[Summary]:
+    """The earlier summaries of a store, the oldest first."""
+    summaries = []
+    for line in Run(store).read_optional(SUMMARIES).splitlines():
+        try:
+            summaries.append(msgspec.json.decode(line, type=Summary))
+        except (msgspec.MsgspecError, UnicodeDecodeError):
+            sys.stderr.write(f"{store / SUMMARIES}: a damaged line is dropped, so a missing job may go unnoticed.\n")
+    return summaries
+
+
+def write_summaries(store: Path, summaries: Sequence[Summary]) -> None:
+    """Replace the earlier summaries of a store."""
+    lines = [msgspec.json.encode(summary, order="deterministic") + b"\n" for summary in summaries]
+    Run(store).write(SUMMARIES, b"".join(lines))
