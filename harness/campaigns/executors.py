@@ -23,7 +23,7 @@ import cloudpickle
 from splitbrain.harness.base.errors import InfrastructureError, UsageError, how_to_install
 from splitbrain.harness.campaigns import supervisor
 from splitbrain.harness.campaigns.cases import Case, CaseResult
-from splitbrain.harness.campaigns.options import DASK
+from splitbrain.harness.campaigns.options import DASK, TLS
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
 
@@ -58,7 +58,8 @@ def open_workers(jobs: int | None, address: str | None, plans: Iterable[Plan]) -
 
     Args:
         jobs: The most runs at once; None for the default.
-        address: dask://HOST:PORT for a Dask cluster whose workers have this package installed; None for this machine.
+        address: dask://HOST:PORT or tls://HOST:PORT for a Dask cluster whose workers have this package installed; None
+            for this machine.
         plans: A plan for each environment that will be used.
 
     Raises:
@@ -156,6 +157,19 @@ def _connect(scheduler: str) -> Any:
     except ImportError as error:
         raise UsageError(f"--executor dask:// needs Dask: {how_to_install('dask')}.") from error
     try:
+        if scheduler.startswith(TLS):
+            return distributed.Client(scheduler, security=_read_tls(distributed), timeout="10s", set_as_default=False)
         return distributed.Client(f"tcp://{scheduler}", timeout="10s", set_as_default=False)
-    except (OSError, ValueError) as error:
+    except (OSError, ValueError, RuntimeError) as error:
         raise UsageError(f"--executor: no Dask scheduler answers at {scheduler}: {error}.") from error
+
+
+def _read_tls(distributed: Any) -> Any:
+    """The certificates that Dask's own configuration names."""
+    security = distributed.Security(require_encryption=True)
+    if not (security.tls_ca_file and security.tls_client_cert):
+        raise UsageError(
+            "--executor tls:// needs certificates: set DASK_DISTRIBUTED__COMM__TLS__CA_FILE, and likewise "
+            "CLIENT__CERT and CLIENT__KEY (docs/campaigns.md)."
+        )
+    return security

@@ -12,6 +12,7 @@ from splitbrain.harness.interfaces import arguments
 
 T = TypeVar("T")
 DASK: Final = "dask://"
+TLS: Final = "tls://"
 
 
 @dataclass(frozen=True)
@@ -49,7 +50,7 @@ def add_campaign_options(parser: argparse.ArgumentParser | argparse._ArgumentGro
         "--executor",
         type=_parse_executor,
         metavar="URL",
-        help="make the runs on a Dask cluster: dask://HOST:PORT",
+        help="make the runs on a Dask cluster: dask://HOST:PORT or tls://HOST:PORT",
     )
     parser.add_argument(
         "--shard",
@@ -60,8 +61,8 @@ def add_campaign_options(parser: argparse.ArgumentParser | argparse._ArgumentGro
 
 
 def _parse_executor(text: str) -> str:
-    if not re.fullmatch(rf"{DASK}[^/\s]+:\d+", text, re.ASCII):
-        raise argparse.ArgumentTypeError(f"must be dask://HOST:PORT, not {text!r}")
+    if not re.fullmatch(rf"({DASK}|{TLS})[^/\s]+:\d+", text, re.ASCII):
+        raise argparse.ArgumentTypeError(f"must be dask://HOST:PORT or tls://HOST:PORT, not {text!r}")
     return text
 
 
