@@ -18,10 +18,10 @@ from urllib.parse import unquote
 MASK: Final = "***"
 NAME: Final = re.compile(
     r"(?:password|passwd|passphrase|[_.-]pass|[_;]pwd|requirepass|masterauth|secret|secret[_-]?(?:access[_-]?)?key"
-    r"|api[_-]?key|[_-]token|[_-]auth)",
+    r"|api[_-]?key|(?<!cluster)[_-]token|[_-]auth)",
     re.IGNORECASE,
 )
-"""How the name of an option or a variable ends if it holds a password."""
+"""How the name of an option or a variable ends if it holds a password. etcd's --initial-cluster-token is a name."""
 _VALUE: Final = r"""(?:'(?P<single>[^'\n]+)'|"(?P<double>[^"\n]+)"|(?P<bare>[^\s'"&;|]+))"""
 _PLACES: Final = tuple(
     re.compile(pattern)
@@ -33,15 +33,16 @@ _PLACES: Final = tuple(
         rf"(?i:{NAME.pattern}|[?&]token|\bpass)=" + _VALUE,  # PGPASSWORD=X, --password=X, ?password=X
         rf"""(?i:{NAME.pattern})["']\s*:\s*(?=["'])""" + _VALUE,  # {"password": "X"}
         rf"(?<![\w-])(?=-)(?![\w-]*-no-|--ask-)[\w.-]*?(?i:{NAME.pattern}) +(?!-)" + _VALUE,  # --password X
-        r"""(?<![\w-])(?:-u|--user)[ =]['"]?[\w.@-]+:(?!\d+\b)(?P<bare>[^\s'";|&]+)""",  # -u app:X, not uid:gid
-        r"\b(?:mysql|mariadb)[\w-]*(?: [^\n;|&]*?)? -p" + _VALUE,  # mysql -pX
+        # -u app:X, but neither uid:gid nor a URL
+        r"""(?<![\w-])(?:-u|--user)[ =]['"]?[\w.@-]+:(?!\d+\b|//)(?P<bare>[^\s'";|&]+)""",
+        r"\b(?:mysql|mariadb)[\w-]*(?: [^\n;|&]*?)? -p(?!ort\b)" + _VALUE,  # mysql -pX
         r"\b(?:redis|valkey)-cli(?: [^\n;|&]*?)? -a +" + _VALUE,
         r"\b(?:mongosh|mongo|cqlsh|sshpass)(?: [^\n;|&]*?)? -p +" + _VALUE,
         r"""(?i:authorization: *(?:bearer|basic)) +(?P<bare>[^\s'"]+)""",
     )
 )
-_NO_PASSWORD: Final = re.compile(r"\$\w+|\$[{(].*|`.*|\{\w+\}|true|false|yes|no|on|off", re.IGNORECASE)
-"""A variable, a command, one of our placeholders, or a switch."""
+_NO_PASSWORD: Final = re.compile(r"\$\w+|\$[{(].*|`.*|\{\w+\}|true|false|yes|no|on|off|none|trust|simple", re.IGNORECASE)
+"""A variable, a command, one of our placeholders, a switch, or a way to log in."""
 SHORTEST: Final = 4
 """A shorter password is masked only in its place. Elsewhere it would match ordinary text."""
 

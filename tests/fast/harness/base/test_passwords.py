@@ -48,6 +48,10 @@ def test_a_password_is_masked_and_the_rest_stays(command: str, password: str) ->
         "client --password --port 1",
         "curl http://{host}:{port}/users/@me http://h:80/a@b",
         "docker run -u 1000:1000 -p 80:80 image",
+        "etcd --initial-cluster-token test --auth-token simple",
+        "redis-cli -u redis://{host}:{port} ping",
+        "mysql-client -port 3306",
+        "initdb --auth=trust",
         "ALLOW_EMPTY_PASSWORD=yes server",
     ],
 )
