@@ -196,4 +196,5 @@ def _decode(content: bytes) -> Iterator[Record]:
 def _latest(records: Iterable[Record]) -> list[Record]:
     """One record per run and page, of which a table has one for each row: the last."""
     latest = {(record.run, record.page, *record.combination): record for record in records}
-    return sorted(latest.values(), key=lambda record: (record.at, record.run))
+    # Within one second, the seed decides, since the end of a run's name is random. So shards sort as the whole does.
+    return sorted(latest.values(), key=lambda record: (record.at, record.seed or 0, record.run))

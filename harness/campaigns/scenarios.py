@@ -37,7 +37,7 @@ class ScenariosCampaign(Campaign):
         selected = shard.select(cases)
         self.size = len(selected)
         self.shard = shard
-        self.identity = identify([case.name for case in cases], [case.plan for case in cases])
+        self.identity = identify([case.name for case in cases], [case.plan.masked() for case in cases])
         self._remaining = iter(selected)
         self._on_played = on_played
 

@@ -126,7 +126,9 @@ def execute_in_scratch(test: Test, observers: Sequence[Observer] = (), *, record
 
 def judge_remains(test: Test, run: Run, reason: str, observers: Sequence[Observer] = ()) -> FinishedRun:
     """Judge the history of a run whose process died for this reason. A violation stands; otherwise the run failed."""
-    return _judge(test, run, Failure("infrastructure", reason), observers)
+    with _hiding_passwords(test.plan, run):  # the process has not cleaned its logs
+        failure = Failure("infrastructure", passwords.hide(reason))
+    return _judge(test, run, failure, observers)
 
 
 def scratch_folder(*, in_memory: bool = True) -> AbstractContextManager[Path]:
