@@ -41,7 +41,9 @@ _PLACES: Final = tuple(
         r"""(?i:authorization: *(?:bearer|basic)) +(?P<bare>[^\s'"]+)""",
     )
 )
-_NO_PASSWORD: Final = re.compile(r"\$\w+|\$[{(].*|`.*|\{\w+\}|true|false|yes|no|on|off|none|trust|simple", re.IGNORECASE)
+_NO_PASSWORD: Final = re.compile(
+    r"\$\w+|\$[{(].*|`.*|\{\w+\}|true|false|yes|no|on|off|none|trust|simple", re.IGNORECASE
+)
 """A variable, a command, one of our placeholders, a switch, or a way to log in."""
 SHORTEST: Final = 4
 """A shorter password is masked only in its place. Elsewhere it would match ordinary text."""
