@@ -120,8 +120,7 @@ def test_a_killed_job_names_the_runs_that_it_planned_until_it_is_run_again(made,
 
     run_shard(2)
     make_cases_here(monkeypatch, make)
-    with pytest.raises(Killed):
-        run_shard(1)
+    assert run_shard(1) == 255
     code, printed = summarize(capsys, "jobs/1", "jobs/2")
     assert code == 2 and "job jobs/1 (shard 1/2) is unfinished" in printed
     assert f"No result for {2 - made} of 2 planned runs" in printed and "replication sync, none, seed 1" in printed
