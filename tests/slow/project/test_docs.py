@@ -76,7 +76,10 @@ def options(tickets: Path) -> set[str]:
 
 
 # Options that a page invents as an example.
-MADE_UP = {Path("docs/writing-a-workload.md"): {"--counters"}}
+MADE_UP = {
+    Path("docs/writing-a-workload.md"): {"--counters"},
+    Path("docs/test-your-system.md"): {"--password"},  # an option of the reader's own client
+}
 
 
 @pytest.mark.parametrize("page", documents.pages(), ids=str)
