@@ -26,7 +26,8 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
     assert run("nightly", "plan.toml", "-j", "1") == 0
     assert run("nightly", "plan.toml", "-j", "1", "--bug", "ack-before-fsync") == 1
-    offered = re.findall(r'data-copy="splitbrain (runs compare .*?)"', (folder / "store/nights/latest.html").read_text())
+    page = (folder / "store/nights/latest.html").read_text()
+    offered = re.findall(r'data-copy="splitbrain (runs compare .*?)"', page)
     assert run(*offered[0].split(), "--html", "store/compare.html") == 0
     return folder / "store"
 
