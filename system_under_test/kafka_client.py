@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from typing import Any
 
+import msgspec
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
@@ -114,6 +115,7 @@ class KafkaClient:
         self._deadline_ns = monotonic_ns() + int(time_s * 1e9)
         self._may_have_written = False
         method = getattr(self, f"_{op.f}")
+        op = msgspec.structs.replace(op, node=None)  # the driver chooses the brokers, and does not say which answered
         try:
             result = await call(method, op.value, threads=self._thread)
         except sb.Refused as refusal:

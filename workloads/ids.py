@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Final
 
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
 from splitbrain.checkers.protocol import Checker
@@ -17,6 +18,9 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.workloads.protocol import Workload
+from splitbrain.workloads.read_back import once_per_node
+
+NEXT_ID: Final = Op(f="increment", key="ids", value=1)
 
 
 @dataclass(frozen=True)
@@ -33,11 +37,11 @@ class IdsWorkload(Workload):
         return Header(splitbrain=1, model="counter", workload=self.name, plan=plan.digest())
 
     def generator(self, plan: Plan) -> Generator:
-        return repeat(Op(f="increment", key="ids", value=1))
+        return repeat(NEXT_ID)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Read nothing: every id was in an answer."""
-        return []
+        """Take one more id from every node: a node that has missed increments repeats an id."""
+        return once_per_node(plan, [NEXT_ID])
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (UniqueIds(f="increment"),)

@@ -21,6 +21,7 @@ from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.streams import Random
 from splitbrain.workloads.protocol import Workload
+from splitbrain.workloads.read_back import once_per_node
 
 STEPS_MAX: Final = 4
 NEW_CONSUMER_SHARE: Final = 0.002
@@ -89,9 +90,10 @@ class KafkaWorkload(Workload):
         return LogOps(range(plan.concurrency // 2), bool(options["transactions"]), bool(options["consumer_group"]))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Drain all logs in one operation, so that none can be left out, and repeat it until it succeeds."""
-        attempts = gen.delay(0.5, gen.repeat(Op(f="drain", value=list(KAFKA_KEYS))))
-        return gen.time_limit(DRAIN_S, gen.on_threads(frozenset({0}), gen.until_ok(attempts)))
+        """Drain all logs in one operation, so that none can be left out, until that succeeds. Then drain every node."""
+        drain = Op(f="drain", value=list(KAFKA_KEYS))
+        attempts = gen.time_limit(DRAIN_S, gen.until_ok(gen.delay(0.5, gen.repeat(drain))))
+        return gen.on_threads(frozenset({0}), gen.phases(attempts, once_per_node(plan, [drain])))
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (LogConsistency(),)

@@ -7,15 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any
 
-from splitbrain.harness.generator import Generator, delay, repeat, until_ok
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.randomness.streams import Random
-
-FINAL_TRIES: Final = 6
-FINAL_RETRY_S: Final = 0.3
-"""Pause between tries of a final read. The tries must outlast an election that begins after recovery."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,15 +45,9 @@ class RotatingKeys:
         return key, RotatingKeys(live, (*self.left[:i], self.limit, *self.left[i + 1 :]), self.limit, self.made + 1)
 
 
-def final_reads(events: Sequence[Op], fs: Collection[str] = ("write", "cas")) -> Generator:
-    """Read every written key in order, trying each read up to FINAL_TRIES times.
-
-    Args:
-        events: The history so far.
-        fs: The functions that count as writes.
-    """
-    reads = (Op(f="read", key=key) for key in keys_of(events, fs))
-    return [until_ok(delay(FINAL_RETRY_S, repeat(read, FINAL_TRIES))) for read in reads]
+def reads_of(events: Sequence[Op], fs: Collection[str]) -> list[Op]:
+    """Return a read of each key that one of the functions `fs` was used on."""
+    return [Op(f="read", key=key) for key in keys_of(events, fs)]
 
 
 def keys_of(events: Sequence[Op], fs: Collection[str]) -> list[Any]:

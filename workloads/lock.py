@@ -14,13 +14,14 @@ from dataclasses import dataclass, replace
 
 from splitbrain.checkers.datatypes import FencedLock
 from splitbrain.checkers.protocol import Checker
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending, each_thread
+from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.workloads.keys import keys_of
 from splitbrain.workloads.protocol import Workload
+from splitbrain.workloads.read_back import once_per_node
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,8 +126,9 @@ class LockWorkload(Workload):
         return LockOps.of(int(options["keys"]), int(options["ops-per-key"]), float(options["intruders"]))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """One more acquire of every lock by every worker: at most one gets it."""
-        return each_thread([Op(f="acquire", key=key, value="final") for key in keys_of(events, ("acquire",))])
+        """One more acquire of every lock at every node: at most one gets it."""
+        acquires = [Op(f="acquire", key=key, value="final") for key in keys_of(events, ("acquire",))]
+        return once_per_node(plan, acquires)
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         """One holder at a time, with tokens that grow."""

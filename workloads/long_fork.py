@@ -17,6 +17,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.workloads.protocol import Workload
+from splitbrain.workloads.read_back import ask_every_node
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,8 +70,9 @@ class LongForkWorkload(Workload):
         return Groups(int(plan.options["group"]))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """None: in the end every read sees all writes."""
-        return []
+        """Repeat the last read of a group at every node."""
+        reads = [op for op in events if op.f == "txn" and op.type == "invoke" and op.value[0][0] == "r"]
+        return ask_every_node(plan, [Op(f="txn", value=read.value) for read in reads[-1:]])
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (LongFork(),)

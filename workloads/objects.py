@@ -6,13 +6,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 from splitbrain.checkers.protocol import Checker
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending, each_thread
+from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.workloads.keys import RotatingKeys, final_reads
+from splitbrain.workloads.keys import RotatingKeys, reads_of
 from splitbrain.workloads.protocol import Workload
+from splitbrain.workloads.read_back import ask_every_node
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +69,7 @@ def object_options(noun: str, ops_per_key: int, reads: Option) -> tuple[Option, 
 
 @dataclass(frozen=True)
 class ObjectWorkload(Workload):
-    """A workload of one kind of object, which starts empty. At the end, every worker reads every object once.
+    """A workload of one kind of object, which starts empty. At the end, every object is read from every node.
 
     Attributes:
         model: The model that the history is judged by.
@@ -98,8 +99,7 @@ class ObjectWorkload(Workload):
         return ObjectOps(RotatingKeys.of(int(count), int(limit)), self.change, self.read, float(reads), self.value)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Read every object that was changed, once by every worker."""
-        return each_thread(final_reads(events, fs=(self.change,)))
+        return ask_every_node(plan, reads_of(events, (self.change,)))
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return self.judges()

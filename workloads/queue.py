@@ -14,12 +14,13 @@ from typing import Any, Final
 from splitbrain.checkers.advisory import Extra
 from splitbrain.checkers.datatypes import TotalQueue
 from splitbrain.checkers.datatypes.checker import linearizable_queue
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending
+from splitbrain.harness.generator import BUSY, Context, Generator, Pending, phases
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.workloads.keys import keys_of
 from splitbrain.workloads.objects import ObjectWorkload, object_options
+from splitbrain.workloads.read_back import once_per_node
 
 PATIENCE: Final = 50
 """Give up draining a queue after this many failed dequeues in a row."""
@@ -70,9 +71,10 @@ class QueueWorkload(ObjectWorkload):
     """Ends by emptying the queues instead of reading them."""
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Dequeue until nothing is left."""
+        """Dequeue until nothing is left. Then ask every node whether it has more."""
         enqueued = Counter(op.key for op in events if op.f == "enqueue" and op.type == "invoke")
-        return Drain(tuple(keys_of(events, ("enqueue",))), enqueued)
+        keys = keys_of(events, ("enqueue",))
+        return phases(Drain(tuple(keys), enqueued), once_per_node(plan, [Op(f="dequeue", key=key) for key in keys]))
 
 
 WORKLOAD = QueueWorkload(

@@ -3,26 +3,35 @@
 By default every written value is unique, which makes the check fast and its witnesses short. Repeated values (`--values
 5`) need a search, but expose other bugs, such as skipping a write of the same value. A compare-and-set expects the last
 value that any client saw, so about half of them succeed.
+
+These hot keys (k0, k1, ...) show stale reads, but hide lost writes: the next write covers the loss. So a share of the
+operations writes a key of its own (w1, w2, ...), which is never written again and is read back at the end.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import zlib
+from collections import deque
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending, each_thread
+from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.validate import is_pair
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.workloads.keys import RotatingKeys, final_reads
+from splitbrain.workloads.keys import RotatingKeys, reads_of
 from splitbrain.workloads.protocol import Workload
+from splitbrain.workloads.read_back import Question, read_back
 
 if TYPE_CHECKING:  # `splitbrain run --help` loads this workload, and should not wait for NumPy and the checkers
     from splitbrain.checkers.protocol import Checker
     from splitbrain.checkers.streaming import StreamingChecker
+
+WRITE_ONCE: Final = "w"
+"""The prefix of write-once keys."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +40,8 @@ class RegisterOps:
 
     Attributes:
         keys: the keys in use.
-        reads, writes: their shares of all operations; the rest are compare-and-sets.
+        reads, writes: their shares of the operations on these keys; the rest are compare-and-sets.
+        write_once: the share of all operations that write a write-once key.
         values: if positive, written values are drawn from 0..values-1.
         next_value: the next unique value.
         seen: per live key, the value last seen.
@@ -40,16 +50,20 @@ class RegisterOps:
     keys: RotatingKeys
     reads: float = 0.5
     writes: float = 0.25
+    write_once: float = 0.0
     values: int = 0
     next_value: int = 1
     seen: tuple[tuple[str, int | None], ...] = ()
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator]:
-        """A read, write or compare-and-set of one of the live keys."""
         thread = ctx.free_thread()
         if thread is None:
             return BUSY, self
         process = ctx.process(thread)
+        if self.write_once and ctx.random.random() < self.write_once:
+            value = self.next_value
+            write = Op(process=process, time=ctx.time_ns, f="write", key=f"{WRITE_ONCE}{value}", value=value)
+            return write, replace(self, next_value=value + 1)
         key, keys = self.keys.take(ctx.random)
         share = ctx.random.random()
         if share < self.reads:
@@ -83,6 +97,21 @@ def _observed_value(event: Op) -> tuple[int | None] | None:
     return None
 
 
+def _list_questions(events: Sequence[Op], nodes: int) -> Iterator[Question]:
+    """Order the final reads so that they are a fair sample of the run if the time is too short for all."""
+    values = {op.key: op.value for op in events if op.type == "invoke" and op.key == f"{WRITE_ONCE}{op.value}"}
+    acknowledged = [op.key for op in events if op.f == "write" and op.type == "ok" and op.key in values]
+    # The order of hashes spreads the keys over the whole run, and draws no random number.
+    acknowledged.sort(key=lambda key: zlib.crc32(key.encode()))
+    waiting = deque(Question(Op(f="read", key=key), expected=values[key]) for key in acknowledged)
+    hot = [op for op in events if op.key not in values]
+    for read in reads_of(hot, ("write", "cas")):
+        yield Question(read)
+        for _ in range(min(nodes, len(waiting))):  # a hot key costs as many reads as there are nodes
+            yield waiting.popleft()
+    yield from waiting
+
+
 @dataclass(frozen=True)
 class RegisterWorkload(Workload):
     """Reads, writes and compare-and-sets on rotating keys."""
@@ -95,6 +124,7 @@ class RegisterWorkload(Workload):
         Option("ops-per-key", 400, "operations after which a key is replaced by a fresh one"),
         Option("values", 0, "draw written values from 0..N-1; 0 writes a new value each time"),
         Option("cas", True, "include compare-and-sets"),
+        Option("write-once", 0.2, "share of operations that write a fresh key, read back at the end", least=0, most=1),
     )
 
     def header(self, plan: Plan) -> Header:
@@ -102,14 +132,15 @@ class RegisterWorkload(Workload):
         return Header(splitbrain=1, model="cas-register", fail_cas="returned", workload=self.name, plan=plan.digest())
 
     def generator(self, plan: Plan) -> Generator:
-        """The mix of a register: half reads, a quarter each of writes and compare-and-sets."""
+        """The mix on hot keys: half reads, a quarter each of writes and compare-and-sets."""
         keys = RotatingKeys.of(int(plan.options["keys"]), int(plan.options["ops-per-key"]))
         writes = 0.25 if plan.options["cas"] else 0.5
-        return RegisterOps(keys, writes=writes, values=int(plan.options["values"]))
+        write_once = float(plan.options["write-once"])
+        return RegisterOps(keys, writes=writes, write_once=write_once, values=int(plan.options["values"]))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Every key that was written, read once by every worker."""
-        return each_thread(final_reads(events))
+        """Read every hot key from every node, and every acknowledged write-once key until a node shows it."""
+        return read_back(plan, _list_questions(events, plan.nodes))
 
     def streaming(self, plan: Plan) -> Sequence[StreamingChecker]:
         """Linearizability, while it runs."""

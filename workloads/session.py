@@ -23,13 +23,14 @@ from splitbrain.checkers.sessions import Sessions, Token
 from splitbrain.checkers.sessions.definition import MR, RYW
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.streaming import StreamingChecker, StreamingSessions
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending, each_thread
+from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.workloads.keys import RotatingKeys, final_reads
+from splitbrain.workloads.keys import RotatingKeys, reads_of
 from splitbrain.workloads.protocol import Workload
+from splitbrain.workloads.read_back import ask_every_node
 
 GUARANTEES: Final = (RYW, MR)
 WRITING_VISITS: Final = 0.75
@@ -138,8 +139,8 @@ class SessionWorkload(Workload):
         return SessionOps(keys, plan.node_names(), operations / plan.rate * 1e9)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Every key that was written, read by every session from its choice of node."""
-        return each_thread(final_reads(events))
+        """Read every key that was written from every node."""
+        return ask_every_node(plan, reads_of(events, ("write",)))
 
     def streaming(self, plan: Plan) -> Sequence[StreamingChecker]:
         """Both session guarantees of the pattern, while it runs."""

@@ -10,12 +10,13 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending, delay, repeat, until_ok
+from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
-from splitbrain.workloads.keys import FINAL_RETRY_S, FINAL_TRIES, RotatingKeys
+from splitbrain.workloads.keys import RotatingKeys
 from splitbrain.workloads.objects import ObjectWorkload, object_options
+from splitbrain.workloads.read_back import ask_every_node
 
 ELEMENTS: Final = 8
 CHANGES: Final = ("add", "remove")
@@ -54,8 +55,7 @@ class SetRemoveWorkload(ObjectWorkload):
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         changed = sorted({(op.key, op.value) for op in events if op.f in CHANGES and op.type == "invoke"})
-        lookups = (Op(f="contains", key=key, value=element) for key, element in changed)
-        return [until_ok(delay(FINAL_RETRY_S, repeat(lookup, FINAL_TRIES))) for lookup in lookups]
+        return ask_every_node(plan, [Op(f="contains", key=key, value=element) for key, element in changed])
 
 
 WORKLOAD = SetRemoveWorkload(

@@ -18,7 +18,7 @@ from splitbrain.checkers.protocol import Checker
 from splitbrain.checkers.streaming import StreamingChecker
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.stream import StreamingTransactions
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending, each_thread
+from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.scans import WRITES
@@ -26,6 +26,7 @@ from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.workloads.keys import RotatingKeys
 from splitbrain.workloads.protocol import Workload
+from splitbrain.workloads.read_back import ask_every_node
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +105,7 @@ class TxnWorkload(Workload):
         return TxnOps(keys, int(options["steps"]), reads, 1.0 if values else writes, updates, values)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Every worker reads every key that was written."""
+        """Read every key that was written from every node."""
         changed = {
             step[1]
             for op in events
@@ -113,7 +114,7 @@ class TxnWorkload(Workload):
             if step[0] in WRITES
         }
         ordered = sorted(changed, key=lambda key: (len(key), key))
-        return each_thread([Op(f="txn", value=[["r", key, None]]) for key in ordered])
+        return ask_every_node(plan, [Op(f="txn", value=[["r", key, None]]) for key in ordered])
 
     def streaming(self, plan: Plan) -> Sequence[StreamingChecker]:
         return (StreamingTransactions(self.header(plan)),)

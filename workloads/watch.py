@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from splitbrain.checkers.delivery.watch import WatchConsistency
 from splitbrain.checkers.protocol import Checker
-from splitbrain.harness.generator import BUSY, Context, Generator, Pending, stagger, time_limit
+from splitbrain.harness.generator import BUSY, Context, Generator, Pending, any_, on_threads, stagger, time_limit
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
@@ -124,7 +124,7 @@ class WatchOps:
             changes = [(one[1], one[3]) for response in event.value if isinstance(response, list) for one in response]
             revisions = [*(at for _, at in changes), *(one for one in event.value if isinstance(one, int))]
             stream = replace(stream, position=max(stream.position, max(revisions, default=0) + 1))
-        elif word == "compacted":
+        elif word == "compacted" and detail.isdecimal():
             stream = Stream(stream.key, int(detail))
         elif (event.f, event.type, word) != ("events", "fail", "timeout"):
             stream = replace(stream, is_open=False)
@@ -164,8 +164,11 @@ class WatchWorkload(Workload):
         return WatchOps(plan.concurrency, str(plan.options["starts"]), streams)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        state = reduce(WatchOps.after, events, self.generator(plan))
-        return time_limit(CATCH_UP_S, stagger(0.01, replace(state, is_final=True)))
+        """Let the watchers catch up, and put a key at every node: its revision shows whether that node is behind."""
+        writer = frozenset({plan.concurrency - 1})
+        puts = [Op(f="put", key=KEYS[0], value=f"final {node}", node=node) for node in plan.node_names()]
+        state = replace(reduce(WatchOps.after, events, self.generator(plan)), is_final=True)
+        return any_(on_threads(writer, puts), time_limit(CATCH_UP_S, stagger(0.01, state)))
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (WatchConsistency(),)

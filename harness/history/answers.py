@@ -1,7 +1,8 @@
-"""Catches answers that are impossible in the model, such as a counter that reads "nonsense".
+"""Catches answers that do not fit their request: `[]` for a transaction, other keys than were asked, a wrong shape.
 
-A history with such an answer could not be read. So it is recorded as `info`, because it is unknown what the operation
-did, with an error that says what is wrong. `checkers.answers` reports it as a violation.
+Such an answer says nothing about the system, and a checker could take it for a success. So it is recorded as `info`,
+because it is unknown what the operation did, with an error that says what is wrong. `checkers.answers` reports it as an
+error of the client.
 
     check = AnswerCheck(Header(1, "counter"))
     check.sanitize(read, read.ok("nonsense"))   info, "malformed-answer: the value of a read that succeeded must be ..."
@@ -14,25 +15,85 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.validate import EventCheck
+from splitbrain.harness.history.op import Op, canonical
+from splitbrain.harness.history.validate import MODELS, EventCheck, is_pair, shown
 
 MALFORMED: Final = "malformed-answer: "
+WITH_STEPS: Final = ("txn", "send", "poll")
+WRITING_STEPS: Final = ("w", "write", "append", "put", "send")
+REPEATING: Final = ("watch", "compact", "assign", "subscribe", "commit")
+"""Functions whose answer repeats the request."""
+BY_KEY: Final = ("drain", "committed")
+"""Functions of logs that are asked a list of keys, and answer by key."""
 
 
 class AnswerCheck:
-    """Knows which answers fit the model of a history."""
+    """Knows which answers fit a request in the model of a history."""
 
     def __init__(self, header: Header) -> None:
         self._check = EventCheck(header, str)
+        self._model = header.model
 
     def sanitize(self, invocation: Op, op: Op) -> Op:
-        """Return a client's completion `op`, or an `info` instead if it succeeded with a malformed value."""
-        if op.type != "ok" or not self._find_problem(op.f, invocation.value, op.value):
-            return op
-        values = msgspec.json.decode(msgspec.json.encode([invocation.value, op.value]))  # a tuple is recorded as a list
-        problem = self._find_problem(op.f, *values)
-        return op.info(MALFORMED + problem, value=None) if problem else op
+        """Return a client's completion `op`, or an `info` instead if it does not fit the invocation."""
+        try:
+            problem = self._describe_misfit(invocation, op)
+            if problem:  # judge the answer again as it will be recorded, where a tuple is a list
+                problem = self._describe_misfit(_as_recorded(invocation), _as_recorded(op))
+        except (TypeError, ValueError, OverflowError):
+            problem = f"the answer to {op.f} is not JSON"
+        return invocation.info(MALFORMED + problem, value=None, node=op.node) if problem else op
 
-    def _find_problem(self, f: str, asked: Any, answered: Any) -> str:
-        return self._check.problem("ok", f, answered) or self._check.describe_other_scans(f, asked, answered)
+    def _describe_misfit(self, invocation: Op, op: Op) -> str:
+        f = invocation.f
+        asked = invocation.value
+        if op.key != invocation.key:
+            return f"{f} was asked for the key {shown(invocation.key)}, and answered for {shown(op.key)}"
+        if f == "cas" and op.type != "info" and self._model in MODELS:
+            return _describe_other_cas(asked, op)
+        if op.type != "ok":
+            return ""
+        if problem := self._check.problem("ok", f, op.value):
+            return problem
+        if self._model not in MODELS:  # the functions of a plug-in's model may mean anything
+            return ""
+        if f in WITH_STEPS and _list_requests(op.value, is_answer=True) != _list_requests(asked, is_answer=False):
+            return f"the answer to {f} must have the steps of its request, {shown(asked)}, not {shown(op.value)}"
+        if f in REPEATING and op.value != asked:
+            return f"the answer to {f} must repeat its request, {shown(asked)}, not {shown(op.value)}"
+        if f in BY_KEY and self._model == "kafka" and not set(op.value) <= set(asked):
+            return f"the answer to {f} must have only the keys {shown(asked)}, not {shown(list(op.value))}"
+        if f == "watch" and not asked.get("from") and op.version is None:
+            return 'the answer to a watch without "from" needs a version: the revision at which the stream begins'
+        return ""
+
+
+def _as_recorded(op: Op) -> Op:
+    key, value = msgspec.json.decode(msgspec.json.encode([op.key, op.value]))
+    return msgspec.structs.replace(op, key=key, value=value)
+
+
+def _describe_other_cas(asked: Any, op: Op) -> str:
+    """A compare-and-set need not repeat [old, new] in its answer. If it does, they must be those of the request."""
+    answered = op.value
+    repeats = isinstance(answered, list) and (is_pair(answered) or len(answered) == 3)
+    if repeats and answered[:2] != asked:
+        return f"the answer to cas must begin with the values of its request, {shown(asked)}, not {shown(answered)}"
+    return ""
+
+
+def _list_requests(steps: Any, *, is_answer: bool) -> list[bytes]:
+    """Reduce the well-formed steps of a request or an answer to what was asked: function, key and written value."""
+    requests = []
+    for step in steps:
+        f = step[0]
+        if f == "rebalance":  # a note of the consumer, which answers no step
+            continue
+        if f == "poll":
+            requests.append(canonical([f]))
+        elif f == "send" and is_answer:
+            _offset, message = step[2]
+            requests.append(canonical([f, step[1], message]))
+        else:
+            requests.append(canonical(step[:3] if f in WRITING_STEPS else step[:2]))
+    return requests

@@ -34,6 +34,8 @@ STOPPED: Final = "stopped: "
 """The prefix of that event's value if a violation ended the phase. The rest describes the violation."""
 FINAL_READS: Final = "final-reads"
 """The `f` of the event after which clients only do the workload's last operations, on a cluster without faults."""
+READS_CUT: Final = "final-reads-cut"
+"""The `f` of the event that says that the time for the final reads ran out. Its value says what was left out."""
 NOT_WELL: Final = "not-well"
 """The `f` of the event that says the system did not recover before the final reads. Its value is the reason."""
 

@@ -16,6 +16,7 @@ from collections.abc import Coroutine, Mapping
 from typing import Any, Final, Protocol
 
 from splitbrain.harness.base.errors import PlanError, SetupError
+from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Cluster, Option
@@ -29,6 +30,8 @@ MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that it can quote the program's stderr."""
 STARTS_MAX: Final = 3
 KINDS_QUOTED: Final = 4
+OWN_OPTIONS: Final = ("deadline_s", "hops")
+"""Options of a client that programs are not sent."""
 
 
 class UnsupportedWorkloadError(PlanError):
@@ -91,12 +94,16 @@ class ClientPrograms:
         """Send `open` to an idle or new program. The task raises `SetupError` if no program accepts it."""
         return self._start_task(self._open(request))
 
+    def mark_idle(self, program: ClientProgram) -> None:
+        """Make a program available that has answered its last request."""
+        self._idle.append(program)
+
     def give_back(self, program: ClientProgram) -> None:
         """Make the program available to other processes, once it has answered its last request."""
 
         async def recycle() -> None:
             if await program.wait_until_idle():
-                self._idle.append(program)
+                self.mark_idle(program)
             else:
                 self._all.discard(program)
 
@@ -155,7 +162,7 @@ class ClientPrograms:
 
 
 def _open_request(cluster: Cluster, options: Mapping[str, Any], process: int | str, home: str) -> dict[str, Any]:
-    settings = {name: value for name, value in options.items() if name != "deadline_s"}  # requests have `timeout_ms`
+    settings = {name: value for name, value in options.items() if name not in OWN_OPTIONS}
     return {"process": process, "node": home, "addresses": _format_addresses(cluster), "options": settings}
 
 
@@ -179,12 +186,20 @@ class ProgramClient:
         self._programs, self._cluster, self._home, self._options = programs, cluster, home, options
         self._timeout_s = max(options["deadline_s"] - MARGIN_S, options["deadline_s"] / 2)
         self._opening: asyncio.Task[ClientProgram] | None = None
+        self._opened_at = home
 
     async def invoke(self, op: Op) -> Op:
         """Send the operation to the program. It fails if it was never sent, and is indeterminate without an answer."""
-        loop, programs, home = asyncio.get_running_loop(), self._programs, self._home
+        loop = asyncio.get_running_loop()
+        programs = self._programs
         deadline_s = loop.time() + self._timeout_s
+        # A program may know only the node of `open`, so it is opened anew to reach another one. That would end a
+        # session, so a session that hops relies on the field `node`.
+        home = self._home if self._options.get("hops") else op.node or self._home
+        if self._opening is not None and self._opened_at != home:
+            self._release()
         if self._opening is None:
+            self._opened_at = home
             self._opening = programs.open(_open_request(self._cluster, self._options, op.process, home))
         await asyncio.wait([self._opening], timeout=self._timeout_s / 2)  # the other half is for the operation
         if not self._opening.done():
@@ -206,7 +221,8 @@ class ProgramClient:
         except NoAnswerError as error:
             return op.info(programs.note_failure(str(error)), node=home)
         if lacks_result(op, answer):
-            return op.info(programs.note_failure(f'nonsense: "ok" to {op.f} needs a value{program.quote()}'), node=home)
+            error = f'{MALFORMED}"ok" to {op.f} needs a value{program.quote()}'
+            return op.info(programs.note_failure(error), node=home)
         return complete(op, answer, home)
 
     async def close(self) -> None:
@@ -214,6 +230,16 @@ class ProgramClient:
         if self._opening is not None:
             self._opening.add_done_callback(self._give_back)
             self._opening = None
+
+    def _release(self) -> None:
+        """Give the program back between two operations, so that the next `open` can take it at once."""
+        opening = self._opening
+        assert opening is not None
+        self._opening = None
+        if opening.done() and opening.exception() is None:
+            self._programs.mark_idle(opening.result())
+        else:
+            opening.add_done_callback(self._give_back)
 
     def _give_back(self, opening: asyncio.Task[ClientProgram]) -> None:
         if not opening.cancelled() and opening.exception() is None:

@@ -23,12 +23,15 @@ class FreshKeys:
     async def invoke(self, op: Op) -> Op:
         """Add the prefix to every key, also inside a transaction, and remove it from the completion."""
         is_txn = op.f == "txn"
-        sent = [self._rename_step(*step) for step in op.value] if is_txn else op.value
-        completion = await self._client.invoke(replace(op, key=self._rename(op.key), value=sent))
+        steps = [self._rename_step(*step) for step in op.value] if is_txn else op.value
+        sent = replace(op, key=self._rename(op.key), value=steps)
+        completion = await self._client.invoke(sent)
+        # What does not fit the request keeps its prefix, so that `AnswerCheck` still sees the misfit.
+        key = op.key if completion.key == sent.key else completion.key
         value = completion.value
-        if is_txn and isinstance(value, list) and len(value) == len(op.value):
+        if is_txn and _list_heads(value) == _list_heads(steps):
             value = [self._restore_step(step, asked[1]) for step, asked in zip(value, op.value, strict=True)]
-        return replace(completion, key=op.key, value=value)
+        return replace(completion, key=key, value=value)
 
     async def close(self) -> None:
         await self._client.close()
@@ -47,3 +50,10 @@ class FreshKeys:
 
     def _rename(self, key: Any) -> str:
         return f"{self._prefix}{'' if key is None else key}"
+
+
+def _list_heads(steps: Any) -> list[list[Any]] | None:
+    """Return the function and key of each step; None if these are no steps."""
+    if not isinstance(steps, list) or not all(isinstance(step, list | tuple) for step in steps):
+        return None
+    return [list(step[:2]) for step in steps]

@@ -83,6 +83,7 @@ class KeyValueClient:
     def __init__(self, product: KeyValue, members: Members, home: str, options: Mapping[str, Any]) -> None:
         self._product, self._members, self._home, self._options = product, members, home, options
         self._deadline_s = float(options.get("deadline_s", 2.0)) - MARGIN_S
+        self._hops = bool(options.get("hops"))
         self._stores: dict[tuple[str, bool], Any] = {}
         self._threads = ThreadPoolExecutor(1, thread_name_prefix=f"{product.name}-client")
         self._is_writing = False
@@ -93,7 +94,7 @@ class KeyValueClient:
         self._is_writing = False
         try:
             async with asyncio.timeout(self._deadline_s):
-                store = await self._store(node, chosen=op.node is not None)
+                store = await self._store(node, chosen=op.node is not None and self._hops)
                 done: Op = await getattr(self, f"_{op.f}")(op, store)
             return msgspec.structs.replace(done, node=getattr(store, "served_by", node))
         except (Refused, ConnectionRefusedError) as error:
@@ -190,7 +191,7 @@ class KeyValueClient:
         return (1, number) if self._product.has_versions else None
 
     async def _store(self, node: str, *, chosen: bool) -> Any:
-        """Return a cached connection to a node. `chosen` tells the product that the workload picked this node."""
+        """Return a cached connection to a node. `chosen` tells the product that a session hops to this node."""
         if (node, chosen) not in self._stores:
             options, connect = {**self._options, "node_chosen": chosen}, self._product.connect
             store = await self._call(connect, self._members[node], options, self._deadline_s)

@@ -39,7 +39,7 @@ from splitbrain.harness.generator import any_ as either
 from splitbrain.harness.generator.steering import HurriedFaults, PausableClients, Steering
 from splitbrain.harness.history.answers import AnswerCheck
 from splitbrain.harness.history.holders import Holders
-from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL, STOPPED, Op
+from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL, READS_CUT, STOPPED, Op
 from splitbrain.harness.history.recorder import Recorder
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.options import own_options
@@ -60,10 +60,11 @@ if TYPE_CHECKING:
 DEADLINES_S: Final = {
     "provision": 900.0,
     "heal": 90.0,
-    "final reads": 60.0,
     "collect logs": 60.0,
     "tear down": 60.0,
 }
+FINAL_READS_S: Final = 60.0
+"""No final read begins after this time. The run does not fail then: what was not read is not verified."""
 HASTY_LOGS_S: Final = 2.0
 """Deadline for collecting logs after SIGTERM or the second Ctrl-C."""
 STATES_S: Final = 30.0
@@ -279,14 +280,21 @@ class Controller:
         self._enter("quiet")
         await asyncio.sleep(plan.quiet_s)
         self._enter("final reads")
-        async with _deadline("final reads", DEADLINES_S["final reads"]):
-            recorder.record(Op(process=NEMESIS, type="info", f=FINAL_READS))
-            final_index = len(recorder.events)
-            if plan.operations is not None:
-                reads = final_script(plan.operations, plan.concurrency)
-            else:
-                reads = self.workload.final_reads(plan, recorder.events)
-            await interpreter.run(clients(reads))
+        recorder.record(Op(process=NEMESIS, type="info", f=FINAL_READS))
+        final_index = len(recorder.events)
+        if plan.operations is not None:
+            reads = final_script(plan.operations, plan.concurrency)
+        else:
+            reads = self.workload.final_reads(plan, recorder.events)
+        time_is_up = asyncio.Event()
+        timer = asyncio.get_running_loop().call_later(FINAL_READS_S, time_is_up.set)
+        try:
+            await interpreter.run(clients(reads), stop=time_is_up)
+        finally:
+            timer.cancel()
+        if time_is_up.is_set():
+            reason = f"they were stopped after {FINAL_READS_S:g} s"
+            recorder.record(Op(process=NEMESIS, type="info", f=READS_CUT, value=reason))
         return final_index
 
     async def _recover(self, cluster: Cluster, recorder: Recorder) -> None:
@@ -318,8 +326,9 @@ class Controller:
         if self.violation:
             stop.set()
 
-    def _open_client(self, cluster: Cluster, streams: Streams, home: str, process: int) -> Client:
-        options = self.settings | {"deadline_s": self.plan.op_timeout_s}
+    def _open_client(self, cluster: Cluster, streams: Streams, home: str, process: int, *, hops: bool) -> Client:
+        """`hops`: whether operations name nodes in order to test replicas, and not only in the final reads."""
+        options = self.settings | {"deadline_s": self.plan.op_timeout_s, "hops": hops}
         seed = streams.stream(f"client/{process}").getrandbits(32)
         client = self.system.client(cluster, home, options, seed)
         return FreshKeys(client, cluster.key_prefix) if cluster.key_prefix else client
@@ -330,7 +339,7 @@ class Controller:
             system=self.system,
             cluster=cluster,
             recorder=recorder,
-            open_client=partial(self._open_client, cluster, streams),
+            open_client=partial(self._open_client, cluster, streams, hops=True),
             answers=AnswerCheck(self.workload.header(self.plan)),
             playback=self.playback,
         )
@@ -339,7 +348,8 @@ class Controller:
         self, recorder: Recorder, cluster: Cluster, fault_nemesis: FaultNemesis, streams: Streams
     ) -> Interpreter:
         def open_client(worker: int, process: int) -> Client:
-            return self._open_client(cluster, streams, _home(cluster, worker), process)
+            hops = self.plan.workload == "session"
+            return self._open_client(cluster, streams, _home(cluster, worker), process, hops=hops)
 
         return Interpreter(
             recorder,
