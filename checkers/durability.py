@@ -6,9 +6,10 @@ show which value came first:
     real time     some completed operation had written or read the value before the write was invoked
     versions      the value has a smaller version, for keys whose versions are consistent and agree with real time
 
-Final reads are those that were invoked after the last fault was lifted and the last write or cas had ended, if they
-cover every key that was written. Our runs end with them after a quiet period; the end of a truncated history does not
-count. A key whose final reads all failed is undecided.
+Final reads are those that were invoked after the last fault was lifted and the last write or cas had ended. Our runs
+mark them, after a quiet period. In other histories they must cover every key with an acknowledged write. The end of a
+truncated history does not count. A key without a successful final read is undecided, unless the time for the final
+reads ran out before its turn: then its writes are merely not verified.
 
     write 17 → ok (1.9)   …   final reads: 12 (1.4), 12 (1.4)      17 is lost
     write 17 → ok (1.9)   …   final reads: 12 (1.4), 17 (1.9)      17 is there
@@ -16,8 +17,20 @@ count. A key whose final reads all failed is undecided.
 
 If a value was written twice, a write counts as lost only if that holds whichever of the two was read.
 
-Limits: a system that is still catching up after the quiet period looks like one that lost writes. A lost write that was
-overwritten later violates linearizability, not durability.
+A write is verified if a final read returns it. An overwritten write is neither verified nor lost, so the number of lost
+writes is then a lower bound.
+
+A write is missed if a later read returned an older value, nobody saw it after that, and another write covered it. It
+may have been lost, so durability is not shown. But a store with follower reads misses writes all the time and loses
+none. So a read does not count if the history shows that it lagged:
+
+- it also missed a write that was seen later; or
+- its node did not lead, and either some read is known to have lagged in that way, or the write had been seen before.
+
+A node leads if it has acknowledged a write, and since that began no other node has acknowledged one, and no fault has
+begun or ended. A read that names no node is taken for one of the leader.
+
+Limits: a system that is still catching up after the quiet period looks like one that lost writes.
 """
 
 from __future__ import annotations
@@ -29,39 +42,18 @@ from typing import Any, Final, NamedTuple
 
 from splitbrain.checkers.certificates.durability import verify_durability
 from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.missed_writes import Access, Missed, MissedWrites, Rank, Sighting
 from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.wording import format_key, format_plain, format_version
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.op import Version
+from splitbrain.harness.history.op import FINAL_READS, READS_CUT, Version
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
 ANOMALIES_MAX: Final = 100
 KEYS_NAMED_MAX: Final = 5
-
-
-class Access(NamedTuple):
-    """A read that returned, or a write with any outcome.
-
-    Attributes:
-        row: The operation's row in `Operations`.
-        invoke, response: Event indices; `response` is NEVER for an indeterminate write.
-        status: OK, FAIL or INFO. A read is always OK.
-        value, token: The value that was read or written, and its hashable form.
-        before: For a successful compare-and-set, the token of the value that it replaced.
-    """
-
-    row: int
-    invoke: int
-    response: int
-    version: Version | None
-    reads: bool
-    status: int
-    value: Any
-    token: Token
-    before: tuple[Token, ...] = ()
 
 
 class Lost(NamedTuple):
@@ -92,69 +84,160 @@ class Durability:
             why_not = "no operation is a read, a write or a cas."
             return Verdict(self.info.name, "unknown", "Nothing was written or read.", reason=why_not)
         keys = {code: own for code, own in accesses.items() if any(map(_is_acknowledged, own))}
+        if not keys:
+            return Verdict(self.info.name, "unknown", "Nothing was written.", reason="no write was acknowledged.")
         start, why_not = final_round(history)
-        if keys and why_not:
-            return Verdict(self.info.name, "unknown", "There is no final read of what was written.", reason=why_not)
-        return _Judge(history, self.info.name).verdict(keys, start, budget)
+        judge = _Judge(history, self.info.name, keys, start)
+        if why_not:
+            summary = "There is no final read of what was written."
+            return Verdict(self.info.name, "unknown", summary, counts=judge.count(), reason=why_not)
+        return judge.verdict(budget)
+
+
+class _Key:
+    """The accesses of one key, and the order in which its values were written.
+
+    A rank is a version, or else an event index. A value came before a write if its rank is lower.
+    """
+
+    def __init__(self, accesses: Sequence[Access], initial: Token) -> None:
+        self.accesses = accesses
+        self.initial = initial
+        self.writes = [access for access in accesses if _is_acknowledged(access)]
+        self.written_by = _find_write_deadlines(accesses, initial)
+        self.is_versioned = _are_versions_consistent(accesses) and _versions_follow_real_time(accesses, self.written_by)
+
+    def rank_write(self, write: Access) -> Rank:
+        return _version(write) if self.is_versioned else (0, write.invoke)
+
+    def rank_read(self, read: Access) -> Rank:
+        return _version(read) if self.is_versioned else (0, self.written_by.get(read.token, NEVER))
+
+    def list_sightings(self) -> list[Sighting]:
+        """What reads returned, and what successful compare-and-sets replaced."""
+        versions: dict[Token, Version] = {}
+        for access in self.accesses:
+            if self.is_versioned and access.status == OK:
+                versions[access.token] = max(versions.get(access.token, _version(access)), _version(access))
+        sightings = []
+        for access in self.accesses:
+            if access.reads:
+                sightings.append(Sighting(access, access.token, self.rank_read(access)))
+            for token in access.before:
+                if self.is_versioned:
+                    rank = versions.get(token, (NEVER, NEVER))
+                else:
+                    rank = (0, self.written_by.get(token, NEVER))
+                sightings.append(Sighting(access, token, rank))
+        return sightings
+
+    def find_verified(self, finals: Sequence[Access]) -> list[Access]:
+        """The acknowledged writes that one of these reads certainly returned."""
+        if self.is_versioned:
+            versions = {read.version for read in finals}
+            return [write for write in self.writes if write.version in versions]
+        writers = Counter(access.token for access in self.accesses if not access.reads and access.status != FAIL)
+        returned = {read.token for read in finals} - {self.initial}
+        return [write for write in self.writes if write.token in returned and writers[write.token] == 1]
 
 
 @dataclass
 class _Judge:
-    """Judges the keys of one history."""
+    """Judges the keys of one history, whose final reads are invoked from event `start` on.
+
+    Attributes:
+        keys: By code, the accesses of each key that has an acknowledged write.
+        undecided: The keys without a successful final read, apart from those that the time was too short for.
+        unread: The acknowledged writes of all keys without a successful final read.
+    """
 
     history: History
     name: str
+    keys: dict[int, list[Access]]
+    start: int
     lost: list[Lost] = field(default_factory=list)
-    unread: list[Any] = field(default_factory=list)
+    verified: int = 0
+    unread: int = 0
+    undecided: list[Any] = field(default_factory=list)
+    missed: list[Missed] = field(default_factory=list)
     certificate: list[dict[str, Any]] = field(default_factory=list)
 
-    def verdict(self, keys: dict[int, list[Access]], start: int, budget: Budget) -> Verdict:
-        """Judge the keys, whose final reads are invoked from event `start` on."""
-        timeout = ""
-        for number, (code, accesses) in enumerate(keys.items()):
+    def verdict(self, budget: Budget) -> Verdict:
+        operations = self.history.operations
+        initial = token_of(self.history.header.initial)
+        is_cut = any(op.f == READS_CUT for op in self.history.fault_events)
+        asked = set(operations.key[operations.invoke >= self.start].tolist())
+        search = MissedWrites(self.history, self.start)
+        for number, (code, accesses) in enumerate(self.keys.items()):
             if budget.spent():
-                timeout = f"the time ran out after {number} of {len(keys)} keys"
-                break
-            self._judge_key(self.history.operations.keys[code], accesses, start)
-        writes = sum(map(_is_acknowledged, (access for accesses in keys.values() for access in accesses)))
-        counts = {
-            "anomalies": len(self.lost),
-            "keys": len(keys),
-            "keys_undecided": len(keys) - len(self.certificate),
-            "acknowledged_writes": writes,
-        }
-        return self._verdict(counts, timeout)
+                return self._conclude(f"the time ran out after {number} of {len(self.keys)} keys")
+            key = _Key(accesses, initial)
+            finals = [access for access in accesses if access.reads and access.invoke >= self.start]
+            lost: set[int] = set()
+            if finals:
+                lost = self._judge_key(operations.keys[code], key, finals)
+            else:
+                self.unread += len(key.writes)
+                if code in asked or not is_cut:
+                    self.undecided.append(operations.keys[code])
+            kept = [(write, key.rank_write(write)) for write in key.writes if write.invoke not in lost]
+            search.add_key(kept, key.list_sightings())
+        self.missed = search.list_missed()
+        return self._conclude("")
 
-    def _verdict(self, counts: dict[str, int], timeout: str) -> Verdict:
+    def count(self) -> dict[str, int]:
+        writes = sum(map(_is_acknowledged, (access for accesses in self.keys.values() for access in accesses)))
+        return {
+            "anomalies": len(self.lost),
+            "keys": len(self.keys),
+            "keys_undecided": len(self.keys) - len(self.certificate),
+            "acknowledged_writes": writes,
+            "verified_writes": self.verified,
+            "lost_writes": len(self.lost),
+            "lost_is_lower_bound": int(self.verified + len(self.lost) < writes),
+            "missed_writes": len(self.missed),
+            "unread_writes": self.unread,
+        }
+
+    def _judge_key(self, name: Any, key: _Key, finals: Sequence[Access]) -> set[int]:
+        """Count the verified and the lost writes of a key. Returns the invocations of the lost ones."""
+        final = max(finals, key=key.rank_read)
+        by = "versions" if key.is_versioned else "real-time"
+        self.certificate.append({"key": name, "by": by, "final": final.invoke})
+        self.verified += len(key.find_verified(finals))
+        lost = [write for write in key.writes if key.rank_write(write) > key.rank_read(final)]
+        self.lost += [Lost(write, by, final) for write in lost]
+        return {write.invoke for write in lost}
+
+    def _conclude(self, timeout: str) -> Verdict:
+        counts = self.count()
         writes = counts["acknowledged_writes"]
         if self.lost:
-            summary = f"{len(self.lost):,} of {writes:,} acknowledged writes were lost."
+            at_least = "At least " if counts["lost_is_lower_bound"] else ""
+            summary = f"{at_least}{len(self.lost):,} of {writes:,} acknowledged writes were lost"
+            summary += f"; {self.verified:,} were verified."
             lost = sorted(self.lost, key=lambda loss: loss.write.invoke)[:ANOMALIES_MAX]
             anomalies = tuple(_explain(self.history.operations, loss) for loss in lost)
             invocations = sorted(loss.write.invoke for loss in self.lost)
             return Verdict(self.name, "invalid", summary, anomalies, counts, certificate={"lost": invocations})
-        if timeout or self.unread:
-            examples = ", ".join(map(format_key, self.unread[:KEYS_NAMED_MAX]))
-            more = f" and {len(self.unread) - KEYS_NAMED_MAX} more" if len(self.unread) > KEYS_NAMED_MAX else ""
-            reason = timeout or f"no final read of {examples}{more} succeeded"
+        if self.missed:
+            reason = _explain_missed(self.history.operations, self.missed)
+            return Verdict(self.name, "unknown", "Durability is not shown.", counts=counts, reason=reason)
+        if timeout or self.undecided or (self.unread and not self.verified):
+            reason = timeout or self._describe_undecided()
             reason += f"; keys decided, with nothing lost: {len(self.certificate)} of {counts['keys']}."
             return Verdict(self.name, "unknown", "Not every key could be decided.", counts=counts, reason=reason)
-        summary = f"No lost write found among {writes:,} acknowledged writes."
+        summary = f"No lost write found; {self.verified:,} of {writes:,} acknowledged writes were verified."
+        if self.unread:
+            summary += f" The time was too short to read back {self.unread:,}."
         return Verdict(self.name, "valid", summary, counts=counts, certificate={"keys": self.certificate})
 
-    def _judge_key(self, key: Any, accesses: Sequence[Access], start: int) -> None:
-        finals = [access for access in accesses if access.reads and access.invoke >= start]
-        if not finals:
-            self.unread.append(key)
-            return
-        written_by = _find_write_deadlines(accesses, token_of(self.history.header.initial))
-        versioned = _are_versions_consistent(accesses) and _versions_follow_real_time(accesses, written_by)
-        final = max(finals, key=lambda read: (read.version if versioned else 0, written_by.get(read.token, NEVER)))
-        by = "versions" if versioned else "real-time"
-        self.certificate.append({"key": key, "by": by, "final": final.invoke})
-        for write in filter(_is_acknowledged, accesses):
-            if _version(write) > _version(final) if versioned else write.invoke > written_by.get(final.token, NEVER):
-                self.lost.append(Lost(write, by, final))
+    def _describe_undecided(self) -> str:
+        if not self.undecided:
+            return "the time for the final reads ran out before any write was verified"
+        examples = ", ".join(map(format_key, self.undecided[:KEYS_NAMED_MAX]))
+        more = f" and {len(self.undecided) - KEYS_NAMED_MAX} more" if len(self.undecided) > KEYS_NAMED_MAX else ""
+        return f"no final read of {examples}{more} succeeded"
 
 
 def _accesses_by_key(history: History) -> dict[int, list[Access]]:
@@ -190,10 +273,12 @@ def final_round(history: History) -> tuple[int, str]:
     operations = history.operations
     others = operations.f != (operations.fs.index("read") if "read" in operations.fs else -1)
     last_write = max(int(events[others].max(initial=-1)) for events in (operations.invoke, operations.completion))
-    start = 1 + max([last_write, *(op.index for op in history.fault_events)])
-    keys, fs = operations.key.tolist(), [operations.fs[f] for f in operations.f.tolist()]
-    written = {key for key, f in zip(keys, fs, strict=True) if f != "read"}
-    read_at_end = {key for key, invoke in zip(keys, operations.invoke.tolist(), strict=True) if invoke >= start}
+    fault_events = [op for op in history.fault_events if op.f != READS_CUT]
+    start = 1 + max([last_write, *(op.index for op in fault_events)])
+    if any(op.f == FINAL_READS and op.index + 1 == start for op in fault_events):
+        return start, ""
+    written = set(operations.key[others & (operations.status == OK)].tolist())
+    read_at_end = set(operations.key[operations.invoke >= start].tolist())
     if missing := len(written - read_at_end):
         return 0, f"{missing} of {len(written)} keys were never read after the last write and the last fault."
     return start, ""
@@ -303,6 +388,21 @@ def _explain(operations: Operations, loss: Lost) -> Anomaly:
     )
     ops, certificate = (write.invoke, final.invoke), {"write": write.invoke, "final": final.invoke, "by": by}
     return Anomaly("lost-write", "durability", sentence, key, ops, final.invoke, "", "lost-write", certificate)
+
+
+def _explain_missed(operations: Operations, missed: Sequence[Missed]) -> str:
+    write, sighting = missed[0]
+    key = operations.keys[operations.key[write.row]]
+    process = operations.names[operations.process[write.row]]
+    reader = operations.names[operations.process[sighting.row]]
+    node = operations.names[operations.node[sighting.row]]
+    source = "" if node is None else f" at {node}"
+    count = "1 acknowledged write was" if len(missed) == 1 else f"{len(missed):,} acknowledged writes were"
+    return (
+        f"{count} missed, never seen again and then overwritten, which may hide a loss. For example, p{process} wrote "
+        f"{format_plain(write.value)} to {format_key(key)} (event {write.invoke}), and p{reader} later found an older "
+        f"value{source} (event {sighting.invoke}). Keys that are written only once settle this: --write-once 1."
+    )
 
 
 def _describe_version(access: Access) -> str:

@@ -16,6 +16,7 @@ COMMON_KINDS: Final = (
         severity=100,
         counted="anomalies",
         out_of="acknowledged_writes",
+        lower_bound="lost_is_lower_bound",
         breaks="durability",
     ),
     AnomalyKind(

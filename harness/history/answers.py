@@ -21,6 +21,7 @@ from splitbrain.harness.history.validate import MODELS, EventCheck, is_pair, sho
 MALFORMED: Final = "malformed-answer: "
 WITH_STEPS: Final = ("txn", "send", "poll")
 WRITING_STEPS: Final = ("w", "write", "append", "put", "send")
+POLL: Final = canonical(["poll"])
 REPEATING: Final = ("watch", "compact", "assign", "subscribe", "commit")
 """Functions whose answer repeats the request."""
 BY_KEY: Final = ("drain", "committed")
@@ -90,7 +91,8 @@ def _list_requests(steps: Any, *, is_answer: bool) -> list[bytes]:
         if f == "rebalance":  # a note of the consumer, which answers no step
             continue
         if f == "poll":
-            requests.append(canonical([f]))
+            if requests[-1:] != [POLL]:  # a rebalance splits the answer to one poll in two
+                requests.append(POLL)
         elif f == "send" and is_answer:
             _offset, message = step[2]
             requests.append(canonical([f, step[1], message]))

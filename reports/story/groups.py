@@ -64,7 +64,8 @@ def group_anomalies(
     groups = []
     for name, checkers in kinds.items():
         candidates = [_make_group(result, verdicts[checker], anomalies) for checker, anomalies in checkers.items()]
-        group = max(candidates, key=lambda group: (group.count, not group.at_least))  # two checkers found the same
+        # Two checkers found the same. One that stops at the first anomaly of each key knows less.
+        group = max(candidates, key=lambda group: (group.count, not verdicts[group.checker].per_key))
         if operations is not None:
             decisive = lost_writes if name == "lost-write" and lost_writes else group.ops
             group = with_parts(group, operations, decisive, nodes, result.duration_ns)
@@ -83,6 +84,7 @@ def _make_group(result: Result, verdict: Verdict, anomalies: Sequence[Anomaly]) 
     count = verdict.counts[kind.counted] if counted else len(anomalies)
     first_of_each_key = verdict.per_key and name in (*CHANGES_LOST, "stale-read")
     at_least = not counted and (first_of_each_key or not everything_stored)
+    at_least = at_least or bool(verdict.counts.get(kind.lower_bound))
     most_general = list(verdict.guarantees)[:1]
     group = Group(
         name=name,
@@ -127,7 +129,9 @@ def with_parts(
     known = sum(part.count for part in described)
     every = verb if known == 1 else f"all {verb}"
     # Stale reads are counted once per key. Their cause describes those that were counted; see `with_counterexample`.
-    has_cause = known == group.count and (not group.at_least or (group.name == "stale-read" and known < OPS_MAX))
+    # Lost writes that are "at least" so many are all that are known, and the cause describes them too.
+    is_whole = not group.at_least or group.name == "lost-write" or (group.name == "stale-read" and known < OPS_MAX)
+    has_cause = known == group.count and is_whole
     cause = _find_common_cause(every, list(parts)) if has_cause else ""
     density = [0] * CELLS
     for call in (call for calls in parts.values() for call in calls):
