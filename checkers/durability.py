@@ -227,7 +227,7 @@ class _Judge:
             reason = timeout or self._describe_undecided()
             reason += f"; keys decided, with nothing lost: {len(self.certificate)} of {counts['keys']}."
             return Verdict(self.name, "unknown", "Not every key could be decided.", counts=counts, reason=reason)
-        summary = f"No lost write found; {self.verified:,} of {writes:,} acknowledged writes were verified."
+        summary = f"No loss found; {self.verified:,} of {writes:,} writes were verified."
         if self.unread:
             summary += f" The time was too short to read back {self.unread:,}."
         return Verdict(self.name, "valid", summary, counts=counts, certificate={"keys": self.certificate})

@@ -3,7 +3,7 @@
     read_back(plan, [Question(Op(f="read", key="k1")), Question(Op(f="read", key="w7"), expected=7)])
 
 Each worker takes the next question and asks one node after another. A question without an expected answer goes to every
-node. One with an expected answer is settled by the first node that gives it, so a write-once key usually costs one read.
+node. One with an expected answer is settled by the first node that gives it: a write-once key usually costs one read.
 
 A node that fails is asked again after a pause. If it keeps failing while others answer, as a follower does that serves
 no reads, later questions leave it out.

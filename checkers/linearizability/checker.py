@@ -15,6 +15,7 @@ decided by then stay decided.
 from __future__ import annotations
 
 import dataclasses
+from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -299,11 +300,22 @@ def _verdict(name: str, certificate: dict[str, Any], history: History, tally: _T
     counts |= {"keys_searched": tally.searched, "anomalies": len(anomalies)}
     orders = [tally.orders[number] for number in sorted(tally.orders)]
     certificate = {**certificate, "keys": orders} if answer == "valid" else {}
-    summary, shown = _summary(keys, len(anomalies), keys - decided), tuple(anomalies[:ANOMALIES_SHOWN])
+    summary, shown = _summary(keys, len(anomalies), keys - decided), _select_shown(anomalies)
     keys_left = tuple(part.key for part, _ in tally.undecided.values())[:UNDECIDED_KEYS_MAX]
     return Verdict(
         name, answer, summary, shown, counts, reason=reason, certificate=certificate, undecided_keys=keys_left
     )
+
+
+def _select_shown(anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:
+    """Select the first anomalies of each rule, in their order: a thousand lost keys must not hide one lost update."""
+    counts = Counter[tuple[str, str]]()
+    turns = []
+    for anomaly in anomalies:
+        counts[anomaly.name, anomaly.rule] += 1
+        turns.append(counts[anomaly.name, anomaly.rule])
+    chosen = sorted(range(len(anomalies)), key=turns.__getitem__)[:ANOMALIES_SHOWN]
+    return tuple(anomalies[index] for index in sorted(chosen))
 
 
 def _summary(keys: int, broken: int, undecided: int) -> str:

@@ -27,6 +27,7 @@ class Operation:
     value: object
     version: tuple[int, int] | None
     cas_expected: object = None
+    node: str | None = None
 
 
 def operations(events: list[Op]) -> list[Operation]:
@@ -50,7 +51,18 @@ def operations(events: list[Op]) -> list[Operation]:
         value = end.value if op.f == "read" else op.value[1] if op.f == "cas" else op.value
         cas_expected = op.value[0] if op.f == "cas" else None
         last = end.index if kind == "ok" else NEVER
-        ops.append(Operation(op.f, op.index, last, session, value, end.version if end else None, cas_expected))
+        ops.append(
+            Operation(
+                op.f,
+                op.index,
+                last,
+                session,
+                value,
+                end.version if end else None,
+                cas_expected,
+                end.node if end else None,
+            )
+        )
     return ops
 
 
@@ -58,6 +70,54 @@ def lost_writes(events: list[Op], final_from: int, initial: object = None) -> se
     """Acknowledged writes that no order of the writes puts at or before what a final read shows."""
     ops = operations(events)
     finals = [op for op in ops if op.f == "read" and op.begin >= final_from]
+    orders = _list_orders(ops, initial)
+    surviving = {write.begin for order in orders for final in finals for write in _up_to(order, final.value)}
+    return {op.begin for op in ops if op.f != "read" and op.end < NEVER} - surviving
+
+
+def verified_writes(events: list[Op], final_from: int) -> set[int]:
+    """Acknowledged writes whose value a final read returns. Values must be unique."""
+    ops = operations(events)
+    returned = {op.value for op in ops if op.f == "read" and op.begin >= final_from}
+    return {op.begin for op in ops if op.f != "read" and op.end < NEVER and op.value in returned}
+
+
+def missed_writes(events: list[Op], final_from: int) -> set[int]:
+    """Acknowledged writes that a read missed, that nobody saw afterwards, and that are not lost.
+
+    The history has one key, unique values, no compare-and-set and no fault.
+    """
+    ops = operations(events)
+    orders = _list_orders(ops, None)
+    reads = [op for op in ops if op.f == "read"]
+    lost = lost_writes(events, final_from)
+    acknowledged = [op for op in ops if op.f != "read" and op.end < NEVER]
+    kept = [write for write in acknowledged if write.begin not in lost]
+
+    def misses(read: Operation, write: Operation) -> bool:
+        return write.end < read.begin < final_from and all(write not in _up_to(order, read.value) for order in orders)
+
+    def is_seen(write: Operation, after: int) -> bool:
+        return any(read.value == write.value and read.end > after for read in reads)
+
+    def leads(read: Operation) -> bool:
+        before = [write for write in acknowledged if write.end < read.begin]
+        last_of_others = max((write.end for write in before if write.node != read.node), default=-1)
+        return read.node is None or any(write.node == read.node and write.begin > last_of_others for write in before)
+
+    lagging = [read for read in reads if any(misses(read, write) and is_seen(write, read.begin) for write in kept)]
+    missed = set()
+    for read in reads:
+        for write in kept:
+            if read in lagging or not misses(read, write):
+                continue
+            if leads(read) or not (lagging or is_seen(write, write.begin)):
+                missed.add(write.begin)
+    return missed
+
+
+def _list_orders(ops: list[Operation], initial: object) -> list[tuple[Operation, ...]]:
+    """Every order in which the writes can have taken effect: by versions if that is possible, else by real time."""
     shown = {op.value for op in ops if op.f == "read"} | {op.cas_expected for op in ops if op.f == "cas"}
     writes = [op for op in ops if op.f != "read" and (op.end < NEVER or op.value in shown)]
     unwritten = shown - {initial} - {write.value for write in writes}
@@ -70,8 +130,7 @@ def lost_writes(events: list[Op], final_from: int, initial: object = None) -> se
             orders += [order for order in _merges(tuple(versioned), free) if _fits(order, ops, unwritten)]
     if not orders:
         orders = [order for order in permutations(writes) if _fits(order, ops, set())]
-    surviving = {write.begin for order in orders for final in finals for write in _up_to(order, final.value)}
-    return {write.begin for write in writes if write.end < NEVER} - surviving
+    return orders
 
 
 def _merges(one: tuple[Operation, ...], other: tuple[Operation, ...]) -> Iterator[tuple[Operation, ...]]:
