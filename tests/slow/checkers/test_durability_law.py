@@ -4,7 +4,13 @@ Small histories are checked in bundles: each has its own key and processes withi
 """
 
 from splitbrain.checkers.durability import Durability
-from tests.support.comparisons.durability import BUNDLE, bundles_with_final_reads, compare_lost_writes, judge
+from tests.support.comparisons.durability import (
+    BUNDLE,
+    bundles_with_final_reads,
+    compare_lost_writes,
+    compare_missed_writes,
+    judge,
+)
 from tests.support.oracle import durability as oracle
 from tests.support.torture import some_and_many
 
@@ -29,3 +35,8 @@ def test_a_write_of_a_repeated_value_is_called_lost_only_if_it_is(seeds):
         broken += sum(map(bool, expected))
     seeds.note(broken, len(seeds) // 5 * BUNDLE)
     assert lost > len(seeds) // 5
+
+
+@SEEDS
+def test_writes_are_missed_exactly_where_the_definition_says(seeds):
+    compare_missed_writes(seeds)

@@ -7,6 +7,7 @@ from splitbrain.checkers.durability import Durability
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.verdict import Verdict
 from tests.support.oracle import durability as oracle
 from tests.support.oracle.rechecked import verify
 
@@ -77,17 +78,18 @@ class Maker:
 
 def judge(checker, history):
     verdict = checker.check(history, Budget(60))
-    assert verdict.answer in ("valid", "invalid"), verdict
+    assert verdict.answer in ("valid", "invalid") or verdict.counts["missed_writes"], verdict
     assert verdict.counts["anomalies"] == len(verdict.anomalies)
     assert verify(history, verdict) == []
     return verdict
 
 
 def judge_valid_ones(checker, history, broken):
-    """The histories of a bundle that are valid make a valid bundle."""
+    """The histories of a bundle that lose nothing make a bundle that loses nothing."""
     valid_events = [op for op in history.events if op.key not in broken]
     moved = [renumbered(op, index) for index, op in enumerate(valid_events)]
-    assert judge(checker, History(history.header, moved)).answer == "valid"
+    verdict = judge(checker, History(history.header, moved))
+    assert verdict.answer == ("unknown" if verdict.counts["missed_writes"] else "valid")
 
 
 def renumbered(op, index):
@@ -141,7 +143,9 @@ def compare_lost_writes(seeds):
     for seed, parts, final_from, history in bundles_with_final_reads(
         seeds, some_versions, lambda _maker, number: number
     ):
-        anomalies = judge(Durability(), history).anomalies
+        verdict = judge(Durability(), history)
+        anomalies = verdict.anomalies
+        assert verdict.counts["verified_writes"] == sum(len(oracle.verified_writes(part, final_from)) for part in parts)
         expected = [oracle.lost_writes(part, final_from) for part in parts]
         assert {anomaly.ops[0] for anomaly in anomalies} == set().union(*expected), seed
         lost.update(anomaly.certificate["by"] for anomaly in anomalies)
@@ -151,3 +155,49 @@ def compare_lost_writes(seeds):
     seeds.note(broken)
     assert lost["versions"] > len(seeds)
     assert lost["real-time"] > len(seeds)
+
+
+def history_of_two_nodes(random):
+    """Two processes write and read one key, at two nodes or at unknown ones. The last write is read at the end."""
+    events, running, written = [], {}, []
+    nodes = random.choice([(None,), ("n1", "n2"), ("n1", "n1", "n1", "n2")])
+
+    def emit(process, type_, f, value=None, node=None):
+        events.append(Op(index=len(events), process=process, type=type_, f=f, key="k", value=value, node=node))
+
+    left = 8
+    while left or running:
+        process = random.choice([0, 0, 0, 1]) if left else next(iter(running))
+        if process in running:
+            f, value = running.pop(process)
+            emit(process, "ok", f, value or random.choice([None, *written][-3:]), random.choice(nodes))
+            continue
+        left -= 1
+        if len(written) < 4 and random.random() < 0.5:
+            written.append(len(written) + 1)
+            running[process] = "write", written[-1]
+        else:
+            running[process] = "read", None
+        emit(process, "invoke", *running[process])
+    emit(0, "invoke", "write", 9)
+    emit(0, "ok", "write", 9, nodes[0])
+    emit(0, "invoke", "read")
+    emit(0, "ok", "read", 9, nodes[0])
+    return History(Header(1, "register"), events)
+
+
+def compare_missed_writes(seeds):
+    answers = Counter()
+    for seed in seeds:
+        random = Random(seed)
+        for _ in range(BUNDLE // 4):
+            history = history_of_two_nodes(random)
+            verdict = judge(Durability(), history)
+            expected = oracle.missed_writes(history.events, len(history.events) - 2)
+            assert verdict.counts["missed_writes"] == len(expected), seed
+            answers[verdict.answer] += 1
+            if expected:
+                final = {"key": "k", "by": "real-time", "final": len(history.events) - 2}
+                assert verify(history, Verdict("durability", "valid", certificate={"keys": [final]})), seed
+    seeds.note(answers["unknown"], answers.total())
+    assert min(answers["valid"], answers["unknown"]) > len(seeds)

@@ -1,0 +1,116 @@
+"""The final reads reach every node, in parallel and in bounded time."""
+
+from collections import Counter
+
+import pytest
+
+from splitbrain.harness.base import registry
+from splitbrain.harness.generator import clients, limit
+from splitbrain.harness.generator.simulate import simulate
+from splitbrain.harness.history.op import READS_CUT, Op
+from splitbrain.harness.plan import Plan
+from splitbrain.workloads import read_back
+from splitbrain.workloads.read_back import Question
+from splitbrain.workloads.register import WORKLOAD as REGISTER
+
+MS = 1_000_000
+PLAN = Plan(nodes=3)
+NODES = {"n1", "n2", "n3"}
+
+
+def hot(count):
+    return [Question(Op(f="read", key=f"k{number}")) for number in range(count)]
+
+
+def written_once(count):
+    return [Question(Op(f="read", key=f"w{number}"), expected=number) for number in range(count)]
+
+
+def stored(op):
+    return op.ok(int(op.key[1:]))
+
+
+def ask(questions, answer, *, latency_ms=1, concurrency=2):
+    generator = clients(read_back.read_back(PLAN, questions))
+    return simulate(generator, lambda op: (answer(op), latency_ms * MS), concurrency=concurrency)
+
+
+def invocations(events):
+    return [op for op in events if op.type == "invoke"]
+
+
+def test_one_client_reads_a_hot_key_from_every_node():
+    asked = invocations(ask(hot(2), stored, concurrency=1))
+    assert sorted((op.key, op.node) for op in asked) == [(key, node) for key in ("k0", "k1") for node in sorted(NODES)]
+
+
+def test_write_once_keys_cost_one_read_each_and_are_shared_out_among_the_clients():
+    events = ask(written_once(100), stored, concurrency=10)
+    assert len(invocations(events)) == 100
+    assert events[-1].time <= 11 * MS
+
+
+def test_a_write_once_key_is_only_given_up_when_every_node_lacks_it():
+    events = ask(written_once(1), lambda op: op.ok(None))
+    assert {op.node for op in invocations(events)} >= NODES
+    events = ask(written_once(1), lambda op: stored(op) if op.node == "n3" else op.ok(None))
+    assert (events[-1].node, events[-1].value) == ("n3", 0)
+
+
+def test_a_node_that_fails_once_is_asked_again():
+    asked = Counter()
+
+    def answer(op):
+        asked[op.node] += 1
+        return op.fail("busy") if (op.node, asked[op.node]) == ("n2", 1) else stored(op)
+
+    assert {op.node for op in ask(hot(1), answer) if op.type == "ok"} == NODES
+
+
+def test_followers_that_serve_no_reads_are_soon_left_out():
+    events = ask(hot(50) + written_once(200), lambda op: stored(op) if op.node == "n2" else op.fail("not-leader"))
+    assert len({op.key for op in events if op.type == "ok"}) == 250
+    assert len(invocations(events)) < 270
+    assert events[-1].time < 1000 * MS
+
+
+def test_the_reads_outlast_an_election():
+    events = ask(hot(5), lambda op: stored(op) if op.time > 1200 * MS else op.fail("no-leader"))
+    assert len({(op.key, op.node) for op in events if op.type == "ok"}) == 15
+
+
+def test_a_dead_cluster_is_not_asked_for_every_key():
+    events = ask(written_once(10_000), lambda op: op.fail("refused"), concurrency=10)
+    assert len({op.key for op in events}) < 30
+    assert all(op.f != READS_CUT for op in events), "the time did not run out"
+
+
+def plan_of(workload, **options):
+    defaults = {option.name: option.default for option in workload.options}
+    return Plan(workload=workload.name, nodes=3, concurrency=2, rate=1e9, options=defaults | options)
+
+
+def test_a_slow_system_is_asked_for_a_sample_of_the_whole_run_until_the_time_is_up():
+    plan = plan_of(REGISTER, **{"ops-per-key": 10})
+    main = simulate(clients(limit(2000, REGISTER.generator(plan))), lambda op: (op.ok(), MS), concurrency=2)
+    final = simulate(clients(REGISTER.final_reads(plan, main)), lambda op: (stored(op), 1000 * MS), concurrency=2)
+    assert [op.f for op in final].count(READS_CUT) == 1
+    assert final[-1].time <= (read_back.READ_BACK_S + 3) * 1000 * MS
+    written = [op.value for op in invocations(main) if op.key.startswith("w")]
+    read = [int(op.key[1:]) for op in invocations(final) if op.key.startswith("w")]
+    assert 350 < len(written) == len(set(written)) < 450
+    assert 30 < len(read) < 60
+    assert {4 * written.index(value) // len(written) for value in read} == {0, 1, 2, 3}, "from every quarter"
+
+
+@pytest.mark.parametrize("name", registry.names("workloads"))
+def test_every_workload_asks_every_node_in_the_end(name):
+    workload = registry.load("workloads", name)
+    plan = plan_of(workload)
+
+    def answer(op):
+        return (op.ok() if op.f in ("write", "drain") else op.fail("empty")), 200 * MS
+
+    main = simulate(clients(limit(40, workload.generator(plan))), answer, concurrency=2)
+    final = simulate(clients(workload.final_reads(plan, main)), answer, concurrency=2)
+    assert {op.node for op in invocations(final)} >= NODES
