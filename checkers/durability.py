@@ -215,7 +215,7 @@ class _Judge:
         if self.lost:
             at_least = "At least " if counts["lost_is_lower_bound"] else ""
             summary = f"{at_least}{len(self.lost):,} of {writes:,} acknowledged writes were lost"
-            summary += f"; {self.verified:,} were verified."
+            summary += f"; {self.verified:,} {'was' if self.verified == 1 else 'were'} verified."
             lost = sorted(self.lost, key=lambda loss: loss.write.invoke)[:ANOMALIES_MAX]
             anomalies = tuple(_explain(self.history.operations, loss) for loss in lost)
             invocations = sorted(loss.write.invoke for loss in self.lost)

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from splitbrain.checkers.protocol import Budget, Checker, CheckerInfo
-from splitbrain.harness.generator import Context, Generator, each_thread
+from splitbrain.harness.generator import Context, Generator
 from splitbrain.harness.generator.protocol import PENDING, Pending
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
@@ -23,6 +23,7 @@ from splitbrain.harness.history.verdict import Anomaly, Verdict
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.workloads.protocol import Workload
+from splitbrain.workloads.read_back import ask_every_node
 
 COUNTER = "tickets"
 
@@ -131,8 +132,8 @@ class TicketsWorkload(Workload):
         return Draws()
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Let every client read the counter once more."""
-        return each_thread(Op(f="read", key=COUNTER))
+        """Read the counter once more, from every node."""
+        return ask_every_node(plan, [Op(f="read", key=COUNTER)])
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         return (NoTicketTwice(),)

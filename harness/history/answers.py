@@ -15,7 +15,8 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.harness.history.header import Header
-from splitbrain.harness.history.op import Op, canonical
+from splitbrain.harness.history.op import Op, Version, canonical
+from splitbrain.harness.history.shapes import fits
 from splitbrain.harness.history.validate import MODELS, EventCheck, is_pair, shown
 
 MALFORMED: Final = "malformed-answer: "
@@ -50,6 +51,8 @@ class AnswerCheck:
         asked = invocation.value
         if op.key != invocation.key:
             return f"{f} was asked for the key {shown(invocation.key)}, and answered for {shown(op.key)}"
+        if op.version is not None and not fits(Version, op.version):
+            return f"the version of an answer must be two whole numbers, [generation, index], not {shown(op.version)}"
         if f == "cas" and op.type != "info" and self._model in MODELS:
             return _describe_other_cas(asked, op)
         if op.type != "ok":
@@ -60,6 +63,8 @@ class AnswerCheck:
             return ""
         if f in WITH_STEPS and _list_requests(op.value, is_answer=True) != _list_requests(asked, is_answer=False):
             return f"the answer to {f} must have the steps of its request, {shown(asked)}, not {shown(op.value)}"
+        if f == "txn" and any(step[0] == "r" and len(step) < 3 for step in op.value):
+            return f"every read of a txn that succeeded needs its result, even if that is null: {shown(op.value)}"
         if f in REPEATING and op.value != asked:
             return f"the answer to {f} must repeat its request, {shown(asked)}, not {shown(op.value)}"
         if f in BY_KEY and self._model == "kafka" and not set(op.value) <= set(asked):

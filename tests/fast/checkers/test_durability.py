@@ -5,6 +5,7 @@ import pytest
 
 from splitbrain.checkers.durability import Durability
 from splitbrain.checkers.protocol import Budget
+from splitbrain.harness.history.op import FINAL_READS, NEMESIS, READS_CUT
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 from tests.support.made_histories import Story
 from tests.support.oracle.rechecked import verify
@@ -38,8 +39,18 @@ def test_an_acknowledged_write_that_no_final_read_shows_is_lost():
         "values,"
         " at best 12 (version 1.4) from n1."
     )
-    assert verdict.counts == {"anomalies": 1, "keys": 1, "keys_undecided": 0, "acknowledged_writes": 2}
-    assert verdict.summary == "1 of 2 acknowledged writes were lost."
+    assert verdict.counts == {
+        "anomalies": 1,
+        "keys": 1,
+        "keys_undecided": 0,
+        "acknowledged_writes": 2,
+        "verified_writes": 1,
+        "lost_writes": 1,
+        "lost_is_lower_bound": 0,
+        "missed_writes": 0,
+        "unread_writes": 0,
+    }
+    assert verdict.summary == "1 of 2 acknowledged writes were lost; 1 was verified."
 
 
 def test_a_write_is_not_lost_if_one_final_read_shows_it():
@@ -226,10 +237,10 @@ def test_a_lost_write_counts_although_another_key_is_undecided():
     assert lost(story) == [write]
 
 
-def test_a_history_without_writes_loses_nothing():
+def test_a_history_without_writes_does_not_show_durability():
     story = Story()
     story.read(1, None)
-    assert judge(story).summary == "No lost write found among 0 acknowledged writes."
+    assert judge(story).reason == "no write was acknowledged."
 
 
 def test_a_spent_budget_leaves_the_rest_undecided():
@@ -281,3 +292,85 @@ def test_the_verifier_refuses_a_valid_verdict_that_a_final_read_does_not_bear_ou
     forged = msgspec.structs.replace(verdict, certificate={"keys": [entry]})
     assert "is older than the write" in verify(history, forged)[0]
     assert verify(history, msgspec.structs.replace(verdict, certificate={"keys": []}))
+
+
+def test_the_number_of_lost_writes_is_a_lower_bound_if_a_write_was_overwritten():
+    story = Story()
+    story.write(1, 1)
+    story.write(1, 2)
+    story.write(1, 3)
+    story.read(1, 2)
+    verdict = judge(story)
+    assert verdict.counts["lost_is_lower_bound"] == 1
+    assert verdict.summary == "At least 1 of 3 acknowledged writes were lost; 1 was verified."
+
+
+def missed_by(node, *, seen_later=False, other_key_lags=False, fails_over=False):
+    """n1 acknowledges 1 and 2. Then `node` returns 1, and 3 overwrites the key."""
+    story = Story()
+    story.write(1, 1, node="n1")
+    story.write(1, 2, node="n1")
+    if other_key_lags:
+        story.write(1, 7, key="other", node="n1")
+        story.read(2, None, key="other", node="n3")
+    if fails_over:
+        story.write(1, 8, key="other", node=node)
+    story.read(2, 1, node=node)
+    if seen_later:
+        story.read(2, 2, node=node)
+    story.write(1, 3, node="n1")
+    story.read(2, 3, node="n1")
+    story.read(2, 8 if fails_over else 7 if other_key_lags else None, key="other", node="n1")
+    return judge(story)
+
+
+@pytest.mark.parametrize("node", ["n1", "n2", None])
+def test_a_write_that_was_missed_never_seen_and_overwritten_leaves_durability_undecided(node):
+    verdict = missed_by(node)
+    assert (verdict.answer, verdict.counts["missed_writes"]) == ("unknown", 1)
+    assert verdict.reason.startswith("1 acknowledged write was missed, never seen again and then overwritten")
+    assert missed_by(node, seen_later=True).answer == "valid"
+
+
+def test_where_followers_are_known_to_lag_only_a_miss_of_the_leader_counts():
+    assert missed_by("n2", other_key_lags=True).answer == "valid"
+    assert missed_by("n1", other_key_lags=True).answer == "unknown"
+
+
+def test_a_miss_of_a_new_leader_counts():
+    assert missed_by("n2", fails_over=True).answer == "unknown"
+
+
+def test_a_compare_and_set_that_replaces_an_older_value_misses_a_write():
+    story = Story(model="cas-register")
+    story.write(1, 1)
+    story.write(1, 2)
+    story.cas(2, 1, 3)
+    story.read(2, 3)
+    assert judge(story).counts["missed_writes"] == 1
+
+
+def read_back_in_part(*reads, cut):
+    """Two write-once keys, a and b, and these final reads of a."""
+    story = Story()
+    story.write(1, 1, key="a")
+    story.write(1, 2, key="b")
+    story.event(NEMESIS, "info", FINAL_READS)
+    for value in reads:
+        story.read(1, value, key="a")
+    if cut:
+        story.event(NEMESIS, "info", READS_CUT)
+    return judge(story)
+
+
+def test_what_the_time_was_too_short_to_read_back_is_counted_as_not_verified():
+    verdict = read_back_in_part(1, cut=True)
+    assert (verdict.answer, verdict.counts["verified_writes"], verdict.counts["unread_writes"]) == ("valid", 1, 1)
+    assert verdict.summary == "No loss found; 1 of 2 writes were verified. The time was too short to read back 1."
+    assert read_back_in_part(cut=True).answer == "unknown", "nothing was verified"
+    assert read_back_in_part(1, cut=False).answer == "unknown", "nothing explains why b was not read"
+
+
+@pytest.mark.parametrize("cut", [True, False])
+def test_a_loss_counts_although_other_keys_were_not_read_back(cut):
+    assert read_back_in_part(None, cut=cut).summary.startswith("At least 1 of 2 acknowledged writes were lost")

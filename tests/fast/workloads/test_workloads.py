@@ -6,11 +6,11 @@ import pytest
 
 from splitbrain.harness.generator import BUSY, clients, time_limit
 from splitbrain.harness.generator.context import ThreadContext
-from splitbrain.harness.generator.simulate import quick, simulate
+from splitbrain.harness.generator.simulate import simulate
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.streams import Streams
-from splitbrain.workloads import keys, register, session
+from splitbrain.workloads import read_back, register, session
 from splitbrain.workloads.register import WORKLOAD as REGISTER
 from splitbrain.workloads.session import WORKLOAD as SESSION
 from tests.support.imperfect import imperfect
@@ -61,7 +61,7 @@ def test_the_generator_is_busy_while_no_thread_is_free(workload):
 
 def test_small_values_are_drawn_from_the_given_range():
     plan = Plan(options=settings(REGISTER, values=3))
-    assert {op.value for op in generate(REGISTER, 300, plan) if op.f == "write"} == {0, 1, 2}
+    assert {op.value for op in generate(REGISTER, 300, plan) if op.f == "write" and op.key[0] == "k"} == {0, 1, 2}
 
 
 def test_compare_and_set_can_be_left_out():
@@ -70,7 +70,7 @@ def test_compare_and_set_can_be_left_out():
 
 
 def test_a_compare_and_set_expects_what_was_seen_last():
-    ops = generate(REGISTER, 300, Plan(options=settings(REGISTER, keys=1)))
+    ops = generate(REGISTER, 300, Plan(options=settings(REGISTER, **{"keys": 1, "write-once": 0})))
     seen = None
     for op in ops:
         if op.f == "cas":
@@ -79,7 +79,7 @@ def test_a_compare_and_set_expects_what_was_seen_last():
 
 
 def test_keys_retire_after_their_share():
-    plan = Plan(options=settings(REGISTER, **{"keys": 2, "ops-per-key": 50}))
+    plan = Plan(options=settings(REGISTER, **{"keys": 2, "ops-per-key": 50, "write-once": 0}))
     per_key = Counter(op.key for op in generate(REGISTER, 1000, plan))
     assert max(per_key.values()) <= 50
     assert len(per_key) >= 20
@@ -113,24 +113,28 @@ def test_a_session_reads_what_it_wrote_from_another_node_as_soon_as_the_write_ha
     assert reads >= writes - 4  # the last of each worker may come after the end
 
 
-def test_final_reads_cover_every_written_key_in_order():
+def test_final_reads_cover_every_written_key_and_each_acknowledged_write_once_key():
+    acknowledged = Op(process=0, f="write", key="w2", value=2)
+    refused = Op(process=0, f="write", key="w3", value=3)
     events = [
         Op(process=0, f="write", key="k10", value=1),
         Op(process=0, f="cas", key="k9", value=[None, 1]),
         Op(process=0, f="read", key="k3"),
+        *(acknowledged, acknowledged.ok(), refused, refused.fail("busy")),
         Op(process=NEMESIS, f="start-kill"),
     ]
-    reads = [op for op in quick(clients(keys.final_reads(events)), concurrency=1) if op.type == "invoke"]
-    assert [(op.f, op.key) for op in reads] == [("read", "k9"), ("read", "k10")]
+    final = REGISTER.final_reads(Plan(nodes=1), events)
+    reads = [op for op in simulate(clients(final), lambda op: (op.ok(2), 1), concurrency=1) if op.type == "invoke"]
+    assert [(op.f, op.key) for op in reads] == [("read", "k9"), ("read", "w2"), ("read", "k10")]
 
 
 def test_a_final_read_that_fails_is_tried_again_but_not_for_ever():
-    events = [Op(process=0, f="write", key="k1", value=1)]
-    ends = [op.type for op in imperfect(clients(keys.final_reads(events)), concurrency=1) if op.type != "invoke"]
+    final = clients(REGISTER.final_reads(Plan(nodes=1), [Op(process=0, f="write", key="k1", value=1)]))
+    ends = [op.type for op in imperfect(final, concurrency=1) if op.type != "invoke"]
     assert ends == ["fail", "info", "ok"]
-    refused = simulate(clients(keys.final_reads(events)), lambda op: (op.fail("no leader"), 1_000_000), concurrency=1)
-    assert [op.type for op in refused].count("fail") == keys.FINAL_TRIES
-    assert refused[-1].time > (keys.FINAL_TRIES - 2) * keys.FINAL_RETRY_S * 1e9
+    refused = simulate(final, lambda op: (op.fail("no leader"), 1_000_000), concurrency=1)
+    assert [op.type for op in refused].count("fail") == read_back.ROUNDS_MAX
+    assert refused[-1].time > (read_back.ROUNDS_MAX - 1) * read_back.PAUSE_S * 1e9
 
 
 @pytest.mark.parametrize("module", [register, session])

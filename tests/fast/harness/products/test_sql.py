@@ -116,11 +116,19 @@ def test_every_operation_works_on_rows(product: Sqlite) -> None:
 
 
 @pytest.mark.parametrize(
-    ("read", "chosen", "replica"),
-    [("primary", "n2", False), ("replica", None, True), ("auto", None, False), ("auto", "n2", True)],
+    ("read", "chosen", "hops", "replica"),
+    [
+        ("primary", "n2", True, False),
+        ("replica", None, False, True),
+        ("auto", None, True, False),
+        ("auto", "n2", True, True),
+        ("auto", "n2", False, False),  # a final read: a standby that lags would look like a violation
+    ],
 )
-def test_reads_go_where_the_option_says(product: Sqlite, read: str, chosen: str | None, replica: bool) -> None:
-    (answer,) = invoke_all(product, Op(f="read", key="a", node=chosen), read=read)
+def test_reads_go_where_the_option_says(
+    product: Sqlite, read: str, chosen: str | None, hops: bool, replica: bool
+) -> None:
+    (answer,) = invoke_all(product, Op(f="read", key="a", node=chosen), read=read, hops=hops)
     assert product.opened == [("n2", not replica)]
     assert answer.node == ("n2" if replica else "n1")
 

@@ -46,9 +46,9 @@ for line in sys.stdin:
         os.system("printf 'no newline' >&2; sleep 60 &")
         sys.exit(3)
     if op["f"] == "open":
-        addresses = op["addresses"]
+        addresses, home = op["addresses"], op["node"]
     if op["f"] == "echo":
-        answer["value"] = {**op, "addresses": addresses}
+        answer["value"] = {**op, "addresses": addresses, "home": home}
     print(json.dumps({"id": op["id"], **answer}), flush=True)
 """
 CLUSTER: Any = ClusterAt(dict.fromkeys(("n1", "n2"), ("127.0.0.1", 1)))
@@ -180,7 +180,22 @@ def test_the_summary_quotes_each_kind_of_failure(command: str, caplog: pytest.Lo
     records = [record for record in caplog.records if record.name == "client program"]
     [summary] = [record.getMessage() for record in records if record.levelname == "ERROR"]
     assert "1 like `exit: the client program ended with status 3" in summary
-    assert 'no newline`, 1 like `nonsense: "ok" to dequeue needs a value' in summary
+    assert 'no newline`, 1 like `malformed-answer: "ok" to dequeue needs a value' in summary
+
+
+@pytest.mark.parametrize(("hops", "homes"), [(False, ["n1", "n2", "n1"]), (True, ["n1", "n1", "n1"])])
+def test_a_program_is_opened_at_the_node_to_ask_unless_its_session_hops(
+    command: str, hops: bool, homes: list[str]
+) -> None:
+    async def test(programs: ClientPrograms) -> None:
+        client = ProgramClient(programs, CLUSTER, "n1", PATIENT | {"hops": hops})
+        answers = [await client.invoke(Op(process=0, f="echo", node=node)) for node in (None, "n2", None)]
+        assert [answer.value["home"] for answer in answers] == homes
+        assert [answer.node for answer in answers] == homes
+        assert len(programs._all) == 1, "the same program serves all"
+        await client.close()
+
+    run(command, test)
 
 
 def test_a_program_learns_the_new_address_of_a_node(command: str) -> None:
