@@ -25,7 +25,8 @@ may have been lost, so durability is not shown. But a store with follower reads 
 none. So a read does not count if the history shows that it lagged:
 
 - it also missed a write that was seen later; or
-- its node did not lead, and either some read is known to have lagged in that way, or the write had been seen before.
+- its node did not lead, and either the write had been seen before, or some read is known to have lagged: in that way,
+  or by what its node said it had applied.
 
 A node leads if it has acknowledged a write, and since that began no other node has acknowledged one, and no fault has
 begun or ended. A read that names no node is taken for one of the leader.

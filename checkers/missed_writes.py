@@ -84,10 +84,13 @@ class MissedWrites:
         of_all = _Oldest(suspects)
         for write, rank in writes:
             seen = last_seen.get(write.token, -1)
-            if (sighting := of_leaders.find_below(rank, after=max(write.response, seen))) is not None:
-                self._missed_by_leader.append(Missed(write, sighting.access))
-            elif seen < write.invoke and (sighting := of_all.find_below(rank, after=write.response)) is not None:
-                self._missed_by_others.append(Missed(write, sighting.access))
+            by_leader = of_leaders.find_below(rank, after=max(write.response, seen))
+            by_any = of_all.find_below(rank, after=write.response)
+            if by_leader is not None:
+                self._missed_by_leader.append(Missed(write, by_leader.access))
+            elif by_any is not None and seen < write.invoke:
+                self._missed_by_others.append(Missed(write, by_any.access))
+                self._reads_lag |= self._admits_lag(by_any.access, write)
 
     def list_missed(self) -> list[Missed]:
         """The missed writes of all keys, the earliest first."""
@@ -118,6 +121,11 @@ class MissedWrites:
             elif newest > sighting.rank:
                 unexplained.append(sighting)
         return unexplained
+
+    def _admits_lag(self, read: Access, write: Access) -> bool:
+        """Whether the node said in its answer that it had not applied the log as far as the write."""
+        applied = self._history.events[read.response].applied
+        return applied is not None and write.version is not None and applied < write.version
 
     def _is_by_leader(self, access: Access) -> bool:
         node = int(self._history.operations.node[access.row])

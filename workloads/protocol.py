@@ -33,6 +33,7 @@ class Workload:
         operations: The `f` values that the system's clients must understand.
         options: Its command-line options.
         sets_pace: Whether its generator keeps to the plan's rate by itself.
+        hops: Whether its sessions read from nodes that it chooses, in order to test replicas.
         reads_ranges: Whether its transactions read ranges of keys, so that the system must support that.
     """
 
@@ -41,6 +42,7 @@ class Workload:
     operations: frozenset[str]
     options: tuple[Option, ...]
     sets_pace: bool = False
+    hops: bool = False
     reads_ranges: bool = False
 
     def header(self, plan: Plan) -> Header:

@@ -11,7 +11,6 @@ the history says that their time ran out, and it was not asked for.
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property, partial
-from itertools import accumulate
 from typing import Any
 
 from splitbrain.checkers.certificates import Checks
@@ -94,14 +93,20 @@ class _Key:
         """Yield each read before the final ones that missed acknowledged writes, with these."""
         writes = sorted(self.writes.values(), key=lambda write: write.response)
         responses = [write.response for write in writes]
-        order = (lambda write: write.operation.version or ()) if by == "versions" else (lambda write: write.invoke)
-        newest = list(accumulate(writes, lambda one, other: max(one, other, key=order)))
+        newest: list[Access] = []  # of the writes up to each one
+        for write in writes:
+            is_newer = not newest or _place(write, by) > _place(newest[-1], by)
+            newest.append(write if is_newer else newest[-1])
         for read in self.of_key:
             count = bisect_left(responses, read.invoke)
             if read.wrote or read.invoke > self.main_phase_end or not count:
                 continue
             if not self.may_follow(read, newest[count - 1], by):
                 yield read, [write for write in writes[:count] if not self.may_follow(read, write, by)]
+
+
+def _place(write: Access, by: str) -> tuple[int, ...]:
+    return (write.operation.version or ()) if by == "versions" else (write.invoke,)
 
 
 def _check_verified(keys: Mapping[bytes, _Key], verdict: Verdict) -> str:
@@ -127,8 +132,9 @@ def _check_missed(history: History, keys: Mapping[bytes, _Key], shown: Mapping[b
                 unexplained.append((read, [write for write in writes if durable.last_seen(write) < write.invoke]))
     acknowledged = [write for durable in keys.values() for write in durable.writes.values()]
     acknowledged.sort(key=lambda write: write.response)
-    # A compare-and-set that lagged, or a read of a key that was not read back, shows lag as well.
-    may_lag = reads_lag or len(shown) < len(keys) or any(write.operation.f == "cas" for write in acknowledged)
+    # Lag may also show at a key that was not read back, in a compare-and-set, or in what a node says it has applied.
+    may_lag = reads_lag or len(shown) < len(keys)
+    may_lag = may_lag or any(op.f == "cas" or op.applied is not None for op in history.events)
     for read, never_seen in unexplained:
         if (never_seen and not may_lag) or _is_by_leader(history, read, acknowledged):
             return f"the read {read.invoke} missed a write that nobody saw later."

@@ -23,6 +23,7 @@ MALFORMED: Final = "malformed-answer: "
 WITH_STEPS: Final = ("txn", "send", "poll")
 WRITING_STEPS: Final = ("w", "write", "append", "put", "send")
 POLL: Final = canonical(["poll"])
+COUNT: Final = int | float | None
 REPEATING: Final = ("watch", "compact", "assign", "subscribe", "commit")
 """Functions whose answer repeats the request."""
 BY_KEY: Final = ("drain", "committed")
@@ -61,6 +62,8 @@ class AnswerCheck:
             return problem
         if self._model not in MODELS:  # the functions of a plug-in's model may mean anything
             return ""
+        if f == "increment" and not fits(COUNT, op.value):
+            return f"the value of an increment that succeeded must be a number, not {shown(op.value)}"
         if f in WITH_STEPS and _list_requests(op.value, is_answer=True) != _list_requests(asked, is_answer=False):
             return f"the answer to {f} must have the steps of its request, {shown(asked)}, not {shown(op.value)}"
         if f == "txn" and any(step[0] == "r" and len(step) < 3 for step in op.value):
@@ -90,7 +93,7 @@ def _describe_other_cas(asked: Any, op: Op) -> str:
 
 def _list_requests(steps: Any, *, is_answer: bool) -> list[bytes]:
     """Reduce the well-formed steps of a request or an answer to what was asked: function, key and written value."""
-    requests = []
+    requests: list[bytes] = []
     for step in steps:
         f = step[0]
         if f == "rebalance":  # a note of the consumer, which answers no step

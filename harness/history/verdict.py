@@ -42,7 +42,7 @@ class AnomalyKind(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True)
         severity: from 0 to 100. The most severe kind gives a run its headline.
         counted: the name in `Verdict.counts` of the number of these anomalies; "" if there is none.
         out_of: the name in `Verdict.counts` of the total, as in "3 of 100".
-        lower_bound: the key in `Verdict.counts` that is 1 if there may be more of them than were counted.
+        lower_bound: the name in `Verdict.counts` that is 1 if there may be more of them than were counted.
         breaks: the guarantee that every such anomaly breaks, whichever checker found it; "" if that varies.
     """
 

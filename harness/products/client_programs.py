@@ -221,8 +221,8 @@ class ProgramClient:
         except NoAnswerError as error:
             return op.info(programs.note_failure(str(error)), node=home)
         if lacks_result(op, answer):
-            error = f'{MALFORMED}"ok" to {op.f} needs a value{program.quote()}'
-            return op.info(programs.note_failure(error), node=home)
+            problem = f'{MALFORMED}"ok" to {op.f} needs a value{program.quote()}'
+            return op.info(programs.note_failure(problem), node=home)
         return complete(op, answer, home)
 
     async def close(self) -> None:

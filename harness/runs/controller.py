@@ -348,8 +348,7 @@ class Controller:
         self, recorder: Recorder, cluster: Cluster, fault_nemesis: FaultNemesis, streams: Streams
     ) -> Interpreter:
         def open_client(worker: int, process: int) -> Client:
-            hops = self.plan.workload == "session"
-            return self._open_client(cluster, streams, _home(cluster, worker), process, hops=hops)
+            return self._open_client(cluster, streams, _home(cluster, worker), process, hops=self.workload.hops)
 
         return Interpreter(
             recorder,

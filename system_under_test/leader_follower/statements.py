@@ -153,7 +153,8 @@ SCENARIOS: Final = (
 
 def _describe_losses(name: str, figures: Mapping[str, Figures]) -> str:
     row = figures[name]
-    return f"{name}: {row.lost:,} of {row.acked:,} acknowledged writes lost"
+    at_least = "at least " if row.lost else ""  # a later write may have covered a loss
+    return f"{name}: {at_least}{row.lost:,} of {row.acked:,} acknowledged writes lost"
 
 
 def _sync_is_slow(figures: Mapping[str, Figures]) -> tuple[bool, str]:

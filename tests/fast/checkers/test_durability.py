@@ -109,7 +109,7 @@ def test_an_indeterminate_write_cannot_be_lost():
     story.write(1, 12, end="info")
     story.write(1, 13, end="fail")
     story.read(2, None)
-    assert lost(story) == []
+    assert judge(story).anomalies == ()
 
 
 def test_the_initial_value_came_before_every_write():
@@ -335,6 +335,18 @@ def test_a_write_that_was_missed_never_seen_and_overwritten_leaves_durability_un
 def test_where_followers_are_known_to_lag_only_a_miss_of_the_leader_counts():
     assert missed_by("n2", other_key_lags=True).answer == "valid"
     assert missed_by("n1", other_key_lags=True).answer == "unknown"
+
+
+@pytest.mark.parametrize(("applied", "answer"), [((1, 1), "valid"), ((2, 3), "unknown")])
+def test_a_follower_that_says_it_is_behind_has_only_lagged(applied, answer):
+    story = Story()
+    story.write(1, 1, (1, 1), node="n1")
+    story.write(1, 2, (1, 2), node="n1")
+    story.event(2, "invoke", "read")
+    story.event(2, "ok", "read", 1, version=(1, 1), applied=applied, node="n2")
+    story.write(1, 3, (2, 4), node="n1")
+    story.read(2, 3, (2, 4), node="n1")
+    assert judge(story).answer == answer
 
 
 def test_a_miss_of_a_new_leader_counts():

@@ -112,7 +112,8 @@ def test_a_process_polls_only_after_it_has_taken_logs():
 
 def test_the_drain_of_all_partitions_is_repeated_until_it_succeeds():
     events = imperfect(clients(WORKLOAD.final_reads(plan_of(), [])))
-    assert [op.type for op in events[1::2]] == ["fail", "info", "ok"]
+    assert [op.type for op in events[1::2] if op.node is None] == ["fail", "info", "ok"]
+    assert [op.node for op in events[6::2]] == list(plan_of().node_names())
     assert events[0].value == list(kafka_client.KAFKA_KEYS)
 
 

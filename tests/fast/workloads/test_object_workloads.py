@@ -196,15 +196,10 @@ def test_a_queue_is_drained_until_it_says_that_it_is_empty():
 
 
 def drained(answer):
-    """The dequeues after five elements were put into each of two queues."""
-    ctx = ThreadContext.start(1, Streams(1).stream("generator"), nemesis=False)
+    """The dequeues after five elements were put into each of two queues, before every node is asked once more."""
     events = [Op(process=0, f="enqueue", key=key, value=value) for key in ("k1", "k2") for value in range(5)]
-    generator, dequeues = QUEUE.final_reads(Plan(workload="queue"), events), []
-    while (step := generator.op(ctx)) is not None:
-        assert len(dequeues) < 100
-        dequeues.append(step[0])
-        generator = step[1].update(ctx, answer(step[0]))
-    return [op.key for op in dequeues]
+    final = simulate(clients(QUEUE.final_reads(Plan(workload="queue"), events)), lambda op: (answer(op), 1), 1)
+    return [op.key for op in final if op.type == "invoke" and op.node is None]
 
 
 def test_a_dequeue_that_returns_null_ends_the_emptying_of_a_queue():
