@@ -27,7 +27,7 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.circumstances import possible, struck
 from splitbrain.harness.history.effects import faults_of
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
-from splitbrain.harness.history.op import INTERRUPTED, NOT_WELL, STOPPED, Op
+from splitbrain.harness.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED, Op
 from splitbrain.harness.history.operations import FAIL, INFO, OK, Operations
 from splitbrain.harness.history.result import Counts, FaultHits, FaultProof, Result
 from splitbrain.harness.history.verdict import Outcome, Verdict, flat
@@ -172,7 +172,7 @@ def _result(history: History, verdicts: Sequence[Verdict], title: str, plan: Pla
         duration_ns=max((op.time or 0 for op in history.events[-1:]), default=0),
         faults=_proofs(windows, fault_measures(history, windows)),
         coverage=_coverage(windows, plan.nemesis if plan else ()),
-        truncated=history.truncated or " ".join(filter(None, (ended, _describe_unrecovered(history)))),
+        truncated=history.truncated or " ".join(filter(None, (ended, *_describe_final_reads(history)))),
         interrupted=interrupted,
     )
 
@@ -222,12 +222,15 @@ def _ended_early(history: History) -> tuple[bool, str]:
     return False, ""
 
 
-def _describe_unrecovered(history: History) -> str:
-    """A sentence when the system had not recovered before the final reads, else ""."""
+def _describe_final_reads(history: History) -> list[str]:
+    """Sentences on what impaired the final reads: a system that had not recovered, or a lack of time."""
+    sentences = []
     for op in history.fault_events:
         if op.f == NOT_WELL:
-            return f"The system had not recovered when the final reads began: {op.value}"
-    return ""
+            sentences.append(f"The system had not recovered when the final reads began: {op.value}")
+        elif op.f == READS_CUT:
+            sentences.append(f"The time was too short for all final reads: {op.value}.")
+    return sentences
 
 
 class _Decision(NamedTuple):

@@ -112,6 +112,8 @@ class System:
             Triggers wait for them, and reports show them (`reports/story/logs.py`).
         options: The system's own options.
         operations: The `f` values that its clients understand; a family sets this.
+        follows_node: Whether its client sends an operation to the node that the operation names. If not, the final
+            reads open a client for each node.
         reads_ranges: Whether its transactions can read ranges of keys.
         promises: What it promises in which configuration; None if it does not say.
         nodes: The default number of nodes.
@@ -138,6 +140,7 @@ class System:
     events: Mapping[str, str] = EMPTY
     options: tuple[Option, ...] = ()
     operations: frozenset[str] = frozenset()
+    follows_node: bool = False
     reads_ranges: bool = False
     promises: Promises | None = None
     nodes: int = 3

@@ -193,9 +193,10 @@ class ProgramClient:
         loop = asyncio.get_running_loop()
         programs = self._programs
         deadline_s = loop.time() + self._timeout_s
-        # A program may know only the node of `open`, so it is opened anew to reach another one. That would end a
-        # session, so a session that hops relies on the field `node`.
-        home = self._home if self._options.get("hops") else op.node or self._home
+        # A program may know only the node of `open`, so it is opened anew to reach another one. That would end
+        # its session and may release its locks, so sessions that hop and acquires rely on the field `node`.
+        must_stay = self._options.get("hops") or op.f == "acquire"
+        home = self._home if must_stay else op.node or self._home
         if self._opening is not None and self._opened_at != home:
             self._release()
         if self._opening is None:
@@ -270,6 +271,7 @@ def with_client_programs(system: System, plan: Plan, workload: NamesOperations) 
 
     vars(changed).update(
         operations=workload.operations,
+        follows_node=True,
         reads_ranges=True,
         client=client,
         wait_ready=wait_ready,

@@ -66,6 +66,7 @@ class KeyValue(System):
     """
 
     operations = frozenset({"read", "write", "cas", "append", "add", "remove", "contains", "increment"})
+    follows_node = True
     has_versions: bool = True
 
     def connect(self, node: Any, options: Mapping[str, Any], deadline_s: float) -> Any:

@@ -49,6 +49,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.products.fresh_keys import FreshKeys
 from splitbrain.harness.randomness.streams import Streams
+from splitbrain.harness.runs.clients_by_node import ClientsByNode
 from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.harness.runs.observer import Observer, find_steering
 from splitbrain.harness.runs.scenario.language import Scenario
@@ -348,7 +349,11 @@ class Controller:
         self, recorder: Recorder, cluster: Cluster, fault_nemesis: FaultNemesis, streams: Streams
     ) -> Interpreter:
         def open_client(worker: int, process: int) -> Client:
-            return self._open_client(cluster, streams, _home(cluster, worker), process, hops=self.workload.hops)
+            hops = self.workload.hops
+            open_at = partial(self._open_client, cluster, streams, process=process, hops=hops)
+            if hops or self.system.follows_node:  # a session that hops must stay with one client
+                return open_at(_home(cluster, worker))
+            return ClientsByNode(open_at, _home(cluster, worker))
 
         return Interpreter(
             recorder,

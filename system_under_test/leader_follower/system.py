@@ -89,6 +89,7 @@ class LeaderFollower(System):
     name = "leader-follower"
     summary = "replicated key-value store: one leader takes the writes, followers copy them and replace it"
     operations = frozenset({"read", "contains", *ARGUMENTS}) - {"open"}
+    follows_node = True
     reads_ranges = True
     options = OPTIONS
     ports = PORTS
