@@ -4,8 +4,9 @@ By default every written value is unique, which makes the check fast and its wit
 5`) need a search, but expose other bugs, such as skipping a write of the same value. A compare-and-set expects the last
 value that any client saw, so about half of them succeed.
 
-These hot keys (k0, k1, ...) show stale reads, but hide lost writes: the next write covers the loss. So a share of the
-operations writes a key of its own (w1, w2, ...), which is never written again and is read back at the end.
+These hot keys (k0, k1, ...) show stale reads, but hide lost writes: the next write covers the loss. So some writes go to
+a key of their own (w4, w7, ...), which is never written again and is read back at the end. They replace other writes,
+so the system gets as many reads as without them.
 """
 
 from __future__ import annotations
@@ -40,8 +41,8 @@ class RegisterOps:
 
     Attributes:
         keys: the keys in use.
-        reads, writes: their shares of the operations on these keys; the rest are compare-and-sets.
-        write_once: the share of all operations that write a write-once key.
+        reads, writes: their shares of all operations; the rest are compare-and-sets.
+        write_once: the share of the writes and compare-and-sets that write a write-once key instead.
         values: if positive, written values are drawn from 0..values-1.
         next_value: the next unique value.
         seen: per live key, the value last seen.
@@ -60,16 +61,16 @@ class RegisterOps:
         if thread is None:
             return BUSY, self
         process = ctx.process(thread)
-        if self.write_once and ctx.random.random() < self.write_once:
-            value = self.next_value
-            write = Op(process=process, time=ctx.time_ns, f="write", key=f"{WRITE_ONCE}{value}", value=value)
-            return write, replace(self, next_value=value + 1)
         key, keys = self.keys.take(ctx.random)
         share = ctx.random.random()
         if share < self.reads:
             return Op(process=process, time=ctx.time_ns, f="read", key=key), replace(self, keys=keys)
         new = ctx.random.randrange(self.values) if self.values else self.next_value
         after = replace(self, keys=keys, next_value=self.next_value + 1)
+        # Spread evenly and without a random draw: the option then changes no other choice of a seed.
+        value = self.next_value
+        if int(value * self.write_once) > int((value - 1) * self.write_once):
+            return Op(process=process, time=ctx.time_ns, f="write", key=f"{WRITE_ONCE}{value}", value=value), after
         if share < self.reads + self.writes:
             return Op(process=process, time=ctx.time_ns, f="write", key=key, value=new), after
         old = dict(self.seen).get(key)
@@ -124,7 +125,7 @@ class RegisterWorkload(Workload):
         Option("ops-per-key", 400, "operations after which a key is replaced by a fresh one"),
         Option("values", 0, "draw written values from 0..N-1; 0 writes a new value each time"),
         Option("cas", True, "include compare-and-sets"),
-        Option("write-once", 0.2, "share of operations that write a fresh key, read back at the end", least=0, most=1),
+        Option("write-once", 0.3, "share of writes that go to a fresh key, read back at the end", least=0, most=1),
     )
 
     def header(self, plan: Plan) -> Header:
@@ -132,7 +133,7 @@ class RegisterWorkload(Workload):
         return Header(splitbrain=1, model="cas-register", fail_cas="returned", workload=self.name, plan=plan.digest())
 
     def generator(self, plan: Plan) -> Generator:
-        """The mix on hot keys: half reads, a quarter each of writes and compare-and-sets."""
+        """The mix of a register: half reads, a quarter each of writes and compare-and-sets."""
         keys = RotatingKeys.of(int(plan.options["keys"]), int(plan.options["ops-per-key"]))
         writes = 0.25 if plan.options["cas"] else 0.5
         write_once = float(plan.options["write-once"])

@@ -98,7 +98,7 @@ def test_a_slow_system_is_asked_for_a_sample_of_the_whole_run_until_the_time_is_
     assert final[-1].time <= (read_back.READ_BACK_S + 3) * 1000 * MS
     written = [op.value for op in invocations(main) if op.key.startswith("w")]
     read = [int(op.key[1:]) for op in invocations(final) if op.key.startswith("w")]
-    assert 350 < len(written) == len(set(written)) < 450
+    assert 270 < len(written) == len(set(written)) < 330
     assert 30 < len(read) < 60
     assert {4 * written.index(value) // len(written) for value in read} == {0, 1, 2, 3}, "from every quarter"
 
