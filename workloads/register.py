@@ -4,9 +4,9 @@ By default every written value is unique, which makes the check fast and its wit
 5`) need a search, but expose other bugs, such as skipping a write of the same value. A compare-and-set expects the last
 value that any client saw, so about half of them succeed.
 
-These hot keys (k0, k1, ...) show stale reads, but hide lost writes: the next write covers the loss. So some writes go to
-a key of their own (w4, w7, ...), which is never written again and is read back at the end. They replace other writes,
-so the system gets as many reads as without them.
+These hot keys (k0, k1, ...) show stale reads, but hide lost writes: the next write covers the loss. So some writes go
+to a key of their own (w4, w7, ...), which is never written again and is read back at the end. They replace other
+writes, so the system gets as many reads as without them.
 """
 
 from __future__ import annotations

@@ -275,7 +275,7 @@ class Facts:
         for group in self.story.get("groups", ()):
             if group["name"] != "lost-write":
                 continue
-            match = re.match(r"([\d,]+)(?: of ([\d,]+))? ", group["text"])
+            match = re.match(r"(?:at least )?([\d,]+)(?: of ([\d,]+))? ", group["text"])
             assert match is not None
             lost = json.loads((self.run / "certificates" / "durability.json").read_text())["lost"]
             done = [
