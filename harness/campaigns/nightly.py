@@ -28,6 +28,7 @@ from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.plan import Plan, read_plan
+from splitbrain.harness.products.choices import draw_choices
 from splitbrain.harness.runs import records
 
 SEEDS_A_NIGHT: Final = 1000
@@ -128,7 +129,7 @@ class NightCampaign(Campaign):
         if position is None:
             return None
         combination, seed = self._identify(position)
-        plan = msgspec.structs.replace(self._plans[position // self._runs], seed=seed)
+        plan = draw_choices(msgspec.structs.replace(self._plans[position // self._runs], seed=seed))
         # Whether a violation counts depends on promises, marks and earlier nights. The summary decides that.
         return Case(name=", ".join(combination), plan=plan, expect=Expect.MAY_BREAK)
 

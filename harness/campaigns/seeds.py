@@ -11,6 +11,7 @@ from splitbrain.harness.campaigns.cases import Case, CaseResult
 from splitbrain.harness.campaigns.options import Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.products.choices import draw_choices
 
 
 class SeedsCampaign(Campaign):
@@ -40,7 +41,7 @@ class SeedsCampaign(Campaign):
         seed = next(self._remaining, None)
         if seed is None:
             return None
-        plan = msgspec.structs.replace(self._plan, seed=seed)
+        plan = draw_choices(msgspec.structs.replace(self._plan, seed=seed))
         return Case(name=short_name(plan.system), plan=plan, base_image=self._base_image)
 
     def add(self, case: Case[None], result: CaseResult[None]) -> None:

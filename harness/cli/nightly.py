@@ -18,6 +18,7 @@ from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import planning
 from splitbrain.harness.cli.subject import allow_system_file
 from splitbrain.harness.interfaces.arguments import Parser, flag
+from splitbrain.harness.products.choices import reopen
 from splitbrain.harness.runs.resolve import enter_namespace, resolve, select
 
 _ONLY_FOR_RUN: Final = ("plan", "dry", "twice", "json", "base_image", "runs", "matrix")
@@ -49,7 +50,8 @@ def main(argv: Sequence[str]) -> int:
     environments = {select(fields).plan.on for fields in configurations}
     if len(environments) == 1 and given.executor is None:
         enter_namespace(*environments)
-    plans = [resolve(fields).plan for fields in configurations]  # mistakes are refused now, not hours into the night
+    # Mistakes are refused now, not hours into the night.
+    plans = [reopen(resolve(fields).plan, fields["options"]) for fields in configurations]
 
     campaign = nightly.NightCampaign(plans, night.runs, given.shard or WHOLE, given.store)
     with open_workers(given.jobs, given.executor, plans) as workers:

@@ -15,6 +15,7 @@ from splitbrain.harness.cli import planning, run_options
 from splitbrain.harness.cli.subject import Subject, find_subject
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.products.choices import reopen
 from splitbrain.harness.runs.resolve import Test, enter_namespace, require_available, resolve, select
 
 if TYPE_CHECKING:
@@ -59,7 +60,7 @@ def main(argv: Sequence[str]) -> int:
     if given.runs is not None:
         from splitbrain.harness.cli.seeds import run_seeds
 
-        return run_seeds(test.plan, given.runs, given)
+        return run_seeds(reopen(test.plan, fields["options"]), given.runs, given)
     return _run_once(test, store, given)
 
 

@@ -40,7 +40,7 @@ from splitbrain.harness.interfaces.product_protocol import (
     members_at,
 )
 from splitbrain.harness.interfaces.protocols import Client, Cluster, Option
-from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.plan import Fields
 
 if TYPE_CHECKING:
@@ -111,6 +111,7 @@ class System:
         events: Regular expressions of log lines, by the name of the event that they announce ("elected", "deposed").
             Triggers wait for them, and reports show them (`reports/story/logs.py`).
         options: The system's own options.
+        varies: The values that `splitbrain hunt` tries for some of these options, by name; the most promising first.
         operations: The `f` values that its clients understand; a family sets this.
         follows_node: Whether its client sends an operation to the node that the operation names. If not, the final
             reads open a client for each node.
@@ -139,6 +140,7 @@ class System:
     healthy_log: str = ""
     events: Mapping[str, str] = EMPTY
     options: tuple[Option, ...] = ()
+    varies: Mapping[str, Sequence[Setting]] = EMPTY
     operations: frozenset[str] = frozenset()
     follows_node: bool = False
     reads_ranges: bool = False
@@ -198,6 +200,10 @@ class System:
     def has_start(self) -> bool:
         """Whether it says how real servers start."""
         return self._overrides("start")
+
+    def find_operations(self) -> frozenset[str] | None:
+        """The `f` values that its clients understand; None if they are programs that have not said so."""
+        return self.operations
 
     def find_faulty_port(self, name: str = "") -> int:
         """Return the port that the fault `port` cuts: the one of this name, else "peer" if there is one, else "client".

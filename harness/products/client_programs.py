@@ -22,6 +22,7 @@ from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Cluster, Option
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.products.choices import insert_values
 from splitbrain.harness.products.client_program import LOG, ClientProgram, NoAnswerError, complete, lacks_result
 
 CLIENT: Final = Option("client", "", 'the client, a program in any language: "python3 client.py"')
@@ -47,10 +48,16 @@ class NamesOperations(Protocol):
 
 
 class ClientPrograms:
-    """Starts programs, lends them to clients, and ends them."""
+    """Starts programs, lends them to clients, and ends them.
+
+    Attributes:
+        offered: The operations that the first program named in its answer to `open`; None if it has named none.
+    """
 
     def __init__(self, plan: Plan, workload: NamesOperations) -> None:
-        self._command, self._concurrency = str(plan.options[CLIENT.name]), plan.concurrency
+        self.offered: frozenset[str] | None = None
+        self._command = insert_values(str(plan.options[CLIENT.name]))
+        self._concurrency = plan.concurrency
         self._needed = workload.operations - (set() if plan.options.get("cas", True) else {"cas"})
         self._idle: list[ClientProgram] = []
         self._all: set[ClientProgram] = set()
@@ -73,6 +80,7 @@ class ClientPrograms:
         requests = [_open_request(cluster, options, process, home) for process, home in enumerate(homes)]
         first = await self.open(requests[0])  # alone, so that a broken command fails once and not for every worker
         offered = first.operations
+        self.offered = offered
         if offered is not None and (missing := sorted(self._needed - offered)):
             raise UnsupportedWorkloadError(
                 f"The workload needs {', '.join(missing)}, which the client program does not offer: implement it, and"
@@ -276,5 +284,6 @@ def with_client_programs(system: System, plan: Plan, workload: NamesOperations) 
         client=client,
         wait_ready=wait_ready,
         close_clients=programs.close,
+        find_operations=lambda: programs.offered,
     )
     return changed

@@ -1,7 +1,8 @@
 """A server in any language: `splitbrain run --server "node server.js --port {port}" --client "node client.js"`.
 
 In the commands `{node}`, `{host}`, `{port}`, `{peers}` and `{data}` are filled in. `--server` runs on the node. The
-init, the ready and the leader command run on this machine, which reaches every node.
+init, the ready and the leader command run on this machine, which reaches every node. `choices.py` explains
+`{choose:20,5000}`.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from splitbrain.harness.interfaces.product_protocol import Members, Node, Patien
 from splitbrain.harness.interfaces.protocols import Cluster, Option
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.products.choices import insert_values
 from splitbrain.harness.products.client_programs import format_address
 from splitbrain.harness.products.placeholders import PLACEHOLDER, refuse_typos
 
@@ -56,7 +58,7 @@ def fill_in(command: str, node: str, addresses: Addresses, data: str = "") -> st
     host, port = addresses[node]
     peers = ",".join(f"{name}={format_address(*address)}" for name, address in addresses.items())
     values = {"node": node, "host": host, "port": str(port), "peers": peers, "data": data}
-    return PLACEHOLDER.sub(lambda match: shlex.quote(values[match[1]]), command)
+    return PLACEHOLDER.sub(lambda match: shlex.quote(values[match[1]]), insert_values(command))
 
 
 def find_named_node(output: str, names: Mapping[str, Sequence[str]]) -> str | None:

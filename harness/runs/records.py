@@ -18,6 +18,7 @@ from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.products.choices import forget_values
 from splitbrain.harness.runs import judge
 from splitbrain.harness.runs.resolve import find_system, select
 from splitbrain.harness.runs.scenario_runs import Played, read_played
@@ -134,12 +135,13 @@ def versions_of(begun: Mapping[str, Any], product: Mapping[str, str]) -> dict[st
 def configuration_of(plan: Plan) -> Configuration:
     """What differs from the defaults in a plan, apart from versions, addresses, kinds of faults, seed and load.
 
-    That includes what defines the system under test: its commands, before placeholders are filled in, and its image.
+    That includes what defines the system under test: its commands, before placeholders and choices are filled in, and
+    its image.
     """
     plan = plan.masked()
     defaults = _default_options(plan)
     settings: dict[str, Setting] = {
-        name: ADDRESS.sub("{address}", value) if isinstance(value, str) else value
+        name: ADDRESS.sub("{address}", forget_values(value)) if isinstance(value, str) else value
         for name, value in plan.options.items()
         if name in defaults and value != defaults[name] and name != PLANTED
     }

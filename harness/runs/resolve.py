@@ -41,6 +41,7 @@ from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS
 from splitbrain.harness.plan.plan import Fields, build_plan
+from splitbrain.harness.products.choices import draw_choices
 from splitbrain.harness.products.client_programs import CLIENT, with_client_programs
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.products.placeholders import refuse_in_client
@@ -133,6 +134,7 @@ def resolve(
     filled = msgspec.structs.replace(selection.plan, options=fill_in_options(selection))
     nodes_are_set = isinstance(plan, Plan) or "nodes" in plan
     filled = _with_node_count(filled, selection.environment, nodes_are_set=nodes_are_set)
+    filled = draw_choices(filled)
     _check_numbers(filled)
     _check_passwords(filled)
     test = Test(

@@ -1,0 +1,125 @@
+"""Settings that a user's command leaves open: `--server "db --snapshot-every {choose:20,5000}"`.
+
+Each choice is drawn once for a run, so all nodes get the same value. The plan then holds it behind an arrow,
+`{choose:20,5000->20}`, and running that plan again uses that value. A value is inserted as it was typed.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+import msgspec
+
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.interfaces.arguments import flag
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.randomness.streams import Streams
+
+COMMANDS: Final = ("server", "client", "init_command", "ready_command", "leader_command")
+"""The options that may hold choices."""
+ARROW: Final = "->"
+OPENING: Final = re.compile(r"(?<!\$)\{choose:")
+CHOICE: Final = re.compile(r"(?<!\$)\{choose:([^{}]*)\}")
+LAST_WORD: Final = re.compile(r"([A-Za-z][\w.-]*)[\s\"'=:]*$")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Choice:
+    """One `{choose:…}`.
+
+    Attributes:
+        option, start: The option whose command holds it, and the index of its brace there.
+        name: What reports call it: the word before it, such as "snapshot-every".
+        values: The alternatives.
+        drawn: The value behind the arrow; None if it is still open.
+    """
+
+    option: str
+    start: int
+    name: str
+    values: tuple[str, ...]
+    drawn: str | None
+
+
+def find_choices(plan: Plan) -> list[Choice]:
+    """The choices in all commands of a plan, in order.
+
+    Raises:
+        PlanError: A choice is malformed.
+    """
+    choices: list[Choice] = []
+    for option in COMMANDS:
+        choices += _parse(option, str(plan.options.get(option, "")))
+    return choices
+
+
+def _parse(option: str, command: str) -> Iterator[Choice]:
+    advice = "Write it as in {choose:20,5000}: two or more values, without braces."
+    if len(OPENING.findall(command)) != len(CHOICE.findall(command)):
+        raise PlanError(f"{flag(option)}: a {{choose:…}} is not closed, or has braces inside. {advice}")
+    for match in CHOICE.finditer(command):
+        listed, arrow, drawn = match[1].partition(ARROW)
+        values = tuple(listed.split(","))
+        if len(values) < 2:
+            raise PlanError(f"{flag(option)}: {match[0]} leaves nothing to choose. {advice}")
+        if arrow and drawn not in values:
+            raise PlanError(f"{flag(option)}: in {match[0]}, {drawn!r} is none of the values.")
+        word = LAST_WORD.search(command[: match.start()])
+        yield Choice(
+            option=option,
+            start=match.start(),
+            name=word[1] if word else "choice",
+            values=values,
+            drawn=drawn if arrow else None,
+        )
+
+
+def with_values(plan: Plan, values: Mapping[Choice, str]) -> Plan:
+    """Return the plan with a value for each of these open choices of it."""
+    options = dict(plan.options)
+    # From the right, so that an insertion moves no choice that is still to come.
+    for choice in sorted(values, key=lambda choice: -choice.start):
+        command = str(options[choice.option])
+        end = command.index("}", choice.start)
+        options[choice.option] = f"{command[:end]}{ARROW}{values[choice]}{command[end:]}"
+    return msgspec.structs.replace(plan, options=options)
+
+
+def draw_choices(plan: Plan) -> Plan:
+    """Return the plan with a value for each open choice. Its seed decides which.
+
+    Raises:
+        PlanError: A choice is malformed.
+    """
+    open_choices = [choice for choice in find_choices(plan) if choice.drawn is None]
+    if not open_choices:
+        return plan
+    random = Streams(plan.seed).stream("choices")
+    return with_values(plan, {choice: random.choice(choice.values) for choice in open_choices})
+
+
+def reopen(plan: Plan, typed: Mapping[str, object]) -> Plan:
+    """Give a resolved plan the commands of the options that the user `typed`, so that each seed draws anew."""
+    commands = {name: str(typed[name]) for name in COMMANDS if name in typed}
+    return msgspec.structs.replace(plan, options=plan.options | commands)
+
+
+def insert_values(command: str) -> str:
+    """Replace each choice by the value that was drawn.
+
+    >>> insert_values("db --every {choose:20,5000->20} {choose:,--fast->}")
+    'db --every 20 '
+    """
+    return CHOICE.sub(lambda match: match[1].partition(ARROW)[2], command)
+
+
+def forget_values(command: str) -> str:
+    """Return a command as it was before its choices were drawn.
+
+    >>> forget_values("db --every {choose:20,5000->20}")
+    'db --every {choose:20,5000}'
+    """
+    return CHOICE.sub(lambda match: f"{{choose:{match[1].partition(ARROW)[0]}}}", command)

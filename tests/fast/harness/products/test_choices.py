@@ -1,0 +1,61 @@
+"""`{choose:20,5000}` in a command."""
+
+import pytest
+
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.campaigns.options import WHOLE
+from splitbrain.harness.campaigns.seeds import SeedsCampaign
+from splitbrain.harness.products.choices import find_choices, reopen
+from splitbrain.harness.products.own_server import fill_in
+from splitbrain.harness.runs.records import configuration_of
+from splitbrain.harness.runs.resolve import resolve
+
+SERVER = """CONF='{"every":{choose:20,5000}}' db {port} --retry={choose:20,5000}"""
+ADDRESSES = {"n1": ("10.0.0.1", 80)}
+
+
+def plan_of(server, seed=1):
+    return resolve({"options": {"server": server, "client": "ask"}, "nemesis": (), "seed": seed}).plan
+
+
+def command_of(plan):
+    return fill_in(plan.options["server"], "n1", ADDRESSES)
+
+
+def test_each_choice_is_drawn_by_itself_and_inserted_as_it_was_typed():
+    commands = {command_of(plan_of(SERVER, seed)) for seed in range(20)}
+    values = (20, 5000)
+    assert commands == {f"""CONF='{{"every":{one}}}' db 80 --retry={other}""" for one in values for other in values}
+
+
+def test_a_plan_holds_what_was_drawn_whatever_its_next_seed():
+    plan = plan_of(SERVER)
+    assert {command_of(plan_of(plan.options["server"], seed)) for seed in range(10)} == {command_of(plan)}
+
+
+def test_many_runs_of_one_plan_draw_anew():
+    plan = reopen(plan_of(SERVER), {"server": SERVER})
+    campaign = SeedsCampaign(plan, 20, WHOLE, on_run=print)
+    assert len({command_of(case.plan) for case in iter(campaign.next_case, None)}) == 4
+
+
+def test_the_value_that_was_drawn_makes_no_new_finding():
+    assert len({configuration_of(plan_of(SERVER, seed)).key for seed in range(10)}) == 1
+
+
+def test_a_choice_is_named_after_the_word_before_it():
+    assert [choice.name for choice in find_choices(plan_of(SERVER))] == ["every", "retry"]
+
+
+@pytest.mark.parametrize(
+    ("choice", "message"),
+    [
+        ("{choose:20}", "leaves nothing to choose"),
+        ("{choose:20,30", "is not closed"),
+        ("{choose:{data},x}", "has braces inside"),
+        ("{choose:1,2->3}", "'3' is none of the values"),
+    ],
+)
+def test_a_malformed_choice_is_refused(choice, message):
+    with pytest.raises(PlanError, match=message):
+        plan_of(f"db {choice}")
