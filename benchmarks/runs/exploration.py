@@ -13,7 +13,8 @@ from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.explore.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.harness.shrink.shrinker import choose_anomalies, shrink_run
+from splitbrain.harness.shrink.candidates import choose_anomalies
+from splitbrain.harness.shrink.shrinker import shrink_run
 from splitbrain.harness.testing import run_plan
 
 KINDS = ("partition", "kill", "pause", "power")
@@ -50,7 +51,7 @@ def time_shrinking():
         if judged.anomalies():
             break
     began = time.process_time()
-    found, _ = shrink_run(judged, choose_anomalies(judged), 60)
+    found, _ = shrink_run(judged, choose_anomalies(judged.result), 60)
     return found, time.process_time() - began
 
 

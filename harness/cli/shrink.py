@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import shlex
 import sys
 from collections.abc import Sequence
-from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,20 +13,21 @@ from splitbrain.harness.archive.store import default_store, latest_run, open_run
 from splitbrain.harness.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.base.output import Table
 from splitbrain.harness.campaigns import planted_bugs
-from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.harness.campaigns.reduction import (
+    REAL_LIMIT_S,
+    SIMULATED_LIMIT_S,
+    Reduced,
+    reduce_finding,
+    shrink_simulated,
+)
+from splitbrain.harness.cli.printing import print_result
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
-from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.plan import read_fields, read_plan
-from splitbrain.harness.runs.execute import execute, execute_in_scratch
-from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.keep import begin_run, keep
+from splitbrain.harness.plan.plan import read_fields
+from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.resolve import Test, resolve, select
-from splitbrain.harness.runs.stories import list_finished
-from splitbrain.harness.shrink.candidates import Wanted, find_wanted
-from splitbrain.harness.shrink.regression import name_test, render_test
-from splitbrain.harness.shrink.replay import resolve_simulated
-from splitbrain.harness.shrink.shrinker import Shrunk, Size, choose_anomalies, run_exactly, shrink_run
+from splitbrain.harness.shrink.candidates import choose_anomalies, find_wanted
+from splitbrain.harness.shrink.shrinker import Shrunk, shrink_run
 
 SEARCH_LIMIT: Final = 60
 STORY_LINES_MAX: Final = 60
@@ -38,7 +37,8 @@ def build_parser() -> Parser:
     """The parser of `splitbrain shrink`."""
     parser = Parser(
         prog="splitbrain shrink",
-        description="Reduce a failing simulated run to the few steps that matter, and write a test for it.",
+        description="Repeat a failing run, and reduce it to the faults that it needs. A simulated run also loses"
+        " operations, clients and nodes, and gets a test.",
         epilog=_EXAMPLES,
     )
     add = parser.add_argument
@@ -47,11 +47,15 @@ def build_parser() -> Parser:
         nargs="?",
         type=Path,
         metavar="RUN",
-        help="a run directory, or a plan file that lists faults and operations (default: the latest run)",
+        help="a run directory, or the plan file of a simulated run (default: the latest run)",
     )
-    add("--anomaly", help="the anomaly that must remain (default: any)")
-    add("--budget", type=arguments.seconds, default=60.0, help="processor time for the search (default: 60 s)")
-    add("--jobs", "-j", type=arguments.jobs, default=1, help="number of worker processes (default: 1)")
+    add("--anomaly", help="the anomaly that must remain (default: the most serious one)")
+    add(
+        "--time-limit",
+        type=arguments.seconds,
+        help=f"for the search (default: {REAL_LIMIT_S:g} s; on sim, {SIMULATED_LIMIT_S:g} s of processor time)",
+    )
+    add("--jobs", "-j", type=arguments.jobs, default=1, help="runs at once (default: 1)")
     add("--bugs", type=arguments.names, help="instead: shrink the first failure of these planted bugs, or of all")
     arguments.add_store(parser)
     arguments.add_json(parser)
@@ -65,105 +69,50 @@ def main(argv: Sequence[str]) -> int:
         return _shrink_bugs(given)
     store = given.store or default_store()
 
-    reported: set[str] = set()
-
-    def report(_step: str, plan: Plan) -> None:
-        size = _describe_size(Size.of(plan))
-        if not given.json and size not in reported:
-            reported.add(size)
-            sys.stderr.write(f"  still fails with {size}\n")
+    def report(line: str) -> None:
+        if not given.json:
+            sys.stderr.write(f"  {line}\n")
 
     source = given.run or latest_run(store)
-    if source.is_symlink():  # store/latest will lead to the shrunk run
-        source = source.resolve()
-    failing = run_exactly(_resolve_source(source))
-    wanted = choose_anomalies(failing, given.anomaly)
-    shrunk, test = shrink_run(failing, wanted, given.budget, given.jobs, report)
-    small = execute(test, begin_run(test, store), record="messages")
-    anomaly = _require_anomaly(small, wanted)
-    run = small.run
-    story = list_finished(small, anomaly)
-    facts = {**_facts(anomaly, shrunk), "run": str(run.path)}
-    run.write("story.txt", story.encode())
-    run.write(f"{name_test(anomaly)}.py", render_test(test.plan, anomaly).encode())
-    run.write("shrunk.json", msgspec.json.format(msgspec.json.encode(facts), indent=1))  # the page shows it
-    keep(small, store, index=False)
-    if given.json:
-        arguments.print_json(facts)
-        return 1
-    before, after = shrunk.before, shrunk.after
-    needed = f"All of them are needed to make the run fail ({shrunk.seeds} seeds tried)."
-    minimal = needed if shrunk.is_minimal else "The time was up, so some of them may not be needed."
-    if story.count("\n") > STORY_LINES_MAX:
-        story = f"The story has {story.count(chr(10))} lines: {run.path / 'story.txt'}\n"
-    other_kind = "" if given.anomaly else _tell_if_other_kind(failing, anomaly, source)
-    sys.stdout.write(
-        f"Reduced from {_describe_size(before)} to {_describe_size(after)}. {minimal}\n"
-        f"({shrunk.runs} runs, {shrunk.seconds:.1f} processor seconds)\n\n{story}\n{other_kind}"
-        f"  run     {run.path}\n  test    {next(run.path.glob('test_no_*.py'))}\n"
-        f"  replay  splitbrain replay {run.path}\n"
-    )
+    if source.is_file():
+        reduced = shrink_simulated(_resolve_file(source), store, given.time_limit, given.jobs, given.anomaly, report)
+    else:
+        run = open_run(source)
+        plan = resolve(run.plan()).plan
+        reduced = reduce_finding(
+            run, plan, store, time_limit_s=given.time_limit, jobs=given.jobs, anomaly=given.anomaly, report=report
+        )
+    if reduced.shrunk is None:
+        print_result(reduced.run, reduced.result, reduced.story, as_json=given.json)
+    elif given.json:
+        arguments.print_json(msgspec.json.decode(reduced.run.read_optional("shrunk.json")))
+    else:
+        _print_listing(reduced, reduced.shrunk)
     return 1
 
 
-def _describe_size(size: Size) -> str:
-    from splitbrain.reports.text import counted
-
-    return (
-        f"{counted(size.operations, 'operation')}, {counted(size.faults, 'fault')}, "
-        f"{counted(size.clients, 'client')} and {counted(size.nodes, 'node')}"
+def _print_listing(reduced: Reduced, shrunk: Shrunk) -> None:
+    """Print every step of a shrunk simulated run."""
+    path = reduced.run.path
+    needed = f"All of them are needed to make the run fail ({shrunk.seeds} seeds tried)."
+    minimal = needed if shrunk.is_minimal else "The time was up, so some of them may not be needed."
+    story = reduced.run.read_optional("story.txt").decode()
+    if story.count("\n") > STORY_LINES_MAX:
+        story = f"The story has {story.count(chr(10))} lines: {path / 'story.txt'}\n"
+    tried = "".join(f"{sentence}\n" for sentence in reduced.story.tried)
+    sys.stdout.write(
+        f"Reduced from {shrunk.before.describe()} to {shrunk.after.describe()}. {minimal}\n"
+        f"({shrunk.runs} runs, {shrunk.seconds:.1f} processor seconds)\n\n{story}\n{tried}\n"
+        f"  run     {path}\n  test    {next(path.glob('test_no_*.py'))}\n"
+        f"  replay  splitbrain replay {path}\n"
     )
 
 
-def _tell_if_other_kind(failing: FinishedRun, kept: Anomaly, source: Path) -> str:
-    """A paragraph if the shrunk run's anomaly is less serious than that of the original's headline; "" otherwise."""
-    from splitbrain.reports.story.kinds import kind_of
-
-    verdicts = failing.result.verdicts
-    kinds = [kind_of(each.name, each.guarantee, verdicts) for each in failing.anomalies()]
-    worst = max(kinds, key=lambda kind: kind.severity)
-    if kind_of(kept.name, kept.guarantee, verdicts).severity >= worst.severity:
-        return ""
-    command = shlex.join(["splitbrain", "shrink", str(source), "--anomaly", worst.name])
-    return (
-        f"This is another of the run's anomalies: {kept.name}.\n"
-        f'To keep that of its headline, "{worst.headline}":\n  {command}\n\n'
-    )
-
-
-def _resolve_source(path: Path) -> Test:
-    """The test of a run directory or a plan file, with its faults and operations listed if they were stored."""
-    if path.is_file():
-        fields = read_fields(path)
-        if not (selection := select(fields)).environment.is_simulated:
-            raise UsageError(f"{path} is a plan for {selection.plan.on}. Only simulated runs can be shrunk.")
-        return resolve(fields)
-    run = open_run(path)
-    test = resolve_simulated(run)
-    if test.scenario is not None:
-        raise UsageError(f"{path} played a scenario, which cannot be shrunk: remove steps from its file instead.")
-    exact = run.file("exact.json")
-    return resolve(read_plan(exact)) if exact.is_file() else test
-
-
-def _require_anomaly(finished: FinishedRun, wanted: Wanted) -> Anomaly:
-    anomaly = find_wanted(finished, wanted)
-    if anomaly is None:
-        raise SplitbrainError(f"The shrunk plan failed a moment ago, but now its run is {finished.result.outcome}.")
-    return anomaly
-
-
-def _facts(anomaly: Anomaly, shrunk: Shrunk) -> dict[str, Any]:
-    return {
-        "guarantee": anomaly.guarantee,
-        "anomaly": anomaly.name,
-        "before": asdict(shrunk.before),
-        "after": asdict(shrunk.after),
-        "runs": shrunk.runs,
-        "is_minimal": shrunk.is_minimal,
-        "seeds_tried": shrunk.seeds,
-        "seconds": round(shrunk.seconds, 1),
-    }
+def _resolve_file(path: Path) -> Test:
+    fields = read_fields(path)
+    if not (selection := select(fields)).environment.is_simulated:
+        raise UsageError(f"{path} is a plan for {selection.plan.on}. Run it, and name the directory of a failing run.")
+    return resolve(fields)
 
 
 def _shrink_bugs(given: Any) -> int:
@@ -178,10 +127,12 @@ def _shrink_bugs(given: Any) -> int:
             table.add(name, f"not found in {SEARCH_LIMIT} runs", *[""] * 7)
             continue
         failing = execute_in_scratch(resolve(first.exact))
-        wanted = choose_anomalies(failing)
-        shrunk, test = shrink_run(failing, wanted, given.budget, given.jobs)
-        anomaly = _require_anomaly(execute_in_scratch(test), wanted)
-        facts = _facts(anomaly, shrunk)
+        wanted = choose_anomalies(failing.result)
+        shrunk, test = shrink_run(failing, wanted, given.time_limit or SIMULATED_LIMIT_S, given.jobs)
+        anomaly = find_wanted(execute_in_scratch(test), wanted)
+        if anomaly is None:
+            raise SplitbrainError(f"The shrunk plan of {name} failed a moment ago, but not now.")
+        facts = shrunk.to_facts(anomaly)
         rows.append({"bug": name, "found": True, "seed": first.plan.seed, **facts})
         changes = (f"{facts['before'][size]} → {facts['after'][size]}" for size in sizes)
         minimal = "yes" if shrunk.is_minimal else "no"
@@ -193,6 +144,6 @@ def _shrink_bugs(given: Any) -> int:
 
 _EXAMPLES: Final = """examples:
   splitbrain shrink
-  splitbrain shrink store/latest --anomaly lost-write --budget 30
+  splitbrain shrink store/latest --anomaly lost-write --time-limit 30
   splitbrain shrink --bugs no-fencing,token-ignored
 """

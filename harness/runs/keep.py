@@ -79,7 +79,7 @@ def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = T
         run = _move_into_store(finished, store)
     run.log("phase", name="report")
     try:
-        _write_simulation(run, finished)
+        _write_for_shrinking(run, finished)
     except StoreError as error:
         sys.stderr.write(f"A part of the run was not stored. {error}\n")
     result, story = write_result(run, finished.result)
@@ -105,12 +105,15 @@ def _move_into_store(finished: FinishedRun, store: Path) -> Run:
     return run
 
 
-def _write_simulation(run: Run, finished: FinishedRun) -> None:
+def _write_for_shrinking(run: Run, finished: FinishedRun) -> None:
     """Write what `shrink` starts from, and the messages that the page of a violation shows."""
     from splitbrain.harness.runs.pages import store_messages
 
     if finished.exact is not None and finished.test.environment.is_simulated:
         run.write("exact.json", finished.exact.to_json())
+    elif finished.exact is not None and finished.result.outcome == "violation":
+        # No list of operations makes a real run repeat.
+        run.write("exact.json", msgspec.structs.replace(finished.exact, operations=None).to_json())
     if finished.recording is not None and finished.result.outcome == "violation" and not finished.result.interrupted:
         store_messages(run, finished.recording)
 

@@ -57,7 +57,7 @@ def render_run_page(run: Run, result: Result, story: Story, stored: Stored) -> b
         levels=judge_levels(result, stored.known.history),
         logs=stored.lines(decisive_ns or 0),
         messages=_read_messages(run, stored, decisive_ns or 0),
-        commands=tuple(_suggest_commands(run, result, is_shrunk=bool(shrunk))),
+        commands=tuple(_suggest_commands(run, result, is_shrunk=bool(shrunk or story.tried))),
         versions=tuple(_describe_versions(run)),
         shrunk=shrunk,
         wall_ns=stored.origin.wall_ns if stored.origin and not is_simulated else None,
@@ -170,6 +170,8 @@ def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[
                 f"splitbrain shrink {path}",
             )
         yield "Repeat it, and check that it is identical", f"splitbrain replay {path}"
+    elif result.outcome == "violation" and not is_shrunk:
+        yield "Repeat it, and reduce it to the faults that it needs", f"splitbrain shrink {path}"
     yield "Judge it again, without running", f"splitbrain check {path}"
 
 

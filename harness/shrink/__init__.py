@@ -1,4 +1,5 @@
-"""Repeats a failing simulated run, and shrinks it until every fault and every operation is needed.
+"""Repeats a failing run, and reduces it to what it needs. `harness/campaigns/reduction.py` is the entry.
 
-An *exact plan* lists all its faults and operations instead of generating them. The shrinker works on exact plans.
+A simulated run is shrunk as an *exact plan*, which lists all its faults and operations (`shrinker.py`). Of a real run,
+*excerpts* with some of its faults are tried (`suspects.py`, `experiments.py`).
 """

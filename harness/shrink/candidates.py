@@ -16,8 +16,9 @@ from dataclasses import replace
 from typing import Any, Self
 
 from splitbrain.harness.base import clock
-from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.base.errors import PlanError, UsageError, nearest
 from splitbrain.harness.base.workers import workers
+from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.randomness.moments import format_memory
@@ -26,9 +27,28 @@ from splitbrain.harness.runs.execute import execute, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.failure import FailingRun, locate_anomaly
+from splitbrain.reports.story.kinds import kind_of
+from splitbrain.reports.summary import findings
 
 Wanted = frozenset[tuple[str, str]]
 """Guarantee and name of the anomalies that count."""
+
+
+def choose_anomalies(result: Result, name: str | None = None) -> Wanted:
+    """Return the run's anomalies that are called `name`, or else those of the most serious kind.
+
+    Raises:
+        UsageError: It has none.
+    """
+    anomalies = [finding.anomaly for finding in findings(result) if finding.verdict.answer == "invalid"]
+    if not anomalies:
+        raise UsageError(f"Nothing to shrink: the run is {result.outcome}, and shows no anomaly.")
+    if name is None:
+        name = max(anomalies, key=lambda each: kind_of(each.name, each.guarantee, result.verdicts).severity).name
+    wanted = frozenset((each.guarantee, each.name) for each in anomalies if each.name == name)
+    if not wanted:
+        raise UsageError(f"The run shows no anomaly {name!r}.{nearest(name, {each.name for each in anomalies})}")
+    return wanted
 
 
 def find_wanted(finished: FinishedRun, wanted: Wanted) -> Anomaly | None:

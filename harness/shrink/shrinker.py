@@ -20,14 +20,15 @@ from __future__ import annotations
 import hashlib
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from itertools import combinations, islice
 from typing import Any, Final
 
 import msgspec
 
 from splitbrain.harness.base import clock
-from splitbrain.harness.base.errors import SplitbrainError, UsageError, nearest
+from splitbrain.harness.base.errors import SplitbrainError, UsageError
+from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.cost import cost_s
 from splitbrain.harness.runs.execute import execute_in_scratch
@@ -39,6 +40,7 @@ from splitbrain.harness.shrink.deletion import delete_all
 from splitbrain.harness.shrink.failure import FailingRun
 from splitbrain.harness.shrink.replay_passes import SEEDS_MIN, remember, shrink_quickly, trim_end
 from splitbrain.harness.shrink.window_passes import guesses
+from splitbrain.reports.text import counted
 
 DETERMINISM_RUNS: Final = 3
 SLOWNESS_MIN: Final = 0.6
@@ -88,6 +90,13 @@ class Size:
         counts = (edits.clients(plan), edits.keys(plan), edits.faults(plan), edits.operations(plan))
         return cls(plan.nodes, *(len(count) for count in counts))
 
+    def describe(self) -> str:
+        """Such as "2 operations, 1 fault, 1 client and 3 nodes"."""
+        return (
+            f"{counted(self.operations, 'operation')}, {counted(self.faults, 'fault')}, "
+            f"{counted(self.clients, 'client')} and {counted(self.nodes, 'node')}"
+        )
+
 
 @dataclass(frozen=True)
 class Shrunk:
@@ -109,6 +118,19 @@ class Shrunk:
     is_minimal: bool
     seeds: int
     seconds: float
+
+    def to_facts(self, anomaly: Anomaly) -> dict[str, Any]:
+        """The content of `shrunk.json`, given the anomaly that remains."""
+        return {
+            "guarantee": anomaly.guarantee,
+            "anomaly": anomaly.name,
+            "before": asdict(self.before),
+            "after": asdict(self.after),
+            "runs": self.runs,
+            "is_minimal": self.is_minimal,
+            "seeds_tried": self.seeds,
+            "seconds": round(self.seconds, 1),
+        }
 
 
 # ── shrinking a run ──────────────────────────────────────────────────────────────────────────────────────────────────
@@ -138,15 +160,6 @@ def run_exactly(test: Test) -> FinishedRun:
     if not runs[0].anomalies():
         raise UsageError(f"Nothing to shrink: the run was repeated and is {runs[0].result.outcome}.")
     return runs[0]
-
-
-def choose_anomalies(finished: FinishedRun, name: str | None = None) -> Wanted:
-    """Return (guarantee, name) of the run's anomalies, optionally only of those called `name`."""
-    anomalies = finished.anomalies()
-    wanted = frozenset((each.guarantee, each.name) for each in anomalies if name is None or each.name == name)
-    if not wanted:
-        raise UsageError(f"The run shows no anomaly {name!r}.{nearest(str(name), {each.name for each in anomalies})}")
-    return wanted
 
 
 def shrink_run(

@@ -221,10 +221,10 @@ def _shrink(finished: FinishedRun) -> list[str]:
     from splitbrain.harness.runs.execute import execute, scratch_folder
     from splitbrain.harness.runs.processor_limit import discard_quietly
     from splitbrain.harness.runs.stories import list_finished
-    from splitbrain.harness.shrink.candidates import find_wanted
-    from splitbrain.harness.shrink.shrinker import choose_anomalies, shrink_run
+    from splitbrain.harness.shrink.candidates import choose_anomalies, find_wanted
+    from splitbrain.harness.shrink.shrinker import shrink_run
 
-    wanted = choose_anomalies(finished)
+    wanted = choose_anomalies(finished.result)
     with discard_quietly(), scratch_folder() as folder:
         shrunk, test = shrink_run(finished, wanted, SHRINK_BUDGET_S)
         small = execute(test, folder)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
@@ -23,6 +24,19 @@ from splitbrain.reports.story.tell import Known
 from splitbrain.reports.summary import findings
 
 NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
+
+TRIED: Final = "tried.json"
+
+
+class Tried(msgspec.Struct, frozen=True, kw_only=True):
+    """The content of the file TRIED, which the reduction of a finding leaves.
+
+    Attributes:
+        sentences, faults: as `Known.tried` and `Known.needed_faults`.
+    """
+
+    sentences: tuple[str, ...] = ()
+    faults: tuple[str, ...] | None = None
 
 
 class Stored(NamedTuple):
@@ -83,6 +97,9 @@ def read_stored(
     events = read_events(nodes, patterns, origin, errors, wrong)
     history, trouble = _try_read_history(run.history_path)
     known = Known(history, events, promises, options, _read_lost_writes(run, result), fault_summaries)
+    with suppress(msgspec.MsgspecError):
+        tried = msgspec.json.decode(run.read_optional(TRIED), type=Tried)
+        known = replace(known, tried=tried.sentences, needed_faults=tried.faults)
     return Stored(known, trouble, nodes, origin, wrong)
 
 

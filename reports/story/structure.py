@@ -262,6 +262,7 @@ class Story(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         links: for a cycle of transactions, why each comes before the next.
         nodes: a row for each node of the cluster.
         why: what the configuration does not promise, or that this is a bug; None when the system does not say.
+        tried: what experiments showed about the cause, as sentences; empty if none were made.
         groups: all anomalies by kind, the most serious first.
         tested: what was looked for and not found: one for each checker that promises something.
         untested: circumstances in which no fault struck, by kind of fault.
@@ -276,6 +277,7 @@ class Story(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     links: tuple[Link, ...] = ()
     nodes: tuple[NodeRow, ...] = ()
     why: Why | None = None
+    tried: tuple[str, ...] = ()
     groups: tuple[Group, ...] = ()
     tested: tuple[Passed, ...] = ()
     untested: tuple[str, ...] = ()

@@ -51,6 +51,8 @@ class Known:
         promises, options: the promises of the system under test, and the options that they depend on.
         lost_writes: the invocations of all lost writes, where the checker's certificate lists them.
         fault_summaries: what the system's own faults do, by kind.
+        tried: what experiments showed, as sentences.
+        needed_faults: the ids of the faults with which the failure was repeated; None if it was not.
     """
 
     history: History | None = None
@@ -59,6 +61,8 @@ class Known:
     options: Mapping[str, Setting] = field(default_factory=dict)
     lost_writes: Sequence[int] = ()
     fault_summaries: Mapping[str, str] = field(default_factory=dict)
+    tried: Sequence[str] = ()
+    needed_faults: Sequence[str] | None = None
 
 
 def tell(result: Result, known: Known) -> Story:
@@ -102,6 +106,7 @@ def tell(result: Result, known: Known) -> Story:
         links=parts.links,
         nodes=tuple(msgspec.structs.replace(row, place=parts.places.get(row.node, 0)) for row in nodes.values()),
         why=_explain(result, known, groups[0], parts.moments),
+        tried=tuple(inert(sentence, 300) for sentence in known.tried),
         groups=tuple(groups),
         tested=tested,
         untested=untested,

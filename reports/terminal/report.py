@@ -99,7 +99,7 @@ def shown_path(path: Path) -> str:
 def story_text(story: Story, width: int = 80) -> str:
     """The story with its picture and its reason as plain text, for JUnit and Markdown."""
     block = _Block(None, story, width, True, None)
-    parts = [block.moments(), [Text()], block.picture(), [Text()], block.log(), block.why()]
+    parts = [block.moments(), [Text()], block.picture(), [Text()], block.log(), block.why(), block.tried()]
     return "\n".join(line.plain.rstrip() for part in parts for line in part).strip("\n")
 
 
@@ -113,7 +113,7 @@ class _Block:
     def lines(self) -> list[Text]:
         """Lay out the block. If it is too long, drop rows of the picture; if there is room, add blank lines."""
         head, story, picture = self.head(), self.moments(), self.picture()
-        tail = [*self.groups(), *self.why(), *self.notes()]
+        tail = [*self.groups(), *self.why(), *self.tried(), *self.notes()]
         commands = list(self.commands(recheck=True))
         tail += commands if len(head + story + tail + commands) <= LINES_MAX else self.commands(recheck=False)
         spare = LINES_MAX - len(head) - len(story) - len(tail)
@@ -241,6 +241,13 @@ class _Block:
             return self._wrap_labelled("why", self.story.why.text, most=2)
         return []
 
+    def tried(self) -> list[Text]:
+        """Say what experiments showed."""
+        lines = []
+        for index, sentence in enumerate(self.story.tried):
+            lines += self._wrap_labelled("" if index else "tried", sentence, most=2)
+        return lines
+
     def notes(self) -> Iterator[Text]:
         """List the caveats of the verdict, and the definition that each violation was judged by."""
         assert self.result is not None
@@ -271,9 +278,9 @@ class _Block:
         path = shlex.quote(inert(shown_path(self.run.path), 1000))
         is_latest = (default_store() / "latest").resolve() == self.run.path.resolve()
         rows = [("splitbrain show --web" if is_latest else f"splitbrain show {path} --web", "the page")]
+        if self.result.outcome == "violation" and not self.story.tried:
+            rows.append(("splitbrain shrink" if is_latest else f"splitbrain shrink {path}", "smaller"))
         if environment_traits(self.result.plan.get("on")).is_simulated:
-            if self.result.outcome == "violation":
-                rows.append(("splitbrain shrink" if is_latest else f"splitbrain shrink {path}", "smaller"))
             again = [(f"splitbrain replay {path}", "")]
         else:
             again = [(f"splitbrain run {path}/plan.json", "")]

@@ -12,8 +12,7 @@ from splitbrain.harness.cli import main
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink import edits
-from splitbrain.harness.shrink.candidates import Candidates
-from splitbrain.harness.shrink.shrinker import choose_anomalies
+from splitbrain.harness.shrink.candidates import Candidates, choose_anomalies
 from splitbrain.harness.testing import run_plan
 
 BUGGY = {
@@ -31,7 +30,7 @@ def shrunk(request, tmp_path_factory):
     failing = (store / "latest").resolve()
     with pytest.MonkeyPatch.context() as patch:  # no candidate is ended because the machine is slow
         patch.setattr("splitbrain.harness.shrink.shrinker.SLOWNESS_MIN", 10.0)
-        assert main(["shrink", str(failing), "--budget", "300", "--store", str(store), "--json"]) == 1
+        assert main(["shrink", str(failing), "--time-limit", "300", "--store", str(store), "--json"]) == 1
     return open_run(store / "latest")
 
 
@@ -74,7 +73,7 @@ def test_candidates_fail_alike_with_one_job_and_with_two(shrunk):
     answers = []
     finished = run_plan(plan)
     for jobs in (1, 2):
-        with Candidates(finished.test, choose_anomalies(finished), slowness=1000.0, width=jobs) as trials:
+        with Candidates(finished.test, choose_anomalies(finished.result), slowness=1000.0, width=jobs) as trials:
             answers.append(trials(plans))
     assert answers[0] == answers[1]
     assert [failure is None for failure in answers[0]] == [False, *[True] * (len(plans) - 2), False]
@@ -108,6 +107,6 @@ def test_a_run_that_breaks_nothing_is_refused(tmp_path, capsys):
         ]
     )
     assert main(["shrink", str(tmp_path / "latest"), "--store", str(tmp_path)]) == 254
-    assert "Nothing to shrink: the run was repeated and is valid." in capsys.readouterr().err
+    assert "Nothing to shrink: the run is valid, and shows no anomaly." in capsys.readouterr().err
     assert main(["shrink", "--store", str(tmp_path)]) == 254
     assert "Nothing to shrink" in capsys.readouterr().err, "without a run, it takes the latest"

@@ -1,0 +1,364 @@
+"""Repeats a finding, reduces it to the faults that it needs, and says what was tried.
+
+    reduced = reduce_finding(run, plan, store)
+    reduced.story.tried     # "Needs a kill of the leader; 0 of 8 runs fail without it."
+
+A simulated run repeats exactly, so it also loses operations, clients and nodes (`harness/shrink/shrinker.py`). On a
+real cluster, only the faults and the length of the run are reduced (`harness/shrink/experiments.py`).
+"""
+
+from __future__ import annotations
+
+import shutil
+import threading
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from splitbrain.harness.archive.store import Run, create_run
+from splitbrain.harness.base.errors import SplitbrainError, StoreError, UsageError
+from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, Workbench
+from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.runner import Campaign, run_campaign
+from splitbrain.harness.history.reader import read_history
+from splitbrain.harness.history.result import Result
+from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.plan import read_plan
+from splitbrain.harness.runs.execute import execute, execute_in_scratch, scratch_folder
+from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.keep import begin_run, keep, write_reports
+from splitbrain.harness.runs.resolve import Test, resolve
+from splitbrain.harness.runs.scenario.language import read_stored_scenario
+from splitbrain.harness.runs.stories import list_finished, story_of
+from splitbrain.harness.shrink.candidates import Wanted, choose_anomalies, find_wanted
+from splitbrain.harness.shrink.experiments import SINGLES_MAX, Count, Experiments, Trial, describe_control
+from splitbrain.harness.shrink.regression import name_test, render_test
+from splitbrain.harness.shrink.shrinker import Shrunk, Size, reseed, run_exactly, shrink_run
+from splitbrain.harness.shrink.suspects import (
+    Excerpt,
+    Suspect,
+    aim_by_roles,
+    build_short_plan,
+    describe_fault,
+    find_suspects,
+    guess_excerpts,
+)
+from splitbrain.reports.story import Story
+from splitbrain.reports.story.stored import TRIED, Tried
+from splitbrain.reports.summary import findings
+from splitbrain.reports.text import counted
+
+REAL_LIMIT_S: Final = 300.0
+SIMULATED_LIMIT_S: Final = 60.0
+SIMULATED_CONTROLS: Final = 8
+"""With how many seeds a shrunk simulated run is made without each of its faults."""
+Report = Callable[[str], None]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Reduced:
+    """A finding after its reduction.
+
+    Attributes:
+        run: A failing run of the reduced plan; the finding itself if it did not repeat.
+        result, story: Those of `run`. `story.tried` says what the experiments showed.
+        shrunk: For a simulated run: the sizes before and after.
+        is_interrupted: Whether Ctrl-C ended the experiments.
+    """
+
+    run: Run
+    result: Result
+    story: Story
+    shrunk: Shrunk | None = None
+    is_interrupted: bool = False
+
+    @property
+    def plan_path(self) -> Path:
+        """The file for `splitbrain run`."""
+        return self.run.path / "plan.json"
+
+
+def reduce_finding(
+    run: Run,
+    plan: Plan,
+    store: Path,
+    *,
+    time_limit_s: float | None = None,
+    jobs: int | None = None,
+    executor: str | None = None,
+    base_image: str | None = None,
+    anomaly: str | None = None,
+    report: Report = lambda _line: None,
+) -> Reduced:
+    """Confirm and reduce a stored violation. Both its reports and those of the reduced run say what was tried.
+
+    A finding that does not repeat is still a finding: it is returned as it is. Call this in the main thread.
+
+    Args:
+        run: The violation.
+        plan: Its plan, with the passwords that `run` does not store.
+        store: Gets the reduced run, but no line in its index.
+        time_limit_s: None for the default. In the simulation, it counts processor time.
+        jobs, executor: As for `open_workers`. A simulated run is shrunk on this machine.
+        base_image: As in `Case`.
+        anomaly: The name of the anomaly that must remain; None for the most serious one.
+        report: Called with a line of progress.
+
+    Raises:
+        UsageError: The run shows no such anomaly, or played a scenario.
+        StoreError: The reduced run cannot be written.
+    """
+    if read_stored_scenario(run) is not None:
+        raise UsageError(f"{run.path} played a scenario, which cannot be shrunk: remove steps from its file instead.")
+    result = run.result()
+    wanted = choose_anomalies(result, anomaly)
+    if not environment_traits(plan.on).is_simulated:
+        campaign = _Trials(run, plan, wanted, base_image, report)
+        return _reduce_real(campaign, store, time_limit_s or REAL_LIMIT_S, jobs, executor)
+    try:
+        test = resolve(_read_exact_plan(run, plan))
+        reduced = shrink_simulated(test, store, time_limit_s, jobs, min(wanted)[1], report)
+    except KeyboardInterrupt:
+        return Reduced(run=run, result=result, story=story_of(run, result), is_interrupted=True)
+    except StoreError:
+        raise
+    except SplitbrainError as error:
+        return _annotate(run, Tried(sentences=(f"It was not reduced. {error}",)))
+    with suppress(StoreError):  # the finding may lie in somebody else's folder
+        _annotate(run, Tried(sentences=reduced.story.tried))
+    return reduced
+
+
+def _read_exact_plan(run: Run, plan: Plan) -> Plan:
+    """Return the plan with the faults that the run drew, and in the simulation with its operations."""
+    if not run.file("exact.json").is_file():
+        return plan
+    return msgspec.structs.replace(read_plan(run.file("exact.json")), options=plan.options)
+
+
+def _annotate(run: Run, tried: Tried) -> Reduced:
+    """Store what was tried with a run, and write its reports again."""
+    run.write(TRIED, msgspec.json.encode(tried))
+    result = run.result()
+    return Reduced(run=run, result=result, story=write_reports(run, result))
+
+
+# ── on a real cluster ────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+@dataclass(frozen=True, kw_only=True)
+class _TrialCase(Case[Trial]):
+    """One run of an excerpt."""
+
+    excerpt: Excerpt
+    wanted: Wanted
+
+    def make(self, bench: Workbench) -> CaseResult[Trial]:
+        finished = bench.execute(resolve(self.plan, base_image=self.base_image))
+        trial = _classify(finished, self.wanted)
+        return bench.conclude(finished, trial, is_worth_keeping=trial == "same")
+
+
+def _classify(finished: FinishedRun, wanted: Wanted) -> Trial:
+    outcome = finished.result.outcome
+    if outcome == "violation":
+        return "other" if find_wanted(finished, wanted) is None else "same"
+    # A run of a few seconds may prove too little to be valid. It still had its chance to fail.
+    has_run = outcome == "valid" or (outcome == "untested" and finished.result.counts.ok > 0)
+    return "none" if has_run else "unknown"
+
+
+class _Trials(Campaign):
+    """Makes the runs that `Experiments` asks for.
+
+    Attributes:
+        finding, plan: The failing run, and its plan.
+        suspects: Its faults.
+        failing: The latest failing run of each excerpt.
+        trouble: Why the latest run could not be made or judged.
+    """
+
+    leaves_receipt = False
+    draws_progress = True
+
+    def __init__(self, finding: Run, plan: Plan, wanted: Wanted, base_image: str | None, report: Report) -> None:
+        self.finding = finding
+        self.plan = plan
+        self.failing: dict[Excerpt, Run] = {}
+        self.trouble = ""
+        self._wanted = wanted
+        self._base_image = base_image
+        self._report = report
+        exact = _read_exact_plan(finding, plan)
+        self.suspects = find_suspects(exact, read_history(finding.history_path).fault_events)
+        first_s, last_s = _find_witness_s(finding, wanted)
+        self.experiments = Experiments(guess_excerpts(self.suspects, first_s, last_s, plan.time_limit_s), last_s)
+
+    def next_case(self) -> _TrialCase | None:
+        excerpt = self.experiments.begin_next()
+        if excerpt is None:
+            return None
+        return _TrialCase(
+            name="the reduction",
+            plan=build_short_plan(self.plan, excerpt),
+            expect=Expect.MAY_BREAK,
+            base_image=self._base_image,
+            excerpt=excerpt,
+            wanted=self._wanted,
+        )
+
+    def add(self, case: _TrialCase, result: CaseResult[Trial]) -> None:
+        trial = result.facts or "unknown"
+        self.experiments.add(case.excerpt, trial)
+        self.trouble = result.reason if trial == "unknown" else ""
+        if trial == "same" and result.run is not None:
+            self.failing[case.excerpt] = result.run
+        count = self.experiments.counts[case.excerpt]
+        kinds = ", ".join(fault.planned.kind for fault in case.excerpt.faults) or "no fault"
+        if len(case.excerpt.faults) > SINGLES_MAX:
+            kinds = counted(len(case.excerpt.faults), "fault")
+        self._report(f"with {kinds} in {case.plan.time_limit_s:g} s: {count.failures} of {count.runs} runs fail")
+
+
+def _find_witness_s(run: Run, wanted: Wanted) -> tuple[float, float]:
+    """When the witness began and ended. Without operations, such as a crash, it may lie anywhere in the run."""
+    result = run.result()
+    story = story_of(run, result)
+    if story.operations and any(name == story.groups[0].name for _, name in wanted):
+        # The story has searched for the shortest example.
+        times_ns = [time_ns for shown in story.operations for time_ns in (shown.start_ns, shown.stop_ns)]
+    else:
+        anomalies = [finding.anomaly for finding in findings(result)]
+        anomaly = next(each for each in anomalies if (each.guarantee, each.name) in wanted)
+        events = read_history(run.history_path).events
+        times_ns = [events[index].time for index in anomaly.ops]
+    known_ns = [time_ns for time_ns in times_ns if time_ns is not None] or [0, result.duration_ns]
+    return min(known_ns) / 1e9, max(known_ns) / 1e9
+
+
+def _reduce_real(trials: _Trials, store: Path, limit_s: float, jobs: int | None, executor: str | None) -> Reduced:
+    def end() -> None:
+        trials.is_over = True
+
+    timer = threading.Timer(limit_s, end)
+    with scratch_folder(in_memory=False) as scratch:
+        with open_workers(jobs, executor, [trials.plan]) as workers:
+            timer.start()
+            try:
+                ended = run_campaign(trials, workers, scratch)
+            finally:
+                timer.cancel()
+        if ended.error is not None:
+            trials.trouble = str(ended.error)
+        best = trials.experiments.best
+        sentences = _describe_trials(trials)
+        needed = None if best is None else tuple(fault.window.id for fault in best.faults)
+        if best is None or best not in trials.failing:
+            reduced = _annotate(trials.finding, Tried(sentences=sentences))
+        else:
+            with suppress(StoreError):  # the finding may lie in somebody else's folder
+                _annotate(trials.finding, Tried(sentences=sentences, faults=needed))
+            small = _copy_run(trials.failing[best], store)
+            own_faults = tuple(fault.fault for fault in small.result().faults)
+            reduced = _annotate(small, Tried(sentences=sentences, faults=own_faults))
+    return replace(reduced, is_interrupted=ended.is_interrupted)
+
+
+def _copy_run(source: Run, store: Path) -> Run:
+    run = create_run(store, source.plan())
+    try:
+        shutil.copytree(source.path, run.path, ignore=shutil.ignore_patterns("record.jsonl"), dirs_exist_ok=True)
+    except OSError as error:
+        raise StoreError(f"{run.path}: the reduced run cannot be copied there: {error}.") from error
+    return run
+
+
+def _describe_trials(trials: _Trials) -> tuple[str, ...]:
+    experiments = trials.experiments
+    best = experiments.best
+    trouble = [f"The last run was not judged: {trials.trouble}"] if trials.trouble else []
+    if best is None:
+        runs = sum(count.runs for count in experiments.counts.values())
+        tried = f"It did not repeat in {counted(runs, 'run')}" if runs else "No run was made to repeat it"
+        return (f"{tried}. It is still a violation.", *trouble)
+    count = experiments.counts[best]
+    repeats = f"again in {count.failures} of {counted(count.runs, 'run')}"
+    if not best.faults:
+        return (f"Needs no fault: without any, it fails {repeats}.", *trouble)
+    sentences = [f"With {len(best.faults)} of {counted(len(trials.suspects), 'fault')}, it fails {repeats}."]
+    if len(best.faults) <= SINGLES_MAX:
+        needed = experiments.find_needed()
+        for fault, name in zip(best.faults, _name_faults(best.faults, trials.plan), strict=True):
+            control = experiments.counts[best.without(fault)]
+            sentences.append(describe_control(name, control, is_certain=fault in needed))
+    return (*sentences, *trouble)
+
+
+def _name_faults(faults: Sequence[Suspect], plan: Plan) -> list[str]:
+    """Name each fault by its role. Those with one name get numbers."""
+    names = [describe_fault(fault) for fault in aim_by_roles(faults, plan.node_names())]
+    return [f"{name} (fault {number})" if names.count(name) > 1 else name for number, name in enumerate(names, 1)]
+
+
+# ── in the simulation ────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def shrink_simulated(
+    test: Test, store: Path, limit_s: float | None, jobs: int | None, anomaly: str | None, report: Report
+) -> Reduced:
+    """As `reduce_finding`, for a simulated test that fails. The reduced run also gets a listing and a Python test.
+
+    Raises:
+        UsageError: It does not fail.
+        SplitbrainError: It does not repeat exactly.
+    """
+    reported: set[str] = set()
+
+    def report_size(_step: str, plan: Plan) -> None:
+        size = Size.of(plan).describe()
+        if size not in reported:
+            reported.add(size)
+            report(f"still fails with {size}")
+
+    failing = run_exactly(test)
+    wanted = choose_anomalies(failing.result, anomaly)
+    shrunk, small_test = shrink_run(failing, wanted, limit_s or SIMULATED_LIMIT_S, jobs or 1, report_size)
+    small = execute(small_test, begin_run(small_test, store), record="messages")
+    remaining = find_wanted(small, wanted)
+    if remaining is None:
+        raise SplitbrainError(f"The shrunk plan failed a moment ago, but now its run is {small.result.outcome}.")
+    run = small.run
+    facts = {**shrunk.to_facts(remaining), "run": str(run.path)}
+    tried = Tried(sentences=_run_controls(small, wanted), faults=tuple(fault.fault for fault in small.result.faults))
+    run.write("story.txt", list_finished(small, remaining).encode())
+    run.write(f"{name_test(remaining)}.py", render_test(small.plan, remaining).encode())
+    run.write("shrunk.json", msgspec.json.format(msgspec.json.encode(facts), indent=1))  # the page shows it
+    run.write(TRIED, msgspec.json.encode(tried))
+    kept = keep(small, store, index=False)
+    return Reduced(run=kept.run, result=kept.result, story=kept.story, shrunk=shrunk)
+
+
+def _run_controls(small: FinishedRun, wanted: Wanted) -> tuple[str, ...]:
+    """Run a shrunk plan without each of its faults, with its own seed and with others."""
+    assert small.history is not None
+    plan = small.plan
+    if not plan.faults:
+        return ("Needs no fault: it fails without any.",)
+    sentences = [f"With {counted(len(plan.faults), 'fault')} and the seed of its plan, it fails in every run."]
+    suspects = find_suspects(plan, small.history.fault_events)
+    if len(suspects) > SINGLES_MAX:
+        return tuple(sentences)
+    for suspect, name in zip(suspects, _name_faults(suspects, plan), strict=True):
+        control = msgspec.structs.replace(plan, faults=tuple(f for f in plan.faults if f is not suspect.planned))
+        count = Count()
+        for number in range(SIMULATED_CONTROLS):
+            test = resolve(reseed(control, number), system=small.test.system, workload=small.test.workload)
+            count.runs += 1
+            count.failures += find_wanted(execute_in_scratch(test), wanted) is not None
+        sentences.append(describe_control(name, count, is_certain=True))
+    return tuple(sentences)

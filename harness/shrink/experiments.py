@@ -1,0 +1,184 @@
+"""Decides which excerpt of a failing run to try next on a real cluster, and says what the trials show.
+
+A run takes seconds, and even the right faults fail only in some runs. So no candidate is tried many times in a row. The
+candidates take turns, and the first failure of a smaller one makes it the best:
+
+1. Until one fails, the guesses take turns. The first ones get more of them.
+2. Then the best excerpt takes turns with its smaller ones. Its own runs count how often it fails, and the others are
+   the controls: each lacks one fault. An excerpt with many faults first loses them in blocks.
+3. An excerpt that turns out to fail rarely gives way to a larger one that fails often.
+
+Limits: the counts include the failure that made an excerpt the best one, so they are a little too high on average.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from math import comb
+from typing import Final, Literal
+
+from splitbrain.harness.shrink.suspects import Excerpt, Suspect, cut_around
+
+Trial = Literal["same", "other", "none", "unknown"]
+"""Which violation a run showed. "unknown": it could not be made or judged."""
+RUNS: Final = 10
+"""The most runs of one excerpt."""
+FAILURES: Final = 5
+"""After this many, an excerpt is confirmed."""
+CONTROLS_MIN: Final = 4
+SINGLES_MAX: Final = 4
+"""Up to this many faults are removed one by one."""
+RARE_RUNS: Final = 6
+RARE_SHARE: Final = 0.3
+"""An excerpt is rare if a smaller share than this fails, in at least RARE_RUNS runs."""
+CHANCE_MAX: Final = 0.05
+UNKNOWN_MAX: Final = 3
+"""The experiments end after this many runs in a row that could not be made or judged."""
+
+
+@dataclass
+class Count:
+    """The runs of one plan.
+
+    Attributes:
+        runs: How many were judged.
+        failures: How many of them showed the anomaly.
+        others: How many showed only another one.
+        running: How many are under way.
+    """
+
+    runs: int = 0
+    failures: int = 0
+    others: int = 0
+    running: int = 0
+
+    @property
+    def begun(self) -> int:
+        return self.runs + self.running
+
+    @property
+    def is_rare(self) -> bool:
+        return self.runs >= RARE_RUNS and self.failures < RARE_SHARE * self.runs
+
+
+def is_needed(with_fault: Count, without: Count) -> bool:
+    """Whether chance hardly explains that only runs with a fault failed (Fisher's exact test, one-sided).
+
+    >>> is_needed(Count(runs=5, failures=3), Count(runs=8)), is_needed(Count(runs=5, failures=3), Count(runs=2))
+    (True, False)
+    """
+    if without.failures:
+        return False
+    failures = with_fault.failures
+    return comb(with_fault.runs, failures) <= CHANCE_MAX * comb(with_fault.runs + without.runs, failures)
+
+
+def describe_control(fault: str, without: Count, *, is_certain: bool) -> str:
+    """Say what the runs without a fault showed. `fault` is a phrase such as "a kill of the leader"."""
+    if not without.runs:
+        return f"May need {fault}; no run was made without it."
+    counts = f"{without.failures} of {without.runs} runs fail without it"
+    if without.failures:
+        return f"Is more frequent with {fault}; {counts}."
+    if without.others:
+        counts = f"0 of {without.runs} runs show it without that, but {without.others} show another anomaly"
+    return f"{'Needs' if is_certain else 'May need'} {fault}; {counts}."
+
+
+class Experiments:
+    """The trials of one finding. Call `begin_next`, make the run, and pass its result to `add`.
+
+    Args:
+        guesses: From `guess_excerpts`.
+        last_s: When the witness ended.
+
+    Attributes:
+        counts: The runs of each excerpt.
+    """
+
+    def __init__(self, guesses: Sequence[Excerpt], last_s: float) -> None:
+        self.counts: defaultdict[Excerpt, Count] = defaultdict(Count)
+        self._guesses = guesses
+        self._last_s = last_s
+        self._unknown_in_a_row = 0
+
+    @property
+    def best(self) -> Excerpt | None:
+        """The smallest excerpt that fails often, or else the smallest that failed at all."""
+
+        def rank(excerpt: Excerpt) -> tuple[bool, int, int]:
+            count = self.counts[excerpt]
+            return count.is_rare, len(excerpt.faults), -count.failures
+
+        return min((excerpt for excerpt, count in self.counts.items() if count.failures), key=rank, default=None)
+
+    def begin_next(self) -> Excerpt | None:
+        """Return the excerpt to run now; None if more runs would add little."""
+        if self._unknown_in_a_row >= UNKNOWN_MAX:
+            return None
+        best = self.best
+        turns = [] if best is None else self._list_reductions(best)
+        if best is None or self.counts[best].is_rare:
+            turns += self._list_guesses()
+        if not turns:
+            return None
+        _, excerpt = min(turns, key=lambda turn: turn[0])
+        self.counts[excerpt].running += 1
+        return excerpt
+
+    def add(self, excerpt: Excerpt, trial: Trial) -> None:
+        """Count a run that `begin_next` asked for."""
+        count = self.counts[excerpt]
+        count.running -= 1
+        if trial == "unknown":
+            self._unknown_in_a_row += 1
+            return
+        self._unknown_in_a_row = 0
+        count.runs += 1
+        count.failures += trial == "same"
+        count.others += trial == "other"
+
+    def find_needed(self) -> list[Suspect]:
+        """The faults of the best excerpt that the controls show to be needed."""
+        best = self.best
+        if best is None:
+            return []
+        return [fault for fault in best.faults if is_needed(self.counts[best], self.counts[best.without(fault)])]
+
+    def _list_guesses(self) -> list[tuple[float, Excerpt]]:
+        """The guesses that deserve another run, each with a number: the lowest has the next turn."""
+        turns = []
+        for position, guess in enumerate(self._guesses):
+            count = self.counts[guess]
+            if count.begun < RUNS and not count.is_rare:
+                turns.append(((count.begun + 1) * (1 + position / 2), guess))
+        return turns
+
+    def _list_reductions(self, best: Excerpt) -> list[tuple[float, Excerpt]]:
+        """As `_list_guesses`, for the best excerpt and its smaller ones."""
+        own = self.counts[best]
+        turns: list[tuple[float, Excerpt]] = []
+        for smaller in self._list_smaller(best):
+            count = self.counts[smaller]
+            is_settled = count.failures or (count.runs >= CONTROLS_MIN and is_needed(own, count))
+            if count.begun < RUNS and not is_settled:
+                turns.append((count.begun + 1, smaller))
+        if own.begun < RUNS and own.failures < FAILURES:
+            turns.append((own.begun, best))
+        return turns
+
+    def _list_smaller(self, excerpt: Excerpt) -> list[Excerpt]:
+        faults = excerpt.faults
+        if len(faults) <= SINGLES_MAX:
+            return [excerpt.without(fault) for fault in faults]
+        # As in delta debugging (Zeller and Hildebrandt, 2002): each half, then all but one quarter.
+        middle = len(faults) // 2
+        parts = [faults[middle:], faults[:middle]]
+        for quarter in range(4):
+            parts.append(faults[: len(faults) * quarter // 4] + faults[len(faults) * (quarter + 1) // 4 :])
+        smaller = [cut_around(part, self._last_s) for part in parts]
+        if excerpt.start_s == 0:  # it may need the time before its faults
+            smaller.append(Excerpt(faults[middle:], 0.0, excerpt.stop_s))
+        return list(dict.fromkeys(smaller))
