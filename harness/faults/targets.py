@@ -50,12 +50,12 @@ NAMED: Final = ("none", "one", "minority", "minority-third", "majority", "leader
 
 
 def validate(target: str, nodes: Sequence[str]) -> None:
-    """Raise PlanError unless the target is a known group, a role, or a list of these nodes."""
+    """Raise PlanError unless the target is a known group, or a list of these nodes and of roles."""
     target, _ = split_target(target)
     if target in NAMED:
         return
     for name in target.split(","):
-        if name not in nodes and not _is_follower(target, nodes):
+        if name not in ("leader", *ROLES, *nodes) and not _is_follower(name, nodes):
             raise PlanError(f"Target {target!r}: there is no node or group {name!r}.{nearest(name, [*NAMED, *nodes])}")
 
 
@@ -116,7 +116,7 @@ def resolve(
     lock (`harness.history.holders`).
 
     Args:
-        target: A group, a role, or node names separated by commas.
+        target: A group, or nodes and roles separated by commas.
         nodes: All nodes, in cluster order.
         leader: The current leader, if there is one.
         random: Chooses the members of a group.
@@ -144,9 +144,8 @@ def resolve(
             chosen = (roles[target],) if target in roles else ()
         case "random":
             chosen = random.sample(nodes, random.randint(1, count))
-        case _ if target not in nodes and FOLLOWER.fullmatch(target):
-            follower = _find_follower(target, nodes, leader)
-            chosen = () if follower is None else (follower,)
         case _:
-            chosen = target.split(",")
+            scene = Scene(leader=leader, roles=roles)
+            named = [name if name in nodes else _find_role(name, nodes, scene) for name in target.split(",")]
+            chosen = () if None in named else [node for node in named if node]
     return tuple(node for node in nodes if node in chosen)
