@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"strings"
 	"time"
 )
 
@@ -102,7 +103,7 @@ func (c *client) perform(op operation) answer {
 		if *reads == "session" {
 			return answer{Type: "ok", Operations: []string{"read", "write"}}
 		}
-		return answer{Type: "ok", Operations: []string{"read", "write", "cas", "txn"}}
+		return answer{Type: "ok", Operations: strings.Split(*offered, ",")}
 	case "read", "write", "cas", "txn":
 		return c.ask(op)
 	}

@@ -1,7 +1,7 @@
 // Raftstore is a small key-value store on hashicorp/raft, with mistakes that can be switched on: see ../README.md.
 //
 //	raftstore serve [--mistake NAME] [--reads session] [--data FOLDER] NODE PEERS
-//	raftstore client [--mistake NAME] [--reads session]
+//	raftstore client [--mistake NAME] [--reads session] [--operations read,write]
 //	raftstore leader HOST:PORT
 //
 // PEERS is "n1=10.0.0.1:7000,n2=…". Clients use that port, and Raft uses the next one.
@@ -45,6 +45,7 @@ var (
 	mistake = flag.String("mistake", "", "the mistake to switch on; none by default")
 	reads   = flag.String("reads", "linearizable", "what reads promise: linearizable or session")
 	data    = flag.String("data", "", "the data folder; without it, data is kept only in memory")
+	offered = flag.String("operations", "read,write,cas,txn", "the operations that the client offers")
 )
 
 func main() {

@@ -1,0 +1,283 @@
+"""How soon splitbrain finds bugs that it is told nothing about: see README.md beside this file.
+
+    python benchmarks/bugs/measure.py hunt       for each bug: the time to the first finding, and one default run
+    python benchmarks/bugs/measure.py run        for each bug: only the default run
+    python benchmarks/bugs/measure.py plans      for each mistake of the store: its hand-made plan
+    python benchmarks/bugs/measure.py correct    hunt the correct store, in each of its modes, for false alarms
+
+Without a mode it only lists the bugs, because a hunt for all of them can take an hour and a half.
+The exit code is 1 if splitbrain gave no result, or if it accused the correct store.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import shlex
+import shutil
+import statistics
+import subprocess
+import sys
+import tomllib
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+HERE = Path(__file__).resolve().parent
+BUILD = HERE.parents[1] / "build" / "bugs"
+RAFTSTORE = shlex.quote(str(BUILD / "raftstore"))
+VIOLATION = 1
+VERDICTS = (0, 1, 2)
+"""The exit codes of splitbrain that come with a result."""
+
+
+@dataclass(frozen=True)
+class Subject:
+    """A store to test: an entry of mistakes.toml, or a mode of the correct store."""
+
+    name: str
+    area: str = ""
+    summary: str = ""
+    report: str = ""
+    old_run: str = ""
+    reads: str = "linearizable"
+    pysyncobj: str = ""
+    is_correct: bool = False
+    has_disk: bool = True
+
+
+CORRECT = (
+    Subject("correct", is_correct=True),
+    Subject("correct-session", is_correct=True, reads="session"),
+    Subject("correct-memory", is_correct=True, has_disk=False),
+)
+
+
+@dataclass(frozen=True)
+class Result:
+    """What one command of splitbrain said. `document` is its JSON, and empty if it failed."""
+
+    is_violation: bool
+    document: dict[str, Any]
+    log: Path
+
+    def describe(self) -> str:
+        """The outcome in a word, or where to read why there is none."""
+        if not self.document:
+            return f"ERROR, see {self.log}"
+        if self.is_violation:
+            return "found"
+        return self.document["outcome"]
+
+
+@dataclass(frozen=True)
+class Row:
+    """One line of the table. Not every mode hunts."""
+
+    subject: Subject
+    run: Result
+    hunt: Result | None = None
+
+    @property
+    def results(self) -> list[Result]:
+        """The commands that were run."""
+        return [result for result in (self.hunt, self.run) if result]
+
+
+# ── running splitbrain ───────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def build(subjects: Sequence[Subject]) -> None:
+    """Compile the store, and install each version of PySyncObj into a folder of its own."""
+    if not shutil.which("go"):
+        sys.exit("The benchmark's store needs Go 1.24 or newer, and there is no `go`.")
+    commands = [["go", "build", "-C", str(HERE / "raftstore"), "-o", str(BUILD / "raftstore"), "."]]
+    for subject in subjects:
+        if subject.pysyncobj and not (BUILD / subject.name).exists():
+            install = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
+            commands.append([*install, "--target", str(BUILD / subject.name), f"pysyncobj=={subject.pysyncobj}"])
+    for command in commands:
+        if subprocess.run(command, check=False).returncode:
+            sys.exit(f"This failed: {shlex.join(command)}")
+
+
+def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
+    """All that splitbrain is told about a subject: a server, a client, and for sessions the workload."""
+    if subject.pysyncobj:
+        program = shlex.join(["env", f"PYTHONPATH={BUILD / subject.name}", sys.executable, f"{HERE}/syncobj/server.py"])
+        settings = "{choose:30,5000} {choose:0.3,5}" if may_choose else "5000 5"
+        server = f"{program} {{node}} {{peers}} {{data}} {settings}"
+        return ["--server", server, "--client", f"{RAFTSTORE} client --operations read,write"]
+    switches = f"--reads {subject.reads}"
+    if not subject.is_correct:
+        switches += f" --mistake {subject.name}"
+    data = "--data {data} " if subject.has_disk else ""
+    options = ["--server", f"{RAFTSTORE} serve {switches} {data}{{node}} {{peers}}"]
+    options += ["--client", f"{RAFTSTORE} client {switches}"]
+    if subject.reads == "session":
+        options += ["--workload", "session"]
+    return options
+
+
+def call_splitbrain(subject: Subject, words: Sequence[str], options: argparse.Namespace) -> Result:
+    """Run `splitbrain WORDS…` on a subject. Its runs and its output go to a folder of the subject's name."""
+    folder = options.store / subject.name
+    folder.mkdir(parents=True, exist_ok=True)
+    log = folder / f"{words[0]}.log"
+    command = [*shlex.split(options.splitbrain), *words, *format_system(subject, may_choose=words[0] == "hunt")]
+    command += ["--seed", str(options.seed), "--store", str(folder), "--json"]
+    with log.open("w") as output:
+        print(shlex.join(command), file=output, flush=True)
+        ended = subprocess.run(command, stdout=subprocess.PIPE, stderr=output, text=True, check=False)
+        output.write(ended.stdout)
+    if ended.returncode not in VERDICTS or not ended.stdout.startswith("{"):
+        return Result(is_violation=False, document={}, log=log)
+    return Result(is_violation=ended.returncode == VIOLATION, document=json.loads(ended.stdout), log=log)
+
+
+def measure(subject: Subject, options: argparse.Namespace) -> Row:
+    """Run the commands of the chosen mode."""
+    if options.mode == "plans":
+        plan = HERE / "plans" / f"{subject.name}.toml"
+        words = ["run", str(plan), "--leader-command", f"{RAFTSTORE} leader {{host}}:{{port}}"]
+        return Row(subject, run=call_splitbrain(subject, words, options))
+    hunt = None
+    if options.mode != "run":
+        hunt = call_splitbrain(subject, ["hunt", "--time-limit", options.time_limit, "--no-shrink"], options)
+        if hunt.document.get("interrupted"):
+            raise KeyboardInterrupt
+    return Row(subject, hunt=hunt, run=call_splitbrain(subject, ["run"], options))
+
+
+# ── the table ────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def format_heading(mode: str) -> str:
+    """The table is Markdown, so that it can be pasted."""
+    columns = {
+        "hunt": ["bug", "hunt", "rounds", "default run", "run of 20cd828", "what the hunt found", "by which means"],
+        "run": ["bug", "default run", "what it found"],
+        "plans": ["bug", "plan", "what it found"],
+        "correct": ["store", "hunt", "rounds", "default run", "what the hunt found", "by which means"],
+    }[mode]
+    return format_cells(columns) + "\n" + "|---" * len(columns) + "|"
+
+
+def format_cells(cells: Sequence[str]) -> str:
+    """One line of a Markdown table."""
+    texts = [cell.replace("|", "/") for cell in cells]
+    texts[0] = texts[0].ljust(20)
+    return "| " + " | ".join(texts) + " |"
+
+
+def format_row(row: Row) -> str:
+    """The cells under `format_heading`."""
+    if row.hunt is None:
+        headline = row.run.document["headline"] if row.run.is_violation else ""
+        return format_cells([row.subject.name, row.run.describe(), headline])
+    hunt = row.hunt.document
+    outcome = row.hunt.describe()
+    finding = ["", ""]
+    if row.hunt.is_violation:
+        outcome = f"{hunt['first_finding_s']:.0f} s"
+        finding = [hunt["findings"][0]["anomaly"], hunt["findings"][0]["means"]]
+    cells = [row.subject.name, outcome, str(hunt.get("rounds", "")), row.run.describe()]
+    if not row.subject.is_correct:
+        cells.append(row.subject.old_run)
+    return format_cells([*cells, *finding])
+
+
+def summarize(rows: Sequence[Row]) -> list[str]:
+    """Sum up the store's mistakes. In the median, one that was not found counts as slower than all others."""
+    mistakes = [row for row in rows if not row.subject.pysyncobj and not row.subject.is_correct]
+    hunts = [row.hunt for row in mistakes if row.hunt]
+    lines = []
+    if hunts:
+        times_s = [hunt.document["first_finding_s"] if hunt.is_violation else float("inf") for hunt in hunts]
+        median_s = statistics.median(times_s)
+        median = "beyond the time limit" if median_s == float("inf") else f"{median_s:.0f} s"
+        found = sum(hunt.is_violation for hunt in hunts)
+        lines.append(f"Hunts found {found} of the store's {len(hunts)} mistakes; the median time is {median}.")
+    if mistakes:
+        found = sum(row.run.is_violation for row in mistakes)
+        lines.append(f"One run each found {found} of the store's {len(mistakes)} mistakes.")
+    return lines
+
+
+# ── the command ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def parse_arguments() -> argparse.Namespace:
+    """Read the command line."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("mode", nargs="?", choices=["hunt", "run", "plans", "correct"])
+    parser.add_argument("--only", metavar="NAMES", help="comma-separated bugs, or modes of the correct store")
+    parser.add_argument("--time-limit", default="5m", help="of each hunt (default: 5m)")
+    parser.add_argument("--seed", type=int, default=1, help="of each hunt and run (default: 1)")
+    parser.add_argument("--jobs", type=int, default=1, help="how many to measure side by side (default: 1)")
+    parser.add_argument(
+        "--splitbrain",
+        metavar="COMMAND",
+        default=shlex.quote(str(Path(sys.executable).with_name("splitbrain"))),
+        help="the splitbrain to measure (default: that of this Python)",
+    )
+    parser.add_argument("--store", type=Path, default=Path("store/bugs"), help="for the runs (default: store/bugs)")
+    options = parser.parse_args()
+    if options.jobs < 1:
+        parser.error(f"--jobs must be 1 or more, not {options.jobs}")
+    if not shutil.which(shlex.split(options.splitbrain)[0]):
+        parser.error(f"--splitbrain: there is no program {options.splitbrain!r}")
+    return options
+
+
+def choose_subjects(options: argparse.Namespace) -> list[Subject]:
+    """Return the subjects of the mode, or those of them that `--only` names."""
+    entries = tomllib.loads((HERE / "mistakes.toml").read_text(encoding="utf-8"))
+    subjects = [Subject(name, **entry) for name, entry in entries.items()]
+    if options.mode == "correct":
+        subjects = list(CORRECT)
+    elif options.mode == "plans":
+        subjects = [subject for subject in subjects if not subject.pysyncobj]
+    if not options.only:
+        return subjects
+    by_name = {subject.name: subject for subject in subjects}
+    names = options.only.split(",")
+    for name in names:
+        if name not in by_name:
+            sys.exit(f"--only: there is no {name!r} in this mode; choose from {', '.join(by_name)}.")
+    return [by_name[name] for name in names]
+
+
+def main() -> int:
+    """Print each row as soon as it is known."""
+    options = parse_arguments()
+    subjects = choose_subjects(options)
+    if options.mode is None:
+        for subject in subjects:
+            print(f"{subject.name:22}{subject.area:17}{subject.summary} {subject.report}")
+        print("\nNothing was measured. `python benchmarks/bugs/measure.py hunt` takes up to six minutes per bug.")
+        return 0
+    build(subjects)
+    print(format_heading(options.mode), flush=True)
+    rows = []
+    pool = ThreadPoolExecutor(options.jobs)
+    try:
+        for future in as_completed([pool.submit(measure, subject, options) for subject in subjects]):
+            rows.append(future.result())
+            print(format_row(rows[-1]), flush=True)
+    except KeyboardInterrupt:
+        return 130  # the terminal has interrupted splitbrain too, which cleans up
+    finally:
+        pool.shutdown(cancel_futures=True)
+    print("", *summarize(rows), sep="\n")
+    has_failed = any(not result.document for row in rows for result in row.results)
+    is_accused = any(result.is_violation for row in rows if row.subject.is_correct for result in row.results)
+    if is_accused:
+        print("FALSE ALARM: the correct store was accused.")
+    return int(has_failed or is_accused)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
