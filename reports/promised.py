@@ -9,12 +9,16 @@ first, it cannot promise the second.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from typing import Final
 
 from splitbrain.harness.interfaces.matrix.cells import Narrowed
 from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, Promise, Promises
-from splitbrain.reports.levels import OBJECTS, implied_levels
+from splitbrain.reports.levels import OBJECTS, TRANSACTIONS, implied_levels
+
+OF_LINEARIZABLE_OBJECTS: Final = ("append-only", "counter", "fenced-lock", "set-full", "total-queue", "unique-ids")
+"""The guarantees of lists, counters and other objects that follow from their linearizability."""
 
 
 @dataclass(frozen=True)
@@ -32,21 +36,36 @@ class RunPromises(Narrowed):
     def of(cls, whole: Promises, judged: Collection[str]) -> RunPromises:
         """Extend a system's promises with the levels that they imply."""
         named = whole.guarantees
-        levels = tuple(dict.fromkeys([*named, *(level for name in named for level in _implied(name))]))
+        levels = tuple(dict.fromkeys([*named, *(level for name in named for level in list_implied(name))]))
         return cls(
             whole, whole.dimensions, whole.faults, whole.workloads, levels, whole.scenarios, whole.statements, judged
         )
 
-    def promise(self, configuration: Configuration, faults: Faults, guarantee: str) -> Promise:
+    def promise(self, configuration: Configuration, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
         """What the system says of the guarantee, or of one that implies it, unless a weaker one is not promised."""
         named = self.whole.guarantees
-        source = guarantee if guarantee in named else next(name for name in named if guarantee in _implied(name))
-        weaker = [name for name in _implied(guarantee) if name in named and name in self.judged]
-        promises = [self.whole.promise(configuration, faults, name) for name in dict.fromkeys([source, *weaker])]
+        stronger = (name for name in named if guarantee in list_implied(name))
+        source = guarantee if guarantee in named else next(stronger, guarantee)
+        weaker = [name for name in list_implied(guarantee) if name in named and name in self.judged]
+        asked = dict.fromkeys([source, *weaker])
+        promises = [self.whole.promise(configuration, faults, name, anomaly) for name in asked]
         return next((promise for promise in promises if not promise.holds), promises[0])
 
 
-def _implied(name: str) -> list[str]:
+def find_declared(promises: Promises, names: Sequence[str]) -> str | None:
+    """The declared guarantee that covers one of these, which a checker judges; None if there is none."""
+    candidates = list(names)
+    if TRANSACTIONS in names or "long-fork" in names:
+        # Transactions that are linearizable as a whole are strictly serializable.
+        candidates = [TRANSACTIONS, "linearizability"]
+    elif "integrity" in names or "write-order" in names:
+        candidates += ["read-your-writes", "monotonic-reads"]  # every session guarantee presumes these two
+    elif any(name in OF_LINEARIZABLE_OBJECTS or name.startswith("linearizable-") for name in names):
+        candidates.append("linearizability")
+    return next((name for name in candidates if name in promises.guarantees), None)
+
+
+def list_implied(name: str) -> list[str]:
     """The level and all weaker ones. Both kinds of causal consistency imply the same guarantees."""
     levels = dict.fromkeys(implied_levels("causal-convergent" if name == "causal" else name, OBJECTS))
     return [*levels, "causal"] if "causal-convergent" in levels else [*levels]

@@ -88,6 +88,7 @@ class EtcdWithHolder(Etcd):
                 guarantees="linearizability unique-ids",
                 reason="a lease can run out before its holder knows, and etcd still takes the holder's writes",
                 faults=f"partition kill pause {name}-pause",
+                anomalies="duplicate-id lost-update conflicting-updates stale-read non-linearizable",
                 fencing=["off"],
             ),
             workloads=["ids"],

@@ -59,12 +59,19 @@ PROMISES = sb.PromiseTable(
         "isolation": ("serializable", "repeatable-read", "read-committed"),
     },
     sb.stale_reads(route=["own"], sync_wait=["off"]),
-    family.WEAK_ISOLATION,
+    family.MIXED_SNAPSHOTS,
     sb.Break(
         guarantees="transactions",
         reason="nodes certify only what a transaction wrote, not what it read",
         route=["own"],
     ),
+    sb.Break(
+        guarantees="transactions",
+        reason="locks do not reach other nodes",
+        anomalies="lost-update conflicting-updates",
+        route=["own"],
+    ),
+    isolation=family.ISOLATION_LEVELS,
     workloads=("register", "session", "txn"),
 )
 

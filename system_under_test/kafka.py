@@ -106,6 +106,11 @@ OPTIONS = (
         choices=("read-committed", "read-uncommitted"),
     ),
 )
+AFTER_A_LOSS = (
+    "lost-write torn-transaction inconsistent-offsets poll-skip int-poll-skip nonmonotonic-poll int-nonmonotonic-poll"
+    " nonmonotonic-send int-nonmonotonic-send duplicate aborted-read"
+)
+"""What clients may see once the end of a log is lost, with its offsets and the markers that end transactions."""
 PROMISES = sb.PromiseTable(
     {  # the safest value of each option comes first
         "acks": ("all", "1"),
@@ -116,27 +121,32 @@ PROMISES = sb.PromiseTable(
     sb.Break(
         guarantees="log-consistency",
         reason="the leader acknowledges messages that no other replica has",
+        anomalies=AFTER_A_LOSS,
         acks=["1"],
     ),
     sb.Break(
         guarantees="log-consistency",
         reason="a replica that lacks messages may become the leader",
+        anomalies=AFTER_A_LOSS,
         unclean_election=[True],
     ),
     sb.Break(
         guarantees="log-consistency",
         reason="a producer's retry appends its message again",
+        anomalies="duplicate nonmonotonic-send int-nonmonotonic-send",
         idempotence=[False],
     ),
     sb.Break(
         guarantees="log-consistency",
         reason="consumers see messages of aborted transactions",
+        anomalies="aborted-read precommitted-read circular-read",
         isolation=["read-uncommitted"],
     ),
     sb.Break(
         guarantees="log-consistency",
         reason="messages are acknowledged before they are on disk",
         faults="power",
+        anomalies=AFTER_A_LOSS,
     ),
     workloads=["kafka"],
     guarantees=["log-consistency"],

@@ -54,7 +54,7 @@ def list_promises(fail_over: str) -> sb.PromiseTable:
         },
         sb.Break(guarantees="linearizability transactions", reason=REPLICA_LAGS, read=["replica"]),
         sb.Break(guarantees="read-your-writes monotonic-reads", reason=REPLICA_LAGS, read=["auto", "replica"]),
-        family.WEAK_ISOLATION,
+        family.MIXED_SNAPSHOTS,
         sb.Break(
             guarantees="durability linearizability transactions",
             reason="a primary that hears from no replica acknowledges alone, and these commits are lost in a fail-over",
@@ -66,6 +66,7 @@ def list_promises(fail_over: str) -> sb.PromiseTable:
             reason="the old primary answers until it is stopped",
             faults=fail_over,
         ),
+        isolation=family.ISOLATION_LEVELS,
         faults=[fail_over],
         workloads=("register", "session", "txn"),
     )

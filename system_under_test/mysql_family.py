@@ -30,10 +30,17 @@ ISOLATION = sb.Option(
     help="isolation level of transactions",
     choices=LEVELS,
 )
-WEAK_ISOLATION = sb.Break(
+ISOLATION_LEVELS = {
+    "serializable": "strict-serializable",
+    "repeatable-read": "read-committed",  # a transaction may overwrite what another has committed since it read
+    "read-committed": "read-committed",
+}
+"""The level that each value of --isolation promises."""
+MIXED_SNAPSHOTS = sb.Break(
     guarantees="transactions",
-    reason="a transaction may overwrite what another has committed since it read",
-    isolation=["repeatable-read", "read-committed"],
+    reason="a transaction reads from its snapshot, but sees the newest version of the rows that it has changed",
+    anomalies="non-monotonic-read",
+    isolation=["repeatable-read"],
 )
 ACCOUNTS = (
     "CREATE DATABASE IF NOT EXISTS splitbrain COLLATE utf8mb4_bin",  # keys compare by their bytes

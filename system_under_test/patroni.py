@@ -15,10 +15,10 @@ from typing import Any
 from splitbrain.harness import products as sb
 from splitbrain.system_under_test.postgres import (
     ACCESS_RULES,
+    ISOLATION_LEVELS,
     SHARED_MEMORY_MIB,
     STANDBY_LAGS,
     SUPERUSER,
-    WEAK_ISOLATION,
     PostgresClients,
 )
 
@@ -52,7 +52,7 @@ PROMISES = sb.PromiseTable(
     ),
     sb.Break(guarantees="linearizability transactions", reason=STANDBY_LAGS, read=["replica"]),
     sb.Break(guarantees="read-your-writes monotonic-reads", reason=STANDBY_LAGS, read=["auto", "replica"]),
-    WEAK_ISOLATION,
+    isolation=ISOLATION_LEVELS,
 )
 
 

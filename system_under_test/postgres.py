@@ -72,11 +72,12 @@ SLOW_STATEMENT = sb.Option(
 )
 
 STANDBY_LAGS = "a standby answers from what it has applied so far"
-WEAK_ISOLATION = sb.Break(
-    guarantees="transactions",
-    reason="transactions do not see each other's writes",
-    isolation=["repeatable-read", "read-committed"],
-)
+ISOLATION_LEVELS = {
+    "serializable": "strict-serializable",  # one primary runs all transactions
+    "repeatable-read": "snapshot-isolation",
+    "read-committed": "read-committed",
+}
+"""The level that each value of --isolation promises."""
 PROMISES = sb.PromiseTable(
     {  # the safest value of each option comes first
         "replication": ("remote-apply", "quorum", "async"),
@@ -104,7 +105,6 @@ PROMISES = sb.PromiseTable(
         synchronous_commit=["off"],
     ),
     sb.Break(guarantees="transactions", reason=STANDBY_LAGS, read=["replica"]),
-    WEAK_ISOLATION,
     sb.Break(
         guarantees="durability linearizability transactions",
         reason="the primary acknowledges alone, and unreplicated commits are lost when a standby is promoted",
@@ -140,6 +140,7 @@ PROMISES = sb.PromiseTable(
         reason="the old primary answers until it is stopped",
         faults="postgres-fail-over",
     ),
+    isolation=ISOLATION_LEVELS,
     faults=["postgres-fail-over"],
     workloads=("register", "session", "txn"),
 )

@@ -82,7 +82,7 @@ class TxnWorkload(Workload):
     """Implements `Workload` and `Streamed`."""
 
     name: str = "txn"
-    summary: str = "transactions of reads and appends on several lists; judged for strict serializability"
+    summary: str = "transactions of reads and appends on several lists; judged by an isolation level"
     operations: frozenset[str] = frozenset({"txn"})
     options: tuple[Option, ...] = (
         Option("keys", 3, "how many keys are in use at a time", least=1, most=1000),
@@ -95,7 +95,7 @@ class TxnWorkload(Workload):
     )
 
     def header(self, plan: Plan) -> Header:
-        return Header(splitbrain=1, model="transactions", workload=self.name, plan=plan.digest())
+        return Header(splitbrain=1, model="transactions", level=plan.level, workload=self.name, plan=plan.digest())
 
     def generator(self, plan: Plan) -> Generator:
         options = plan.options

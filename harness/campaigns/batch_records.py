@@ -10,7 +10,8 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import find_versions
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.records import configuration_of, is_promised
+from splitbrain.harness.runs.promises import is_promised
+from splitbrain.harness.runs.records import configuration_of
 
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.matrix.table import Table
@@ -30,7 +31,7 @@ def exploration_record(folder: Run, plan: Plan, report: Mapping[str, Any]) -> Re
             group["anomaly"],
             group["headline"],
             group["sentence"],
-            is_promised(plan, plan.nemesis, (group["guarantee"],)),
+            is_promised(plan, plan.nemesis, group["anomaly"], (group["guarantee"],)),
             group["runs"],
         )
         for group in report["groups"]

@@ -52,11 +52,12 @@ def parse_fields(argv: Sequence[str], base: Fields | None = None) -> tuple[argpa
 
     first = arguments.Parser(prog="splitbrain run", add_help=False)
     first.add_argument("--workload", "-w")
-    for flag in ("--on", "--client", "--server"):
+    for flag in ("--on", "--client", "--server", "--level"):
         first.add_argument(flag)
+    first.add_argument("--promises", type=arguments.names)
     first.add_argument("--service", action="append")
     early, _ = first.parse_known_args(subject.options)
-    names = _find_typed(early, ("workload", "on"))
+    names = _find_typed(early, ("workload", "on", "level", "promises"))
     commands = _find_typed(early, ("client", "server"))
     selection = select(merge_fields(fields, {**names, "options": commands}))
 

@@ -136,6 +136,18 @@ def _add_faults(parser: Parser, defaults: Plan) -> None:
 def _add_guarantees(parser: Parser, defaults: Plan) -> None:
     group = parser.add_argument_group("what the system must guarantee")
     group.add_argument(
+        "--promises",
+        type=arguments.names,
+        metavar="NAMES",
+        help="what your system promises, such as linearizability,durability or read-your-writes,monotonic-reads or"
+        " snapshot-isolation; nothing else is judged",
+    )
+    group.add_argument(
+        "--level",
+        metavar="LEVEL",
+        help="isolation level to judge transactions by, such as snapshot-isolation (default: the promised one)",
+    )
+    group.add_argument(
         "--checkers",
         type=arguments.names,
         metavar="NAMES",

@@ -21,6 +21,8 @@ FLAGS: Final = {
     "quiet_s": "--quiet-period",
     "check_budget_s": "--check-budget",
     "checkers": "--checkers",
+    "level": "--level",
+    "promises": "--promises",
     "stop_on_violation": "--stop-on-violation",
     "world": "--world",
 }

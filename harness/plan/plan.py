@@ -60,6 +60,8 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         options: options of the system, the workload and the environment, by name.
         check_budget_s: deadline for all checkers together.
         checkers: names of the checkers that judge the run. Empty: the workload's checkers.
+        level: the isolation level by which transactions are judged. Empty: the one that the system promises.
+        promises: the guarantees that the system promises; only these are judged. Empty: what the system declares.
         faults: an explicit list of faults, instead of random ones. It overwrites `nemesis` with their kinds.
         operations: an explicit list of client operations, including final reads, instead of the workload's.
         stop_on_violation: whether the main phase ends as soon as a streaming checker finds a violation.
@@ -86,6 +88,8 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     options: dict[str, Setting] = msgspec.field(default_factory=dict)
     check_budget_s: float = 120.0
     checkers: tuple[str, ...] = ()
+    level: str = ""
+    promises: tuple[str, ...] = ()
     faults: tuple[PlannedFault, ...] | None = None
     operations: tuple[PlannedOp, ...] | None = None
     stop_on_violation: bool = False

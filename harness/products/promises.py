@@ -6,8 +6,7 @@
     )
 
 `splitbrain run etcd --matrix` runs the table and compares. When a run breaks what its options do not promise, the
-report says
-so, and names the option that does promise it.
+report says so, and names the option that does promise it.
 """
 
 from __future__ import annotations
@@ -15,6 +14,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.history.levels import STRICT, level_of
+from splitbrain.harness.interfaces.matrix.anomalies import can_explain, is_forbidden
 from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, Promise, Scenario, Statement
 from splitbrain.harness.plan import Setting
 
@@ -29,12 +31,19 @@ class Break:
         guarantees: Their names, separated by spaces.
         reason: Why, as the rest of a sentence: "with --read serializable, …".
         faults: Kinds of fault that can cause it, separated by spaces; "" if none is needed.
+        anomalies: The kinds of anomalies that it explains, separated by spaces. By default, those that stale reads
+            cause; and if it gives up durability, also those that lost writes cause.
         options: By option, the values that allow it. Other options do not matter.
     """
 
-    def __init__(self, guarantees: str, reason: str, faults: str = "", **options: Collection[Setting]) -> None:
-        self._guarantees, self.reason = frozenset(guarantees.split()), reason
-        self.faults, self._options = frozenset(faults.split()), options
+    def __init__(
+        self, guarantees: str, reason: str, faults: str = "", anomalies: str = "", **options: Collection[Setting]
+    ) -> None:
+        self._guarantees = frozenset(guarantees.split())
+        self.reason = reason
+        self.faults = frozenset(faults.split())
+        self._anomalies = frozenset(anomalies.split())
+        self._options = options
 
     def applies(self, configuration: Configuration, faults: Faults, guarantee: str) -> bool:
         """Whether `guarantee` may break in this `configuration` (options by name), under these kinds of `faults`."""
@@ -44,11 +53,17 @@ class Break:
             and all(configuration[name] in values for name, values in self._options.items())
         )
 
+    def explains(self, anomaly: str) -> bool:
+        """Whether it can cause an anomaly of this kind."""
+        if self._anomalies:
+            return anomaly in self._anomalies
+        return can_explain(anomaly, loses_writes="durability" in self._guarantees)
+
 
 def stale_reads(**options: Collection[Setting]) -> Break:
     """Declare that with these options a node serves reads from its local, possibly stale copy."""
-    guarantees = "linearizability read-your-writes monotonic-reads"
-    return Break(guarantees, "a node answers from what it has, and may lag behind", "", **options)
+    guarantees = "linearizability read-your-writes monotonic-reads transactions"
+    return Break(guarantees, "a node answers from what it has, and may lag behind", "", "", **options)
 
 
 class PromiseTable:
@@ -61,6 +76,10 @@ class PromiseTable:
             that a break names.
         workloads: The workloads that test the guarantees.
         guarantees: What the product promises.
+        isolation: The level that its transactions keep, or the level for each value of the dimension `isolation`.
+
+    Raises:
+        PlanError: There is no such level, or a value of `isolation` has none.
     """
 
     scenarios: Sequence[Scenario] = ()
@@ -73,19 +92,39 @@ class PromiseTable:
         faults: Sequence[str] = (),
         workloads: Sequence[str] = ("register", "session"),
         guarantees: Sequence[str] = GUARANTEES,
+        isolation: str | Mapping[str, str] = STRICT.name,
     ) -> None:
-        self.dimensions, self.workloads, self._breaks = dimensions, workloads, breaks
+        self.dimensions = dimensions
+        self.workloads = workloads
         self.guarantees = guarantees
+        self._breaks = breaks
+        self._isolation = isolation
         named = sorted(kind for exception in breaks for kind in exception.faults)
         self.faults = tuple(frozenset(kinds.split("+")) - {""} for kinds in dict.fromkeys((*FAULTS, *faults, *named)))
+        for value in dimensions.get("isolation", ("",)):
+            level = isolation if isinstance(isolation, str) else isolation.get(str(value), "")
+            if level_of(level) is None:
+                raise PlanError(f"`isolation` of a PromiseTable must give known levels, not {level!r} for {value!r}.")
 
     def possible(self, configuration: Configuration) -> bool:
         """Allow every combination of options."""
         return True
 
-    def promise(self, configuration: Configuration, faults: Faults, guarantee: str) -> Promise:
-        """The guarantee holds unless a break applies; the first one gives the reason."""
+    def level(self, configuration: Configuration) -> str:
+        if isinstance(self._isolation, str):
+            return self._isolation
+        return self._isolation[str(configuration["isolation"])]
+
+    def promise(self, configuration: Configuration, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
+        """The guarantee holds unless a break applies; the first one that explains the anomaly gives the reason."""
+        broken = None if guarantee in self.guarantees else level_of(guarantee)
+        if broken is not None:
+            kept = level_of(self.level(configuration))
+            assert kept is not None, "checked when the table was made"
+            if not is_forbidden(kept, broken, anomaly):
+                return Promise(False, f"transactions keep only the level {kept.name}")
+            guarantee = "transactions"
         for exception in self._breaks:
-            if exception.applies(configuration, faults, guarantee):
+            if exception.applies(configuration, faults, guarantee) and (not anomaly or exception.explains(anomaly)):
                 return Promise(False, exception.reason)
         return Promise(True, "nothing in the product's documentation excludes it")

@@ -43,6 +43,8 @@ def repeat_command(plan: Plan) -> str:
         value = getattr(plan, name)
         # Other systems and machines have another default for the number of nodes, so it is always named there.
         always_named = name == "nodes" and (environment_traits(plan.on).is_remote or not is_built_in)
+        if name == "workload" and (plan.level or plan.promises):  # these choose another default
+            always_named = True
         if name not in ("system", "on", "seed") and (always_named or value != getattr(defaults, name)):
             words += [flag] if value is True else [flag, format_value(value)]
     for name, (flag, _) in THRESHOLDS.items():

@@ -147,7 +147,11 @@ def _build_watch(test: Test) -> Callable[[Op], str | None] | None:
     from splitbrain.workloads.protocol import Streamed
 
     assert isinstance(test.workload, Streamed), "resolve refuses other workloads"
-    return Watch(test.workload.streaming(test.plan)).event
+    streaming = test.workload.streaming(test.plan)
+    if test.plan.promises:
+        judged = {name for checker in test.checkers for name in checker.info.judged}
+        streaming = [checker for checker in streaming if judged.issuperset(checker.info.judged)]
+    return Watch(streaming).event
 
 
 @contextmanager

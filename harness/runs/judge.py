@@ -10,16 +10,14 @@ import msgspec
 
 from splitbrain.harness.archive.store import MISSING_LOG, Run
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
-from splitbrain.harness.base.errors import BudgetError, PlanError, UsageError
+from splitbrain.harness.base.errors import BudgetError, UsageError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import FAILED, Outcome, as_unknown
-from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
-from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs import suites
 from splitbrain.harness.runs.command import repeat_command_of
+from splitbrain.harness.runs.promises import promises_of, settings_of, sort_anomalies
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Budget
@@ -90,7 +88,7 @@ def read_and_judge(
         scripted=test.scenario is not None,
     )
     result = verify_certificates(history, result, checkers, budget, verify)
-    return history, with_promises(with_failure(result, failure), test)
+    return history, with_promises(history, with_failure(result, failure), test, budget)
 
 
 def result_of_failure(test: Test, failure: Failure) -> Result:
@@ -186,37 +184,36 @@ def read_within(budget: Budget, path: Path, read: Callable[P, T], *args: P.args,
 # ── what a run is judged by ──────────────────────────────────────────────────────────────────────────────────────────
 
 
-def promises_of(declared: Promises, workload: str) -> Promises:
-    """What a system promises to a workload, with the consistency models that it doesn't name itself."""
-    from splitbrain.reports.promised import RunPromises
+def with_promises(history: History, result: Result, test: Test, budget: Budget) -> Result:
+    """The result, whose headline says which broken guarantees the system doesn't promise with these options.
 
-    try:
-        judged = suites.judged_guarantees(workload, declared)
-    except PlanError:  # the workload is not installed here
-        judged = ()
-    return RunPromises.of(declared, judged)
-
-
-def with_promises(result: Result, test: Test) -> Result:
-    """The result, whose headline says which broken guarantees the system doesn't promise with these options."""
+    If stale reads may explain all that was found, it first looks for what they hide (`updates.py`).
+    """
     plan = test.plan
-    system = test.system
-    if result.outcome != "violation" or system.promises is None:
+    promises = promises_of(plan, test.system) if result.outcome == "violation" else None
+    if promises is None:
         return result
-    from splitbrain.reports.levels import broken_promises
+    from splitbrain.harness.runs.updates import judge_updates
+    from splitbrain.reports.levels import TRANSACTIONS, broken_promises
 
-    name = system.name
-    promises = promises_of(system.promises, plan.workload)
-    chosen = {option.name: option.default for option in system.options} | own_options(plan.options, name)
+    if any(sort_anomalies(test, result).values()):
+        return result
+    if (updates := judge_updates(history, test.checkers, budget)) is not None:
+        extended = msgspec.structs.replace(result, verdicts=(*result.verdicts, updates))
+        if any(sort_anomalies(test, extended).values()):
+            return extended
+    settings = settings_of(plan, test.system)
     faults = frozenset(fault.kind for fault in result.faults)
-    broken = broken_promises(result.verdicts)
-    sentences = [describe_unpromised(name, promises, chosen, faults, guarantee) for guarantee in broken]
-    return msgspec.structs.replace(result, headline=" ".join([result.headline, *filter(None, sentences)]))
+    sentences = [result.headline]
+    for name in broken_promises(result.verdicts):
+        guarantee = (plan.level or name) if name == TRANSACTIONS else name
+        sentences.append(describe_unpromised(test.system.name, promises, settings, faults, guarantee))
+    return msgspec.structs.replace(result, headline=" ".join(filter(None, sentences)))
 
 
 def find_unchecked(test: Test) -> list[str]:
     """The guarantees of the workload that the plan's own list of checkers leaves out."""
-    if not test.plan.checkers:
+    if not test.plan.checkers and not test.plan.promises:
         return []
     judged = {name for checker in test.checkers for name in checker.info.judged}
     unchecked = []

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -19,7 +19,7 @@ from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.choices import forget_values
-from splitbrain.harness.runs import judge
+from splitbrain.harness.runs.promises import is_promised
 from splitbrain.harness.runs.resolve import find_system, select
 from splitbrain.harness.runs.scenario_runs import Played, read_played
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 PLANTED: Final = "bug"
 """The option that plants a bug. It stands for a regression of the code, so it is no part of the configuration."""
-DISTINGUISHING: Final = ("nodes", "target", "partition", "combine", "checkers")
+DISTINGUISHING: Final = ("nodes", "target", "partition", "combine", "checkers", "level", "promises")
 """Fields of a plan that change what can be found. If such plans shared a finding, one would hide the other's."""
 COMPOSE_PROJECT: Final = ("compose_file", "service")
 """The options of the compose environment that say which system runs there."""
@@ -185,36 +185,10 @@ def _findings(plan: Plan, result: Result, story: Story) -> list[Found]:
             group.name,
             group.headline,
             group.text,
-            is_promised(plan, faults, group.promises, lost_from_set=group.is_lost_from_set),
+            is_promised(plan, faults, group.name, group.promises),
         )
         for group in story.groups
     ]
-
-
-def is_promised(
-    plan: Plan, faults: Collection[str], guarantees: Sequence[str], *, lost_from_set: bool = False
-) -> bool | None:
-    """Whether the system promises the first of these guarantees that it knows; None if it does not say.
-
-    Args:
-        plan: With all options of the system.
-        faults: The kinds that happened.
-        guarantees: Names for the same promise.
-        lost_from_set: Whether a set lost elements, which stale reads do not excuse.
-    """
-    from splitbrain.reports.story.why import why, why_lost
-
-    system = find_system(plan.system)
-    if system.promises is None:
-        return None
-    promises = judge.promises_of(system.promises, plan.workload)
-    options = own_options(plan.options, system.name)
-    if lost_from_set:
-        reason = why_lost(promises, options, faults)
-    else:
-        guarantee = next((name for name in guarantees if name in promises.guarantees), None)
-        reason = why(promises, options, faults, guarantee) if guarantee else None
-    return reason.promised if reason else None
 
 
 def complete(store: Path) -> None:

@@ -45,7 +45,7 @@ from splitbrain.harness.products.choices import draw_choices
 from splitbrain.harness.products.client_programs import CLIENT, with_client_programs
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.products.placeholders import refuse_in_client
-from splitbrain.harness.runs import suites
+from splitbrain.harness.runs import promises, suites
 from splitbrain.harness.runs.scenario.language import Scenario, read_stored_scenario
 
 if TYPE_CHECKING:
@@ -137,6 +137,9 @@ def resolve(
     filled = draw_choices(filled)
     _check_numbers(filled)
     _check_passwords(filled)
+    promises.check_names(filled)
+    level = promises.choose_level(filled, selection.system, selection.workload)
+    filled = msgspec.structs.replace(filled, level=level)
     test = Test(
         plan=filled,
         system=_apply_commands(selection.system, filled, selection.workload),
@@ -221,7 +224,10 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
         name = system.name if system is not None else _choose_system(plan)
         system = _require_subclass(system or registry.load("systems", name), System)
         names = {"system": name} if workload is None else {"system": name, "workload": workload.name}
-        plan = build_plan({**_system_defaults(system), **names, **plan})
+        defaults = _system_defaults(system)
+        if fitting := promises.choose_workload(plan):
+            defaults.setdefault("workload", fitting)
+        plan = build_plan({**defaults, **names, **plan})
     from splitbrain.workloads.protocol import Workload
 
     workload = _require_subclass(workload or registry.load("workloads", plan.workload), Workload)
@@ -313,6 +319,8 @@ def _apply_commands(system: System, plan: Plan, workload: Workload) -> System:
 
 def _choose_checkers(plan: Plan, workload: Workload) -> tuple[Checker, ...]:
     """The checkers that the plan names, else the workload's. A checker of both keeps the workload's settings."""
+    if plan.promises and not plan.checkers:
+        return tuple(promises.choose_checkers(plan, workload))
     own = {checker.info.name: checker for checker in workload.checkers(plan)}
     if not plan.checkers:
         return tuple(own.values())

@@ -9,7 +9,8 @@ from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.options import own_options
-from splitbrain.harness.runs.judge import promises_of
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.promises import promises_of
 
 if TYPE_CHECKING:
     from splitbrain.harness.history.verdict import Anomaly
@@ -53,9 +54,8 @@ def load_stored(run: Run, result: Result, system: System | None = None) -> Store
     name = str(result.plan.get("system", ""))
     system = system or find_system(name)
     options = own_options(result.plan.get("options", {}), system.name or name.partition("@")[0])
-    promises = None
-    if system.promises is not None:
-        promises = promises_of(system.promises, str(result.plan.get("workload", "")))
+    plan = Plan(workload=str(result.plan.get("workload", "")), promises=tuple(result.plan.get("promises", ())))
+    promises = promises_of(plan, system)
     summaries = summarize_own_faults({fault.kind for fault in result.faults})
     return read_stored(run, result, system.events, promises, options, summaries)
 

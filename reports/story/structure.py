@@ -232,11 +232,6 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     ops: tuple[int, ...] = ()
     density: tuple[int, ...] = ()
 
-    @property
-    def is_lost_from_set(self) -> bool:
-        """Whether these are elements that the last read of a set lacks."""
-        return self.name == "lost-element" and "set-full" in self.promises
-
 
 class Passed(msgspec.Struct, frozen=True):
     """Something that was looked for and not found.

@@ -18,7 +18,7 @@ from splitbrain.reports.levels import TRANSACTIONS
 from splitbrain.reports.story.calls import Call, label
 from splitbrain.reports.story.examples import Example, choose, missed_writes
 from splitbrain.reports.story.faults import lifted_when_asked
-from splitbrain.reports.story.groups import CHANGES_LOST, group_anomalies, with_counterexample, with_parts
+from splitbrain.reports.story.groups import group_anomalies, with_counterexample, with_parts
 from splitbrain.reports.story.kinds import LOCK_ORDER, LOST_APPEND, MISSED_APPEND, kind_of, with_count
 from splitbrain.reports.story.links import links_of, transaction_names
 from splitbrain.reports.story.lists import missing_appends
@@ -27,7 +27,7 @@ from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.moments import Narrator, deleted_changes, deletion_of
 from splitbrain.reports.story.nodes import node_rows
 from splitbrain.reports.story.structure import Group, Link, Moment, NodeRow, Passed, Shown, Story, Why
-from splitbrain.reports.story.why import why, why_lost
+from splitbrain.reports.story.why import why_found
 from splitbrain.reports.summary import findings, summary_of
 from splitbrain.reports.terminal.coverage import coverage_lines
 from splitbrain.reports.text import count_text, inert
@@ -84,6 +84,7 @@ def tell(result: Result, known: Known) -> Story:
         summary = inert(result.headline, 600)
         return Story(headline=headline, summary=summary, nodes=tuple(nodes.values()), tested=tested, untested=untested)
     searched = _search_examples(result, known.history, groups, nodes) if known.history is not None else {}
+    groups.sort(key=lambda group: not _is_bug(result, known, group))  # what is allowed must not hide a bug
     if known.lost_writes and operations is not None and groups[0].name == "lost-write":
         covered = len(deleted_changes(operations, known.events).difference(known.lost_writes))
         if covered:
@@ -105,7 +106,7 @@ def tell(result: Result, known: Known) -> Story:
         operations=parts.operations,
         links=parts.links,
         nodes=tuple(msgspec.structs.replace(row, place=parts.places.get(row.node, 0)) for row in nodes.values()),
-        why=_explain(result, known, groups[0], parts.moments),
+        why=_explain(result, known, groups[0]),
         tried=tuple(inert(sentence, 300) for sentence in known.tried),
         groups=tuple(groups),
         tested=tested,
@@ -281,25 +282,16 @@ def _first_sentence(result: Result) -> str:
     return next((inert(finding.anomaly.sentence, 600) for finding in findings(result)), "")
 
 
-def _explain(result: Result, known: Known, group: Group, moments: Sequence[Moment]) -> Why | None:
+def _explain(result: Result, known: Known, group: Group) -> Why | None:
     if known.promises is None or not group.ops:
         return None
-    kinds = {fault.kind for fault in result.faults if fault.proven}
-    if group.is_lost_from_set:
-        return why_lost(known.promises, known.options, kinds)
-    guarantee = next((name for name in group.promises if name in known.promises.guarantees), None)
-    if guarantee:
-        return why(known.promises, known.options, kinds, guarantee)
-    if "fenced-lock" in group.promises and "linearizability" in known.promises.guarantees:
-        reason = why(known.promises, known.options, kinds, "linearizability")  # which a lock needs, at least
-        return reason if reason and not reason.promised else None
-    if "durability" not in known.promises.guarantees:
-        return None
-    # The promises do not name this guarantee, but lost data explains it. A loss that no log shows may also come from
-    # weak isolation, and a deletion alone may be harmless, so only both together are called a bug.
-    signs = group.name in CHANGES_LOST, any(moment.form == "deletion" for moment in moments)
-    reason = why(known.promises, known.options, kinds, "durability")
-    return reason if reason and (all(signs) if reason.promised else any(signs)) else None
+    faults = {fault.kind for fault in result.faults if fault.proven}
+    return why_found(known.promises, known.options, faults, group.name, group.promises)
+
+
+def _is_bug(result: Result, known: Known, group: Group) -> bool:
+    reason = _explain(result, known, group)
+    return reason is not None and reason.promised
 
 
 def _list_passed_checks(result: Result) -> Iterator[Passed]:

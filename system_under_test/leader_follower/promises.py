@@ -23,6 +23,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from splitbrain.harness.interfaces.matrix.anomalies import can_explain
 from splitbrain.harness.interfaces.matrix.promise import Configuration as Switches
 from splitbrain.harness.interfaces.matrix.promise import Faults, Promise, Scenario, Statement
 from splitbrain.harness.plan import Setting
@@ -67,7 +68,7 @@ READS: Final = frozenset(GUARANTEES) - {"durability"}
 
 @dataclass(frozen=True)
 class Rule:
-    """A condition under which a guarantee may break, and the reason."""
+    """A condition under which a guarantee may break, and the reason. It loses writes if it applies to durability."""
 
     applies: Callable[[Switches, Faults, str], bool]
     reason: str
@@ -153,9 +154,14 @@ class StorePromises:
             return False
         return True
 
-    def promise(self, configuration: Switches, faults: Faults, guarantee: str) -> Promise:
+    def level(self, configuration: Switches) -> str:
+        """A transaction is one entry of the log."""
+        return "strict-serializable"
+
+    def promise(self, configuration: Switches, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
         for rule in RULES:
-            if rule.applies(configuration, faults, guarantee):
+            loses_writes = rule.applies(configuration, faults, "durability")
+            if rule.applies(configuration, faults, guarantee) and can_explain(anomaly, loses_writes=loses_writes):
                 return Promise(False, rule.reason)
         return Promise(True, _explain_guarantee(configuration, guarantee))
 

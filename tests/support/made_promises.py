@@ -44,7 +44,7 @@ class MadePromises:
     def possible(self, configuration):
         return not (configuration["copies"] == "one" and configuration["colour"] == "blue")
 
-    def promise(self, configuration, faults, guarantee):
+    def promise(self, configuration, faults, guarantee, anomaly=""):
         if not configuration["sync"] and "power" in faults:
             return Promise(False, "not synced")
         if configuration["copies"] == "one" and "kill" in faults and guarantee == "durability":

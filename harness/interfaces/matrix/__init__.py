@@ -1,6 +1,7 @@
 """Compares what a system promises with what its runs show. `harness.campaigns.matrix` makes the runs.
 
 - `promise`     how a system declares its promises
+- `anomalies`   which kinds of anomalies a weak setting explains
 - `cells`       chooses the combinations of configuration, faults and workload to run
 - `figures`     measures one run
 - `table`       compares predictions with observations

@@ -95,8 +95,11 @@ class Narrowed:
     def possible(self, configuration: Configuration) -> bool:
         return self.whole.possible(configuration)
 
-    def promise(self, configuration: Configuration, faults: Faults, guarantee: str) -> Promise:
-        return self.whole.promise(configuration, faults, guarantee)
+    def level(self, configuration: Configuration) -> str:
+        return self.whole.level(configuration)
+
+    def promise(self, configuration: Configuration, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
+        return self.whole.promise(configuration, faults, guarantee, anomaly)
 
 
 def covering(promises: Promises, judged: Mapping[str, Sequence[str]]) -> list[Cell]:

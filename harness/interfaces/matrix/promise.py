@@ -101,11 +101,15 @@ class Promises(Protocol):
     def possible(self, configuration: Configuration) -> bool:
         """Whether this combination of options is valid and meaningful."""
 
-    def promise(self, configuration: Configuration, faults: Faults, guarantee: str) -> Promise:
+    def level(self, configuration: Configuration) -> str:
+        """The isolation level that the guarantee "transactions" stands for in this configuration."""
+
+    def promise(self, configuration: Configuration, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
         """Say whether a guarantee is promised, and why.
 
         Args:
             configuration: The value of every dimension.
             faults: The fault kinds that may occur.
-            guarantee: One of `guarantees`.
+            guarantee: One of `guarantees`. If "transactions" is among them, it may also be an isolation level.
+            anomaly: Asks only whether anomalies of this kind are ruled out (`anomalies.py`); "" asks about all.
         """

@@ -6,12 +6,13 @@ describe_unpromised("postgres", promises, {"replication": "async", ...}, frozens
 
 from __future__ import annotations
 
+from splitbrain.harness.history.levels import level_of
 from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, Promises
 from splitbrain.harness.plan import Setting
 
 
 def promising_option(
-    promises: Promises, configuration: Configuration, faults: Faults, guarantee: str
+    promises: Promises, configuration: Configuration, faults: Faults, guarantee: str, anomaly: str = ""
 ) -> tuple[str, Setting] | None:
     """Find a single option change that makes the system promise a guarantee, trying the safest values first.
 
@@ -20,6 +21,7 @@ def promising_option(
         configuration: The value of every dimension.
         faults: The kinds of fault that happened.
         guarantee: The one that the run broke.
+        anomaly: The kind of anomaly that broke it; "" for any.
 
     Returns:
         None if changing a single option does not suffice.
@@ -27,7 +29,7 @@ def promising_option(
     for name, values in promises.dimensions.items():
         for value in values:
             changed = {**configuration, name: value}
-            if promises.possible(changed) and promises.promise(changed, faults, guarantee).holds:
+            if promises.possible(changed) and promises.promise(changed, faults, guarantee, anomaly).holds:
                 return name, value
     return None
 
@@ -44,7 +46,8 @@ def describe_unpromised(
     Returns:
         "" if the guarantee was promised, or if the system says nothing about it.
     """
-    if guarantee not in promises.guarantees:
+    is_level = "transactions" in promises.guarantees and level_of(guarantee) is not None
+    if guarantee not in promises.guarantees and not is_level:
         return ""
     promise = promises.promise(configuration, faults, guarantee)
     if promise.holds:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from splitbrain.harness.runs.judge import promises_of
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.promises import promises_of
 from splitbrain.reports.story.why import why
 from splitbrain.system_under_test.leader_follower.system import SYSTEM as STORE
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
@@ -25,12 +26,12 @@ def test_a_level_is_not_promised_if_a_guarantee_that_it_implies_is_not(
     system, workload, changed, option, level
 ) -> None:
     options = {option.name: option.default for option in system.options} | changed
-    reason = why(promises_of(system.promises, workload), options, frozenset(), level)
+    reason = why(promises_of(Plan(workload=workload), system), options, frozenset(), level)
     assert reason is not None
     assert (reason.promised, reason.option) == (option is None, option or "")
 
 
 def test_a_guarantee_that_no_level_implies_stays_as_the_system_says() -> None:
-    promises = promises_of(POSTGRES.promises, "txn")
+    promises = promises_of(Plan(workload="txn"), POSTGRES)
     assert {*POSTGRES.promises.guarantees} < {*promises.guarantees}
     assert "unique-ids" not in promises.guarantees

@@ -37,7 +37,10 @@ def test_a_break_needs_its_options_its_faults_and_its_guarantee() -> None:
         ({"replication": "remote-apply"}, NONE, "read-your-writes", True),
         ({}, frozenset({"postgres-fail-over"}), "durability", False),
         ({"replication": "quorum"}, frozenset({"postgres-fail-over"}), "durability", True),
-        ({}, NONE, "transactions", False),
+        ({}, NONE, "read-committed", True),
+        ({}, NONE, "snapshot-isolation", False),
+        ({"isolation": "repeatable-read"}, NONE, "snapshot-isolation", True),
+        ({"isolation": "repeatable-read"}, NONE, "serializable", False),
         ({"isolation": "serializable"}, CUT, "transactions", True),
     ],
 )

@@ -10,7 +10,8 @@ import pytest
 
 from splitbrain.harness.archive.record import Configuration
 from splitbrain.harness.plan import Plan, Thresholds
-from splitbrain.harness.runs.records import configuration_of, is_promised, versions_of
+from splitbrain.harness.runs.promises import is_promised
+from splitbrain.harness.runs.records import configuration_of, versions_of
 from splitbrain.reports.story.logs import read_origin
 
 
@@ -34,8 +35,8 @@ def test_the_system_says_whether_it_promises_what_broke(replication: str, promis
     from splitbrain.harness.cli import planning
 
     plan = planning.parse(["--replication", replication, "--seed", "1"])[1].plan
-    assert is_promised(plan, ["partition"], ("durability",)) is promised
-    assert is_promised(plan, ["partition"], ("no-such-guarantee",)) is None
+    assert is_promised(plan, ["partition"], "lost-write", ("durability",)) is promised
+    assert is_promised(plan, ["partition"], "odd", ("no-such-guarantee",)) is None
 
 
 def test_plans_that_can_find_different_things_are_different_configurations() -> None:

@@ -107,7 +107,10 @@ def test_a_failure_of_the_infrastructure_is_no_verdict_where_nothing_was_violate
 )
 def test_a_broken_guarantee_that_was_not_promised_names_the_option_that_promises_it(tmp_path, options, hint):
     run = create_run(tmp_path, Plan(system="etcd", options=options))
-    run.history_path.write_text(STALE)
+    later_read = """{"index":4,"time":40,"process":1,"f":"read","key":"k"}
+{"index":5,"time":50,"process":1,"type":"ok","f":"read","key":"k","value":1}
+"""
+    run.history_path.write_text(STALE + later_read)  # so the write is not lost
     result = judge.judge(resolve_stored(run), run.path)
     assert result.outcome == "violation"
     assert result.headline.partition("injected.")[2] == hint

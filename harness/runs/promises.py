@@ -1,0 +1,202 @@
+"""What a plan promises: the system's table, or what the user declares with `--promises`.
+
+find_promised(test)            # {"durability"}: the guarantees whose violation would be a finding
+may_kill_all(test)             # whether the system is expected to survive that
+is_promised(plan, faults, "lost-update", ["linearizability"])
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import TYPE_CHECKING, Final
+
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import PlanError, nearest
+from splitbrain.harness.history.levels import LEVELS, STRICT, level_of
+from splitbrain.harness.interfaces.matrix.promise import Promises
+from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.products.promises import PromiseTable
+from splitbrain.harness.runs import suites
+from splitbrain.reports.levels import OBJECTS, TRANSACTIONS
+from splitbrain.reports.promised import RunPromises, find_declared, list_implied
+
+if TYPE_CHECKING:
+    from splitbrain.checkers.protocol import Checker
+    from splitbrain.harness.history.result import Result
+    from splitbrain.harness.interfaces.system import System
+    from splitbrain.harness.runs.resolve import Test
+    from splitbrain.workloads.protocol import Workload
+
+OF_OBJECTS: Final = ("causal", *(level.name for level in OBJECTS))
+"""The guarantees of single objects. "causal" is also an isolation level, but means this in `--promises`."""
+
+
+# ── looking promises up ──────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def promises_of(plan: Plan, system: System) -> Promises | None:
+    """What is promised to the plan's workload, with the guarantees that this implies; None if nothing is declared."""
+    declared = _build_table(plan.promises) if plan.promises else system.promises
+    if declared is None:
+        return None
+    try:
+        judged = suites.judged_guarantees(plan.workload, declared)
+    except PlanError:  # the workload is not installed here
+        judged = ()
+    return RunPromises.of(declared, judged)
+
+
+def settings_of(plan: Plan, system: System) -> dict[str, Setting]:
+    """The value of each of the system's options, by the system's own names."""
+    defaults = {option.name: option.default for option in system.options}
+    return defaults | own_options(plan.options, system.name)
+
+
+def find_promised(test: Test, faults: Collection[str] | None = None) -> frozenset[str]:
+    """The guarantees that a test judges, apart from those that its settings give up under these faults.
+
+    A system that declares nothing gives up nothing. If the set is empty, the test can only find a crash or corruption.
+
+    Args:
+        faults: Kinds of faults; None for those of the plan.
+    """
+    from splitbrain.reports.story.why import why
+
+    judged = {name for checker in test.checkers if checker.info.role == "guarantee" for name in checker.info.judged}
+    promises = promises_of(test.plan, test.system)
+    if promises is None:
+        return frozenset(judged)
+    settings = settings_of(test.plan, test.system)
+    kinds = test.plan.nemesis if faults is None else faults
+    promised = set()
+    for name in judged:
+        guarantee = find_declared(promises, [name])
+        if guarantee == TRANSACTIONS and test.plan.level:
+            guarantee = test.plan.level
+        reason = why(promises, settings, kinds, guarantee) if guarantee else None
+        if reason is None or reason.promised:
+            promised.add(name)
+    return frozenset(promised)
+
+
+def may_kill_all(test: Test) -> bool:
+    """Whether all nodes may be killed at once: durability is promised, or the server uses {data}.
+
+    What the user declares with `--promises` comes first.
+    """
+    promises = promises_of(test.plan, test.system)
+    if promises is None:
+        return "{data}" in str(test.plan.options.get("server", ""))
+    if "durability" not in promises.guarantees:
+        return False
+    return promises.promise(settings_of(test.plan, test.system), frozenset({"kill"}), "durability").holds
+
+
+def is_promised(plan: Plan, faults: Collection[str], anomaly: str, broken: Sequence[str]) -> bool | None:
+    """Whether the plan's system promises that an anomaly does not happen; None if it does not say.
+
+    Args:
+        faults: The kinds that happened.
+        anomaly: Its kind.
+        broken: The guarantees that it breaks, the most exact first.
+    """
+    from splitbrain.harness.runs.resolve import find_system
+
+    return _is_promised_by(find_system(plan.system), plan, faults, anomaly, broken)
+
+
+def sort_anomalies(test: Test, result: Result) -> dict[str, bool | None]:
+    """For each kind of anomaly in a result, whether it is a bug (True), allowed (False), or not declared (None)."""
+    from splitbrain.reports.story.groups import group_anomalies
+
+    faults = {fault.kind for fault in result.faults if fault.proven}
+    groups = group_anomalies(result, None, {}, ())
+    return {group.name: _is_promised_by(test.system, test.plan, faults, group.name, group.promises) for group in groups}
+
+
+def _is_promised_by(
+    system: System, plan: Plan, faults: Collection[str], anomaly: str, broken: Sequence[str]
+) -> bool | None:
+    from splitbrain.reports.story.why import why_found
+
+    promises = promises_of(plan, system)
+    if promises is None:
+        return None
+    reason = why_found(promises, settings_of(plan, system), faults, anomaly, broken)
+    return reason.promised if reason else None
+
+
+# ── --promises and --level ───────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _is_level(name: str) -> bool:
+    return name not in OF_OBJECTS and level_of(name) is not None
+
+
+def _build_table(names: Sequence[str]) -> PromiseTable:
+    """The table of a system that promises exactly these guarantees, under all faults."""
+    guarantees = [TRANSACTIONS if _is_level(name) else name for name in names]
+    return PromiseTable({}, guarantees=guarantees, isolation=next(filter(_is_level, names), STRICT.name))
+
+
+def check_names(plan: Plan) -> None:
+    """Raise `PlanError` if the plan's level or one of its promises does not exist."""
+    level_names = [level.name for level in LEVELS]
+    if plan.level and level_of(plan.level) is None:
+        raise PlanError(f"There is no isolation level {plan.level!r}; choose one of {', '.join(level_names)}.")
+    for name in plan.promises:
+        if name not in OF_OBJECTS and not _is_level(name) and name not in registry.names("checkers"):
+            known = [*OF_OBJECTS, *level_names]
+            raise PlanError(f"--promises: there is no guarantee {name!r}.{nearest(name, known)}")
+    if sum(map(_is_level, plan.promises)) > 1:
+        raise PlanError("--promises names several isolation levels: keep the strongest.")
+
+
+def choose_workload(fields: Mapping[str, object]) -> str | None:
+    """The workload that tests the level or the promises in these fields of a plan; None if the usual one does."""
+    names = fields.get("promises")
+    names = names if isinstance(names, tuple | list) else ()
+    if fields.get("level") or any(map(_is_level, names)):
+        return "txn"
+    if "linearizability" not in names and set(names) & set(OF_OBJECTS) - {"durability"}:
+        return "session"
+    return None
+
+
+def choose_level(plan: Plan, system: System, workload: Workload) -> str:
+    """The level by which transactions are judged: the plan's, else the promised one. "" is the strongest.
+
+    Raises:
+        PlanError: The plan has a level, but its workload has no transactions.
+    """
+    if workload.header(plan).model not in suites.TRANSACTIONS:
+        if plan.level:
+            raise PlanError(f"--level is about transactions, and {plan.workload} is not judged by one: add -w txn.")
+        return ""
+    promises = promises_of(plan, system)
+    if plan.level or promises is None:
+        return plan.level
+    level = promises.level(settings_of(plan, system))
+    return "" if level == STRICT.name else level
+
+
+def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
+    """The checkers of exactly what `--promises` declares, as far as the workload can test it.
+
+    Raises:
+        PlanError: It can test none of it.
+    """
+    promises = RunPromises.of(_build_table(plan.promises), ())
+    chosen = []
+    for checker in workload.checkers(plan):
+        if all(find_declared(promises, [name]) for name in checker.info.judged):
+            chosen.append(checker)
+    covered = {weaker for checker in chosen for name in checker.info.judged for weaker in list_implied(name)}
+    missing = [name for name in plan.promises if name not in covered and name in registry.names("checkers")]
+    model = workload.header(plan).model
+    fitting = [name for name in missing if model in suites.named([name])[0].info.models]
+    chosen += suites.named(fitting)
+    if not any(checker.info.judged for checker in chosen):
+        raise PlanError(f"The {plan.workload} workload tests none of --promises {','.join(plan.promises)}.")
+    return chosen
