@@ -134,7 +134,7 @@ func (s *server) route(req request, deadline time.Time) reply {
 	req.Forwarded = true
 	wasSent := false
 	for {
-		if s.holdsLease() && req.isReadOnly() {
+		if s.trustsItself() && req.isReadOnly() {
 			return s.machine.read(req)
 		}
 		result := reply{Type: "fail", Error: "no-leader"}
@@ -199,20 +199,21 @@ func (s *server) reaches(index uint64) bool {
 
 // mayReadLocally says whether a read can skip the log. Without a mistake, none does.
 func (s *server) mayReadLocally() bool {
-	switch *mistake {
-	case unconfirmedRead:
-		s.mutex.Lock()
-		defer s.mutex.Unlock()
-		return s.raft.State() == raft.Leader && s.appliedTerm == s.raft.CurrentTerm()
-	case readBeforeBarrier:
+	if *mistake == readBeforeBarrier {
 		return s.raft.VerifyLeader().Error() == nil
 	}
-	return s.holdsLease()
+	return s.trustsItself()
 }
 
-// holdsLease says whether a majority has followed this node so recently that no other can lead yet.
-func (s *server) holdsLease() bool {
+// trustsItself says whether this node takes its state for the newest, without asking another.
+func (s *server) trustsItself() bool {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	return *mistake == wallClockLease && time.Now().UnixNano() < s.leaseEndNs
+	switch *mistake {
+	case unconfirmedRead:
+		return s.appliedTerm > 0 && s.appliedTerm == s.raft.CurrentTerm()
+	case wallClockLease:
+		return time.Now().UnixNano() < s.leaseEndNs
+	}
+	return false
 }
