@@ -9,7 +9,7 @@
     python3 server.py exit NAME         print the exit status and the end of the log; nothing while it runs
     python3 server.py note NAME LINE    append a line to the log
     python3 server.py run SECONDS       run a command to its end, for at most that long
-    python3 server.py attend PID        run a command to its end, or until the parent process PID ends
+    python3 server.py attend PID        run a command to its end, or until the parent process PID ends (0: any)
     python3 server.py missing           print the first executable that is not installed
     python3 server.py own FOLDER USER   give a folder to a user
 
@@ -165,7 +165,10 @@ def stat(pid: int | str) -> list[str]:
 
 
 def descendants(keeper: int) -> dict[int, str]:
-    """The state letter of every living descendant of a process, by pid."""
+    """The state letter of every living descendant of a process, by pid, except those in its own session.
+
+    A program has a session of its own. So `keeper` may also be the tracer above a keeper (`file_calls.py`).
+    """
     fields = {int(path.name): status for path in PROC.glob("[0-9]*") if (status := stat(path.name))}
     children: dict[int, list[int]] = {}
     for pid, status in fields.items():
@@ -174,7 +177,8 @@ def descendants(keeper: int) -> dict[int, str]:
     while todo:
         for pid in children.get(todo.pop(), ()):
             todo.append(pid)
-            family[pid] = fields[pid][0]
+            if int(fields[pid][3]) != keeper:
+                family[pid] = fields[pid][0]
     return {pid: letter for pid, letter in family.items() if letter not in ENDED}
 
 
@@ -194,9 +198,9 @@ def strike(keeper: int, number: signal.Signals) -> None:
     """
     settled = 0  # require two clean scans in a row: one may miss a process that was just forked or adopted
     left: list[int] = []
-    for _ in range(TRIES):
+    for attempt in range(TRIES):
         family = descendants(keeper)
-        if number == signal.SIGKILL:
+        if number == signal.SIGKILL or attempt == 0:  # a traced process looks stopped during a call
             left = list(family)
         else:
             left = [pid for pid, letter in family.items() if (letter in STOPPED) != (number == signal.SIGSTOP)]
@@ -270,7 +274,7 @@ def keep_with(parent: int, command: Command) -> int:
     """As `keep`, for a command that must not outlive the process that started its keeper."""
     signal.signal(signal.SIGHUP, lambda *_: strike(os.getpid(), signal.SIGKILL))
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGHUP, 0, 0, 0)
-    if os.getppid() != parent:
+    if parent not in (0, os.getppid()):
         return CANNOT_START
     return keep(command, lambda: None)
 

@@ -11,14 +11,15 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from contextlib import suppress
 from types import MappingProxyType
-from typing import Final
+from typing import Any, Final
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import MissingDriverError, PlanError, nearest
 from splitbrain.harness.faults.fault import INTERFACES, FaultKind
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import validate
-from splitbrain.harness.interfaces.protocols import ChangesMembers
+from splitbrain.harness.interfaces.environment_kind import Environment
+from splitbrain.harness.interfaces.protocols import CRASH_POINTS, ChangesMembers, Tunable
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 
@@ -49,6 +50,20 @@ def usable_faults() -> dict[str, FaultKind]:
 def general_faults() -> dict[str, FaultKind]:
     """All kinds of faults that do not belong to one system, by name."""
     return {name: kind for name, kind in usable_faults().items() if not kind.system}
+
+
+def available_faults(environment: Environment, options: Mapping[str, Any]) -> frozenset[str]:
+    """The general kinds of faults that an environment can inject with these options, and CRASH_POINTS if it can."""
+    offered = environment.faults
+    kinds = {name for name, kind in general_faults().items() if kind.needs <= offered}
+    lacking = environment.lacking(options) if isinstance(environment, Tunable) else {}
+    return frozenset((kinds | (offered & {CRASH_POINTS})) - lacking.keys())
+
+
+def find_needs(plan: Plan) -> frozenset[str]:
+    """What the faults of a plan need, for `Environment.needs`."""
+    needs = {need for name in plan.nemesis for need in find_fault(name).needs}
+    return frozenset(needs | {CRASH_POINTS} if plan.traces_files else needs)
 
 
 def summarize_own_faults(names: Set[str]) -> dict[str, str]:
@@ -99,6 +114,9 @@ def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = 
             raise PlanError(f"The {plan.on} environment cannot inject {name}{control}.")
         if name == "partition" and plan.nodes == 1 and plan.faults is None:
             raise PlanError("A single node cannot be cut off from others, so partition cannot be injected.")
+    if plan.traces_files and (CRASH_POINTS in lacking or CRASH_POINTS not in offered):
+        reason = lacking.get(CRASH_POINTS, "it cannot trace the servers")
+        raise PlanError(f"The {plan.on} environment has no crash points, and cannot watch files: {reason}.")
 
 
 def system_faults(system: System) -> frozenset[str]:

@@ -116,7 +116,7 @@ class FaultNemesis:
         has_exact_cuts = isinstance(runner.fault, Partition) and runner.fault.exact_cuts is not None
         if rivals and runner.kind.sets_links and not has_exact_cuts:
             return op.fail(f"in-force: {rivals[0].name} is not lifted yet")
-        situation = await self._situation()  # asked just before the fault is aimed, so that the leader still leads
+        situation = await self._look(runner.context.planned)
         now_s = asyncio.get_running_loop().time()
         lifted_ago_s = None if self._lifted_s is None else now_s - self._lifted_s
         roles = self._update_roles(situation.leader)
@@ -127,12 +127,20 @@ class FaultNemesis:
         injected = await runner.inject(op, scene)
         if runner.active is None:
             return injected
+        injected = _with_crash_point(injected, runner, op.value.get("node"))
         self._encounters[runner] = encounters
         await encounters.injected(runner.active["nodes"])
         if not situation.is_known:
             return injected
         hit = [situation.role(node, roles.get(OLD_LEADER)) for node in injected.value["nodes"]]
         return replace(injected, value={**injected.value, "roles": hit, "phase": situation.phase(lifted_ago_s)})
+
+    async def _look(self, fault: PlannedFault) -> Situation:
+        """Ask just before a fault is aimed, so that the leader still leads. A crash point cannot wait for that."""
+        is_held = self._cluster.files is not None and fault.after is not None and fault.after.is_file_call
+        if is_held and split_target(fault.target)[0] in (THERE, "all"):
+            return Situation(leader=None, is_known=False)
+        return await self._situation()
 
     async def _lift(self, runner: FaultRunner, op: Op, others: Sequence[FaultRunner]) -> Op:
         """Lift the fault, and record whether the servers ran into it, if that can be counted."""
@@ -152,6 +160,18 @@ class FaultNemesis:
             self._leaders = now, before = leader, now
         roles = {OLD_LEADER: before, LOCK_HOLDER: self._holder()}
         return {role: node for role, node in roles.items() if node is not None}
+
+
+def _with_crash_point(injected: Op, runner: FaultRunner, node: str | None) -> Op:
+    """If the fault has waited for a file call of this node, say so in the record of its injection and its lifting."""
+    trigger = runner.context.planned.after
+    if trigger is None or not trigger.is_file_call:
+        return injected
+    assert runner.active is not None
+    where = "" if runner.active["nodes"] == [node] else f" on {node}"
+    words = {"crash_point": trigger.describe(), "detail": f"{runner.active['detail']}, {trigger.describe()}{where}"}
+    runner.active |= words
+    return replace(injected, value={**injected.value, **words})
 
 
 def _nodes_hit_by(runners: Iterable[FaultRunner]) -> frozenset[str]:

@@ -41,6 +41,7 @@ class FaultWindow:
         kind: Such as "partition" or "kill".
         nodes: The nodes that it was aimed at.
         program: The only program of these nodes that it was aimed at; "" for whole nodes.
+        crash_point: The file call that it waited for, as in "just after `dump` is renamed"; else "".
         detail: A description for people, such as "n1 n2 | n3 n4 n5".
         roles, phase: The role of each node, and what the cluster was doing, when the fault was injected; empty if
             that is unknown (`harness.history.circumstances`).
@@ -74,6 +75,7 @@ class FaultWindow:
     certain_until: int | None = None
     refutation: str = ""
     program: str = ""
+    crash_point: str = ""
 
     @property
     def had_effect(self) -> bool:
@@ -91,7 +93,8 @@ class FaultWindow:
 
         A history writes them as "n2 | n1 n3 n4 n5", with the fault's own nodes first.
         """
-        sides = tuple(tuple(side.split()) for side in self.detail.split("|"))
+        shape = self.detail.partition(f", {self.crash_point}")[0] if self.crash_point else self.detail
+        sides = tuple(tuple(side.split()) for side in shape.split("|"))
         if len(sides) < 2 or not all(sides) or sides[0] != tuple(self.nodes):
             return ()
         return sides
@@ -150,6 +153,7 @@ def _complete_injection(
         kind=_text(fields.get("kind")) or kind,
         nodes=_names(fields.get("nodes")),
         program=_text(fields.get("program")),
+        crash_point=_text(fields.get("crash_point")),
         detail=_text(fields.get("detail")),
         roles=_names(fields.get("roles")),
         phase=_text(fields.get("phase")),

@@ -36,15 +36,17 @@ class Environment:
         name: The name of its entry point.
         options: Its command-line options. `cluster` receives their values together with the system's.
         tell: Receives progress reports while a cluster is prepared; building images takes minutes.
+        needs: Which of `faults` the plan uses. What costs time or changes the servers is set up only if it is needed.
     """
 
     name: str = ""
     options: tuple[Option, ...] = ()
     tell: Tell = staticmethod(say_nothing)
+    needs: frozenset[str] = frozenset()
 
     @property
     def faults(self) -> frozenset[str]:
-        """Its fault interfaces ("net", "processes", "clocks", "disks") and their names in CAPABILITIES."""
+        """Its fault interfaces ("net", "processes", "clocks", "disks"), names of CAPABILITIES, and CRASH_POINTS."""
         return frozenset()
 
     def cluster(

@@ -22,6 +22,7 @@ import msgspec
 
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.product_protocol import Image, Members
+from splitbrain.harness.plan.script import FileOperation, Trigger
 from splitbrain.harness.randomness.streams import Random, Streams
 
 # ── clients ──────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -102,6 +103,23 @@ class Clocks(Protocol):
 
     async def set_offset_ns(self, node: str, offset_ns: int) -> None:
         """Jump the node's wall clock."""
+
+
+class Files(Protocol):
+    """Fault interface: the calls that real servers make on their data folders (`FILE_CALLS` of `plan.script`)."""
+
+    async def watch(self, node: str, points: Mapping[int, Trigger]) -> Sequence[int]:
+        """Arm exactly these crash points, and return within a second the numbers of those at which a thread is held.
+
+        The thread stays held until it is killed, or until a later call leaves its crash point out.
+        """
+
+    async def count(self, node: str) -> Sequence[FileOperation]:
+        """The calls that have succeeded since the last count."""
+
+
+CRASH_POINTS: Final = "crash-points"
+"""In `Environment.faults`: a fault can wait for a file call, through `Files` or `ObservesNodes`."""
 
 
 # ── capabilities: an object may have them or not; code asks with isinstance ──────────────────────────────────────
@@ -278,6 +296,7 @@ class Cluster:
     Attributes:
         nodes: Names, in order.
         net, processes, clocks, disks: The fault interfaces; None where the environment lacks one.
+        files: None unless real servers are traced.
         members: The nodes as the system sees them, for the whole run; None in the simulation.
         image: What the servers run in; None if the harness did not choose an image.
         faulty_port: The port that the fault `port` cuts; 0 for the client port.
@@ -291,6 +310,7 @@ class Cluster:
     processes: Processes | None = None
     clocks: Clocks | None = None
     disks: Disks | None = None
+    files: Files | None = None
     members: Members | None = None
     image: Image | None = None
     faulty_port: int = 0

@@ -65,6 +65,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         faults: an explicit list of faults, instead of random ones. It overwrites `nemesis` with their kinds.
         operations: an explicit list of client operations, including final reads, instead of the workload's.
         stop_on_violation: whether the main phase ends as soon as a streaming checker finds a violation.
+        watch_files: whether to count the servers' renames, syncs, truncations and deletions, even without crash points.
         thresholds: the required availability.
         world: on `sim`, the simulation settings that differ from the defaults (docs/simulation-world.md).
     """
@@ -93,6 +94,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     faults: tuple[PlannedFault, ...] | None = None
     operations: tuple[PlannedOp, ...] | None = None
     stop_on_violation: bool = False
+    watch_files: bool = False
     thresholds: Thresholds = msgspec.field(default_factory=Thresholds)
     world: dict[str, Setting] = msgspec.field(default_factory=dict)
 
@@ -100,6 +102,12 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         """Derive `nemesis` from an explicit list of faults."""
         if self.faults is not None:
             msgspec.structs.force_setattr(self, "nemesis", tuple(sorted({fault.kind for fault in self.faults})))
+
+    @property
+    def traces_files(self) -> bool:
+        """Whether the file calls of the servers are followed: to count them, or for a crash point."""
+        triggers = [fault.after for fault in self.faults or () if fault.after is not None]
+        return self.watch_files or any(trigger.is_file_call for trigger in triggers)
 
     def node_names(self) -> tuple[str, ...]:
         """n1, n2, ..."""

@@ -24,18 +24,27 @@ A trigger can wait for these events:
 At a disk or message event, a kill, a power loss or a partition with explicit cuts takes effect immediately. A kill at
 "sync" falls between an append and its fsync; a partition at "send" drops that very message.
 
+A fault at one of FILE_CALLS is a crash point. These work on real servers, too:
+
+    after = {event = "rename", file = "snapshot-#", when = "after"}
+
 >>> PlannedFault(kind="kill", at_s=1.5, target="n1").duration_s is None
 True
 """
 
 from __future__ import annotations
 
+import re
 from typing import Any, Final, Literal
 
 import msgspec
 
 ACKNOWLEDGED: Final = "acknowledged"
 DISK_EVENTS: Final = ("append", "sync", "write", "rename", "remove", "truncate")
+FILE_CALLS: Final = {"rename": "renamed", "sync": "synced", "truncate": "truncated", "remove": "deleted"}
+"""The disk events that can be seen on real servers, and their words."""
+NUMBERS: Final = r"\b(?=[a-f]*\d)[0-9a-f]+\b|(?<=tmp)\w{6,8}\b|\d+"
+"""What varies in the name of a file: numbers, also in hex, and the random part of a temporary name."""
 SEND: Final = "send"
 SENT: Final = "sent"
 EFFECTS: Final = (*DISK_EVENTS, SEND, SENT)
@@ -52,6 +61,15 @@ def split_target(target: str) -> tuple[str, str]:
     """
     nodes, _, program = target.partition(":")
     return nodes, program
+
+
+def mask_numbers(path: str) -> str:
+    """Replace each number with "#", so that the files of one series have one name.
+
+    >>> mask_numbers("wal/0000000a-00f3.wal"), mask_numbers("data1/tmpk2_x9qab"), mask_numbers("cafe.db")
+    ('wal/#-#.wal', 'data#/tmp#', 'cafe.db')
+    """
+    return re.sub(NUMBERS, "#", path)
 
 
 def _intern_defaults(struct: Any) -> None:
@@ -72,17 +90,56 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
     Attributes:
         event: See the module docstring.
         node: Where it must happen: a node's name, "leader", or "" for any node.
-        count: Fire on the nth matching event of the main phase (1 = first).
+        count: Fire on the nth matching event from the fault's `at_s` on (1 = first).
         delay_s: Seconds between that event and the fault.
+        file: For a disk event: the file, relative to the data folder; "" for any. "#" stands for a number, and "*"
+            for any text. For a rename, this is the new name.
+        when: For a disk event: whether the fault strikes before or after the call.
     """
 
     event: str
     node: str = ""
     count: int = 1
     delay_s: float = 0.0
+    file: str = ""
+    when: Literal["before", "after"] = "before"
 
     def __post_init__(self) -> None:
         _intern_defaults(self)
+
+    @property
+    def is_file_call(self) -> bool:
+        """Whether its fault is a crash point."""
+        return self.event in FILE_CALLS
+
+    @property
+    def glob(self) -> str:
+        """The pattern of `fnmatch` for the masked names of its files."""
+        return mask_numbers(self.file).replace("[", "[[]") or "*"
+
+    def matches_node(self, node: str, leader: str | None) -> bool:
+        return self.node in ("", node) or (self.node == "leader" and node == leader)
+
+    def describe(self) -> str:
+        """Name the moment in words.
+
+        >>> Trigger("rename", file="dump", when="after").describe(), Trigger("elected", delay_s=0.5).describe()
+        ('just after `dump` is renamed', '0.5 s after the event "elected"')
+        """
+        if not self.is_file_call:
+            moment = f"{self.delay_s:g} s after" if self.delay_s else "at"
+            return f'{moment} the event "{self.event}"'
+        moment = f"{self.delay_s:g} s after" if self.delay_s else f"just {self.when}"
+        file = {"": "a file", ".": "the data folder"}.get(self.file, f"`{self.file}`")
+        return f"{moment} {file} is {FILE_CALLS[self.event]}"
+
+
+class FileOperation(msgspec.Struct, frozen=True):
+    """How often the servers of a run made one of FILE_CALLS on a file. `event` and `file` are as in `Trigger`."""
+
+    event: str
+    file: str
+    count: int
 
 
 class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True, kw_only=True):
@@ -90,7 +147,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
 
     Attributes:
         kind: "partition", "kill", ...
-        at_s: seconds from the beginning of the main phase; after: instead of that, a trigger.
+        at_s: seconds from the beginning of the main phase; after: a trigger, which counts from then on.
         duration_s: seconds from when it took effect until it is lifted; None: until the final heal.
         target: as in a plan, or `THERE`; partition: the shape, as in a plan.
         cuts: the one-way cuts of a partition, reset or port fault, instead of target and shape. Each end is a node, or

@@ -18,7 +18,7 @@ import asyncio
 import signal
 import sys
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -27,6 +27,7 @@ import msgspec
 
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import InfrastructureError, SetupError
+from splitbrain.harness.faults.crash_points import CrashPoints, counting_file_calls
 from splitbrain.harness.faults.fault import end_repeated
 from splitbrain.harness.faults.nemesis import FaultNemesis, situation_of
 from splitbrain.harness.faults.schedule.drawing import draw_faults
@@ -46,7 +47,7 @@ from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.interfaces.protocols import Client, Cluster, Traced
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.harness.plan.script import FileOperation, PlannedFault
 from splitbrain.harness.products.fresh_keys import FreshKeys
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
@@ -86,6 +87,7 @@ class Controller:
         abandoned: Whether the run had to end at once.
         problems: The first occurrence of each unexpected error, for the log.
         exact: After the run: its plan with every fault and operation listed, so that it can be run again exactly.
+        file_operations: After the main phase: the servers' file calls, rarest first, if the plan traces files.
         started_ns: The environment's clock when the history began.
         recorder: Writes the history; None before it begins.
     """
@@ -104,6 +106,7 @@ class Controller:
     abandoned: bool = False
     problems: list[str] = field(default_factory=list)
     exact: Plan | None = None
+    file_operations: list[FileOperation] = field(default_factory=list)
     started_ns: int = 0
     recorder: Recorder | None = None
 
@@ -210,8 +213,8 @@ class Controller:
         recorder: Recorder,
         interpreter: Interpreter,
     ) -> AsyncIterator[Watch | None]:
-        """While inside, count the events that faults wait for; None if no fault waits for any."""
-        if all(fault.after is None for fault in faults):
+        """While inside, count file calls and the events that faults wait for; None if nothing is counted."""
+        if all(fault.after is None for fault in faults) and not self.plan.watch_files:
             yield None
             return
         watch = Watch(faults, self.system.events, interpreter.announce, recorder.elapsed_ns, leader)
@@ -225,7 +228,17 @@ class Controller:
 
         polling = asyncio.create_task(poll()) if watch.wants_polling() else None
         try:
-            yield watch
+            async with AsyncExitStack() as stack:
+                if self.plan.traces_files:
+                    await stack.enter_async_context(counting_file_calls(cluster, self.file_operations))
+                if cluster.files is not None:
+                    announce = interpreter.announce
+                    points = CrashPoints(faults, cluster.files, announce, recorder.elapsed_ns, lambda: watch.leader)
+                    recorder.listeners.append(points.on_event)
+                    await stack.enter_async_context(points.armed(cluster.nodes))
+                yield watch
+            if self.plan.traces_files:
+                self.run.write("files.json", msgspec.json.format(msgspec.json.encode(self.file_operations)) + b"\n")
         finally:
             watch.end()
             if polling is not None:

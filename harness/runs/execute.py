@@ -103,7 +103,11 @@ def execute(
     else:
         finished = _judge(test, run, failure, observers)
         finished = replace(
-            finished, exact=controller.exact, playback=controller.playback, started_ns=controller.started_ns
+            finished,
+            exact=controller.exact,
+            playback=controller.playback,
+            started_ns=controller.started_ns,
+            file_operations=tuple(controller.file_operations),
         )
         if isinstance(environment, SimEnvironment) and run.history_path.exists():
             finished = _add_simulation(finished, environment)

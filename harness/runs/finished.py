@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.history import History
     from splitbrain.harness.history.result import Result
     from splitbrain.harness.plan import Plan
+    from splitbrain.harness.plan.script import FileOperation
     from splitbrain.harness.randomness.moments import Memory
     from splitbrain.harness.runs.resolve import Test
 
@@ -32,6 +33,7 @@ class FinishedRun:
         exact: The plan with all faults and operations listed; None if the run failed or played a scenario.
         playback: What happened at the steps of the test's scenario, if it has one.
         started_ns: The environment's clock when the history began.
+        file_operations: The servers' file calls in the main phase, rarest first; empty unless the plan traces files.
 
     Only a simulated run has these:
         digest: A hash of everything that happened on the event loop.
@@ -48,6 +50,7 @@ class FinishedRun:
     exact: Plan | None = None
     playback: Playback = field(default_factory=Playback)
     started_ns: int = 0
+    file_operations: tuple[FileOperation, ...] = ()
     digest: str = ""
     history_digest: str = ""
     logs: Mapping[str, Sequence[str]] = field(default_factory=dict)

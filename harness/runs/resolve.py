@@ -18,7 +18,7 @@ import msgspec
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import passwords, registry
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SplitbrainError, nearest
-from splitbrain.harness.faults.catalogue import system_faults, validate_faults, validate_names
+from splitbrain.harness.faults.catalogue import find_needs, system_faults, validate_faults, validate_names
 from splitbrain.harness.faults.schedule.checking import check_lists, check_programs, check_targets
 from splitbrain.harness.interfaces.arguments import flag
 from splitbrain.harness.interfaces.environment_kind import (
@@ -86,6 +86,7 @@ class Test:
     def build_environment(self) -> Environment:
         """Return a new environment with the plan's seed and world. It has not started anything."""
         environment = self.environment(self.plan.seed, self.base_image)
+        environment.needs = find_needs(self.plan)
         if isinstance(environment, ConfiguresWorld):
             environment.configure(self.plan.world)
         return environment
@@ -418,7 +419,7 @@ def _check_environment(test: Test) -> None:
     if isinstance(environment, Tunable):
         if (reason := environment.refused(plan.options)) is not None:
             raise InfrastructureError(f"Cannot start the {plan.on} environment: {reason}.")
-        if plan.nemesis:
+        if plan.nemesis or plan.watch_files:
             lacking = environment.lacking(plan.options)
     validate_faults(plan, environment.faults | system_faults(test.system), lacking)
     check_lists(plan, test.system, observed=test.environment.is_simulated)

@@ -27,9 +27,10 @@ from splitbrain.harness.environments.local.namespaces import Hosts, control_of, 
 from splitbrain.harness.environments.local.node import LocalNode, require_installed
 from splitbrain.harness.environments.server import read_tail
 from splitbrain.harness.environments.supervised import NodeProcesses, SupervisedCluster, start_nodes
+from splitbrain.harness.environments.traced_files import TracedFiles, why_no_tracing
 from splitbrain.harness.faults.catalogue import general_faults
 from splitbrain.harness.interfaces.environment_kind import Environment
-from splitbrain.harness.interfaces.protocols import Cluster, capabilities
+from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster, capabilities
 from splitbrain.harness.interfaces.system import System
 
 LOOPBACK = "127.0.0.1"
@@ -47,13 +48,19 @@ class LocalEnvironment(Environment):
     @property
     def faults(self) -> frozenset[str]:
         """Process faults, and network faults if namespaces are available."""
-        faults = frozenset({"processes"}) | capabilities(NodeProcesses)
+        faults = frozenset({"processes", CRASH_POINTS}) | capabilities(NodeProcesses)
         return faults if self.no_net else faults | {"net"} | capabilities(IptablesNet)
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
         return None
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
+        reasons = dict(self._lacking_links())
+        if reason := why_no_tracing():
+            reasons[CRASH_POINTS] = reason
+        return reasons
+
+    def _lacking_links(self) -> Mapping[str, str]:
         """All network faults without namespaces; only shapes and clogs without a packet queue or ping."""
         if self.no_net:
             return dict.fromkeys(
@@ -93,15 +100,21 @@ class LocalEnvironment(Environment):
                 hosts.listen()
                 threads = stack.enter_context(ThreadPoolExecutor(thread_name_prefix="namespaces"))
                 net = IptablesNet(control_of(hosts, threads), tuple(system.ports.values()))
-            local_nodes = _build_nodes(system, nodes, options, folder, hosts)
+            local_nodes = _build_nodes(system, nodes, options, folder, hosts, is_traced=CRASH_POINTS in self.needs)
             for node in local_nodes.values():
                 stack.callback(node.end_all)
             members = await stack.enter_async_context(start_nodes(list(local_nodes.values())))
-            yield LocalCluster(local_nodes, members, net, system.find_faulty_port())
+            cluster = LocalCluster(local_nodes, members, net, system.find_faulty_port())
+            if CRASH_POINTS in self.needs:
+                cluster.files = TracedFiles(cluster.ask_tracer)
+            yield cluster
 
 
 class LocalCluster(SupervisedCluster[LocalNode]):
     """Processes of this machine."""
+
+    async def ask_tracer(self, node: str, verb: str, question: bytes) -> str:
+        return self.by_name[node].ask_tracer(verb, question)
 
     def log_tail(self, node: str) -> str:
         first_log, *_ = self.by_name[node].logs.values()
@@ -120,7 +133,13 @@ class LocalCluster(SupervisedCluster[LocalNode]):
 
 
 def _build_nodes(
-    system: System, names: Sequence[str], options: Mapping[str, Any], folder: Path, hosts: Hosts | None
+    system: System,
+    names: Sequence[str],
+    options: Mapping[str, Any],
+    folder: Path,
+    hosts: Hosts | None,
+    *,
+    is_traced: bool,
 ) -> dict[str, LocalNode]:
     """Give each node an address and a folder."""
     free_ports = _find_free_ports(len(names) * len(system.ports)) if hosts is None else []
@@ -134,7 +153,17 @@ def _build_nodes(
             host = hosts.addresses[name]
             ports = dict(system.ports)
             prefix = hosts.inside(name, [])
-        nodes[name] = LocalNode(system, options, name=name, host=host, ports=ports, folder=folder / name, prefix=prefix)
+        nodes[name] = LocalNode(
+            system,
+            options,
+            name=name,
+            host=host,
+            ports=ports,
+            folder=folder / name,
+            prefix=prefix,
+            data=folder / name / "data",
+            is_traced=is_traced,
+        )
     return nodes
 
 

@@ -3,7 +3,7 @@
     <folder>/data/   <folder>/files/   <folder>/<program>.log
 
 Each program runs under a keeper process, as on SSH machines (`harness/environments/server.py`). It dies with the
-harness, even if the harness is killed.
+harness, even if the harness is killed. For crash points, the keeper runs under a tracer (`file_calls.py`).
 
 Limits: Linux.
 """
@@ -24,11 +24,13 @@ from typing import IO, Any
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError, SetupError
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.archive import write_files
+from splitbrain.harness.environments.docker.node_image import file_calls
 from splitbrain.harness.environments.installed import build_command, describe_missing, list_executables, search_path_of
 from splitbrain.harness.environments.supervised import Action, Exit, Files, SupervisedNode
 from splitbrain.harness.interfaces.product_protocol import Start
 from splitbrain.harness.interfaces.protocols import ProcessState
 from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.plan.script import NUMBERS
 
 
 def require_installed(system: System, executables: Sequence[str]) -> None:
@@ -43,10 +45,13 @@ class LocalNode(SupervisedNode):
     Args:
         folder: Where the node keeps everything; it is created.
         prefix: The words that run a command in the node's network namespace; empty if it has none.
+        data: The data folder, which may be on a disk of its own; it is created.
+        is_traced: Whether to follow the file calls of the programs.
 
     Attributes:
         logs: Each program's log file.
         keepers: The parent process of each program that was started.
+        paused: The programs that the harness has paused.
     """
 
     def __init__(
@@ -59,17 +64,22 @@ class LocalNode(SupervisedNode):
         ports: Mapping[str, int],
         folder: Path,
         prefix: Sequence[str],
+        data: Path,
+        is_traced: bool = False,
     ) -> None:
-        data = folder / "data"
         files = folder / "files"
         super().__init__(system, options, name=name, host=host, ports=ports, data=str(data), files=str(files))
         self.logs = {program: folder / f"{program}.log" for program in system.programs}
         self.keepers: dict[str, subprocess.Popen[bytes]] = {}
+        self.paused: set[str] = set()
         self._folder = folder
+        self._is_traced = is_traced
+        self._tracer_state = str(folder / "file_calls.json")
+        self._data = data
         self._prefix = prefix
         self._written: Files = {}
-        data.mkdir(parents=True)
-        files.mkdir()
+        files.mkdir(parents=True)
+        data.mkdir(exist_ok=True)
         for log in self.logs.values():
             log.touch(mode=0o600)
 
@@ -78,11 +88,18 @@ class LocalNode(SupervisedNode):
         for keeper in self.keepers.values():
             _end(keeper)
 
+    def ask_tracer(self, verb: str, question: bytes) -> str:
+        """Carry out a verb of `file_calls.py`, without waiting."""
+        try:
+            return file_calls.answer(verb, self._tracer_state, question, wait_s=0.0)
+        except (OSError, ValueError) as error:
+            raise InfrastructureError(f"{self.name}: its file calls cannot be followed: {error}.") from error
+
     async def _find_data(self) -> bool:
-        return any((self._folder / "data").iterdir())
+        return any(self._data.iterdir())
 
     async def _wipe(self) -> None:
-        for path in (self._folder / "data").iterdir():
+        for path in self._data.iterdir():
             if path.is_dir() and not path.is_symlink():
                 await asyncio.to_thread(shutil.rmtree, path)
             else:
@@ -118,7 +135,8 @@ class LocalNode(SupervisedNode):
 
     async def _launch(self, program: str, start: Start) -> None:
         with self.logs[program].open("ab") as log:
-            keeper = self._spawn(start, start.command, log)
+            keeper = self._spawn(start, start.command, log, is_traced=self._is_traced)
+        self.paused.discard(program)
         try:
             while server.state(keeper.pid) == "stopped" and keeper.poll() is None:  # noqa: ASYNC110 - polls /proc
                 await asyncio.sleep(server.PAUSE_S)
@@ -128,6 +146,10 @@ class LocalNode(SupervisedNode):
     async def _signal(self, program: str, action: Action) -> None:
         if await self._read_state(program) == "stopped":
             return
+        if action == "pause":
+            self.paused.add(program)
+        elif action == "resume":
+            self.paused.discard(program)
         try:
             await asyncio.to_thread(server.act, self.keepers[program].pid, action)
         except TimeoutError as error:
@@ -140,6 +162,8 @@ class LocalNode(SupervisedNode):
         state = server.state(keeper.pid)
         if state == "stopped":
             await asyncio.to_thread(keeper.wait)  # it ends a moment after the last process of its program
+        if state == "paused" and self._is_traced and program not in self.paused:
+            return "running"  # a traced process looks stopped during a call
         return state
 
     async def _find_exit(self, program: str) -> Exit | None:
@@ -155,9 +179,16 @@ class LocalNode(SupervisedNode):
         except OSError:
             return  # a full disk must not keep a program from being restarted
 
-    def _spawn(self, start: Start, words: Sequence[str], output: IO[bytes]) -> subprocess.Popen[bytes]:
+    def _spawn(
+        self, start: Start, words: Sequence[str], output: IO[bytes], *, is_traced: bool = False
+    ) -> subprocess.Popen[bytes]:
         """Start a keeper. It dies with the calling thread, so this must be the event loop's."""
-        keeper = [*self._prefix, sys.executable, "-I", "-S", server.__file__, "attend", str(os.getpid())]
+        python = [sys.executable, "-I", "-S"]
+        harness = str(os.getpid())
+        keeper = [*self._prefix, *python, server.__file__, "attend", harness]
+        if is_traced:
+            tracer = [*python, file_calls.__file__, "run", self._tracer_state, self.data, NUMBERS, harness]
+            keeper = [*self._prefix, *tracer, *python, server.__file__, "attend", "0"]
         with tempfile.TemporaryFile() as description:
             description.write(build_command(self.system, self, start, words).to_json())
             description.seek(0)
@@ -170,7 +201,7 @@ class LocalNode(SupervisedNode):
         self._folder.parent.chmod(0o711)
         self._folder.chmod(0o711)
         (self._folder / "files").chmod(0o755)
-        (self._folder / "data").chmod(0o700)
+        self._data.chmod(0o700)
 
 
 def _end(keeper: subprocess.Popen[bytes]) -> None:

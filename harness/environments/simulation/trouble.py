@@ -105,7 +105,7 @@ class MachineDisk:
         self._call("truncate", path, self._disk.truncate, path, size)
 
     def rename(self, old: str, new: str) -> None:
-        self._call("rename", old, self._disk.rename, old, new)
+        self._call("rename", new, self._disk.rename, old, new)
 
     def remove(self, path: str) -> None:
         self._call("remove", path, self._disk.remove, path)

@@ -32,6 +32,8 @@ RETRY_NS: Final = SECOND_NS // 2
 """Delay before retrying a fault that could not be injected or lifted."""
 TRIGGERED: Final = "trigger"
 """The `f` of the event that announces a trigger. Its value holds the fault's index in the list."""
+WITHDRAWN: Final = "trigger-withdrawn"
+"""Likewise, for a crash point whose fault did not start in time. The fault waits for its trigger again."""
 
 Queue = tuple[tuple[int, int, PlannedOp], ...]
 """One worker's operations: (nanoseconds since the phase began, index in the whole list, operation)."""
@@ -146,6 +148,8 @@ class FaultScript(msgspec.Struct, frozen=True):
         if not isinstance(index, int):
             return self
         fault, state, now_ns = self.faults[index], self.states[index], event.time or 0
+        if event.f == WITHDRAWN:
+            return self._with_state(index, FaultState())
         if event.f == TRIGGERED:
             if state.state != "waiting" or fault.after is None:
                 return self

@@ -2,13 +2,15 @@
 
 If the cluster implements `ObservesNodes`, log lines, disk calls and sends are reported as they happen. A kill, power
 loss or exact partition can then strike before the disk call or send takes effect. In other environments the leader is
-polled, which is enough for the event "elected". Client events are available everywhere.
+polled, which is enough for the event "elected". Client events are available everywhere. File calls of
+real servers are left to `faults/crash_points.py`.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
+from fnmatch import fnmatchcase
 from itertools import chain
 from typing import Final
 
@@ -16,7 +18,15 @@ from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.faults.schedule.script import TRIGGERED
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
-from splitbrain.harness.plan.script import ACKNOWLEDGED, EFFECTS, PlannedFault, Trigger
+from splitbrain.harness.plan.script import (
+    ACKNOWLEDGED,
+    DISK_EVENTS,
+    EFFECTS,
+    FILE_CALLS,
+    PlannedFault,
+    Trigger,
+    mask_numbers,
+)
 
 ELECTED: Final = "elected"
 POLL_S: Final = 0.05
@@ -61,8 +71,9 @@ class Watch:
         self._is_over = True
 
     def wants_polling(self) -> bool:
-        """Whether a trigger waits for an election that no log announces."""
-        return self._observed is None and any(trigger.event == ELECTED for _, _, trigger in self._triggers)
+        """Whether a trigger depends on elections that no log announces."""
+        triggers = [trigger for _, _, trigger in self._triggers]
+        return self._observed is None and any(each.event == ELECTED or each.node == "leader" for each in triggers)
 
     def client_event(self, op: Op) -> None:
         """Count a history event if it is a successful client operation."""
@@ -74,11 +85,11 @@ class Watch:
 
         Args:
             node: Where it happened.
-            event: "log", or an effect such as "sync" or "send".
+            event: "log", or an effect such as "sync", "sync done" or "send".
             text: The log line, or the path or peer of the effect.
         """
         if event != "log":
-            self._count_event(event, node)
+            self._count_event(event, node, text)
             return
         for name, pattern in self._patterns.items():
             if pattern.search(text):
@@ -92,11 +103,16 @@ class Watch:
             self.leader = leader
             self._count_event(ELECTED, leader)
 
-    def _count_event(self, event: str, node: str) -> None:
+    def _count_event(self, event: str, node: str, path: str = "") -> None:
         if self._is_over:
             return
         for number, (index, fault, trigger) in enumerate(self._triggers):
-            if trigger.event != event or not self._matches_node(trigger, node):
+            awaited = trigger.event if trigger.when == "before" else f"{trigger.event} done"
+            if event != awaited or not trigger.matches_node(node, self.leader):
+                continue
+            if trigger.file and not fnmatchcase(mask_numbers(path), trigger.glob):
+                continue
+            if self._now_ns() < fault.at_s * 1e9:
                 continue
             self._counts[number] += 1
             if self._counts[number] == trigger.count:
@@ -104,9 +120,6 @@ class Watch:
                     self.struck.append((index, node))
                 value = {"planned": index, "node": node}
                 self._announce(Op(process=NEMESIS, type="info", f=TRIGGERED, time=self._now_ns(), value=value))
-
-    def _matches_node(self, trigger: Trigger, node: str) -> bool:
-        return trigger.node in ("", node) or (trigger.node == "leader" and node == self.leader)
 
     def _try_strike(self, fault: PlannedFault, trigger: Trigger, node: str) -> bool:
         """Inject the fault now if its trigger is a disk call or a send. The nemesis proves it afterwards."""
@@ -129,10 +142,14 @@ def check_triggers(faults: Sequence[PlannedFault], events: Mapping[str, str], ob
         events: The system's log patterns, by event name.
         observed: Whether the environment reports node events as they happen.
     """
-    known = {ACKNOWLEDGED, ELECTED, *(events if observed else ()), *(EFFECTS if observed else ())}
+    known = {ACKNOWLEDGED, ELECTED, *FILE_CALLS, *(events if observed else ()), *(EFFECTS if observed else ())}
     for index, fault in enumerate(faults):
-        if fault.after is not None and fault.after.event not in known:
+        if fault.after is None:
+            continue
+        if fault.after.event not in known:
             suggestion = nearest(fault.after.event, known)
             raise PlanError(
                 f"Fault {index + 1} waits for the event {fault.after.event!r}, which is not reported here.{suggestion}"
             )
+        if fault.after.event not in DISK_EVENTS and (fault.after.file or fault.after.when != "before"):
+            raise PlanError(f"Fault {index + 1}: only a disk event has `file` and `when`, not {fault.after.event!r}.")

@@ -1,0 +1,305 @@
+"""Runs on a node: counts the server's renames, syncs, truncations and deletions, and holds it at a chosen one.
+
+    python3 file_calls.py run STATE DATA MASK PARENT COMMAND...    trace a command until it or the process PARENT ends
+    python3 file_calls.py attach STATE DATA MASK PID...            trace running processes, in the background
+    python3 file_calls.py watch STATE < points.json                arm these crash points; print where it is held
+    python3 file_calls.py count STATE                              print the calls since the last `count`
+
+STATE is a file that the tracers of a node share, DATA the data folder, and MASK a regular expression for the parts of
+a file's name that become "#".
+
+strace reports each call twice, before and after the kernel carries it out, so this works for every language and for
+static programs. strace cannot wait for our decision, and its own `when=` counts per thread and knows no patterns of
+names. So it writes to a pipe that sends SIGSTOP to its writer (`F_SETSIG`): after each report, strace and the calling
+thread stand still until we continue them. At a crash point we don't, until the harness kills the server or gives up.
+
+With `run`, a seccomp filter lets all other calls pass at full speed. That is not possible with `attach`.
+
+Limits: writes to a mapped file, `msync` and io_uring are not seen.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import fcntl
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import time  # noqa: TID251 - runs on a node, where there is no harness
+from collections.abc import Iterator, Sequence
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Any, NamedTuple
+
+EVENTS = {
+    "rename": "rename",
+    "renameat": "rename",
+    "renameat2": "rename",
+    "fsync": "sync",
+    "fdatasync": "sync",
+    "truncate": "truncate",
+    "ftruncate": "truncate",
+    "creat": "truncate",
+    "open": "truncate",
+    "openat": "truncate",
+    "unlink": "remove",
+    "unlinkat": "remove",
+    "rmdir": "remove",
+}
+"""The event of each system call. Opening a file counts only with O_TRUNC."""
+THREAD_STARTS = ("set_robust_list", "sigaltstack")
+"""strace stops a new thread at every call until it makes a traced one. Threads of glibc and Go begin with these."""
+CALL = re.compile(r"(\d+) +(\w+)\((.*)")
+RESUMED = re.compile(r"(\d+) +<\.\.\. \w+ resumed>")
+SUCCEEDED = re.compile(r"\) += \d+$")
+PATH = re.compile(r'(?:(\d+), )?"((?:\\x..)*)"')
+"""A path in hex, and the descriptor of the folder that it is relative to."""
+NAMES_MAX = 200
+PAUSE_S = 0.002
+ATTACH_S = 4.0
+PR_SET_PDEATHSIG = 1
+PF_SIGNALED = 0x400
+
+
+class FileCall(NamedTuple):
+    """A call on a file of the data folder. `file` is relative to that folder, and masked."""
+
+    event: str
+    file: str
+
+
+@contextlib.contextmanager
+def locked(path: str) -> Iterator[dict[str, Any]]:
+    """Lock and load the state of a node, and write it back if the block changes it.
+
+    points:   by id, each armed crash point: its event, file (a glob), when and count
+    matches:  by id, how many calls have matched so far
+    held:     the ids of those at which a thread is held
+    seen:     by "event file", how many calls succeeded
+    """
+    with os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT, 0o600), "r+b", buffering=0) as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        before = file.read()
+        state = json.loads(before or '{"points": {}, "matches": {}, "held": [], "seen": {}}')
+        yield state
+        after = json.dumps(state).encode().ljust(len(before))  # padded, since truncating is slow
+        if after != before:
+            os.pwrite(file.fileno(), after, 0)
+
+
+# ── what the harness asks ────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def watch(path: str, points: dict[str, Any], wait_s: float) -> list[str]:
+    """Arm exactly these points, and release the others. Return `held` once it has an entry, or after `wait_s`."""
+    deadline_s = time.monotonic() + wait_s
+    while True:
+        with locked(path) as state:
+            state["points"] = points
+            held = [point for point in state["held"] if point in points]
+            state["held"] = held
+        if held or time.monotonic() >= deadline_s:
+            return held
+        time.sleep(2 * PAUSE_S)
+
+
+def count(path: str) -> dict[str, int]:
+    """Return `seen`, and begin anew."""
+    with locked(path) as state:
+        seen: dict[str, int] = state["seen"]
+        state["seen"] = {}
+    return seen
+
+
+# ── tracing ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+class Reports:
+    r"""Turns the output of strace into calls on the data folder.
+
+    strace writes a line in two pieces, before and after the call. If another thread comes between, it looks like this:
+
+        14 fsync(3 <unfinished ...>
+        15 unlink("\x61") = 0
+        14 <... fsync resumed>) = 0
+    """
+
+    def __init__(self, data: str, mask: str) -> None:
+        self._folders = {os.path.normpath(data), os.path.realpath(data)}
+        self._mask = re.compile(mask)
+        self._line = ""
+        self._calls: dict[str, FileCall | None] = {}
+        """By thread, the call that it has begun; None if that does not concern the data folder."""
+
+    def read(self, text: str) -> Iterator[tuple[str, FileCall, str]]:
+        """Yield (thread, call, "before" or "after") for the next piece of output. A call that fails has no "after"."""
+        for piece in text.splitlines(keepends=True):
+            is_new = not self._line
+            self._line += piece
+            line = self._line.rstrip("\n")
+            if piece.endswith("\n"):
+                self._line = ""
+            begun = CALL.match(line)
+            match = begun or RESUMED.match(line)
+            if match is None:
+                continue
+            thread = match[1]
+            if begun and is_new:
+                call = self._calls[thread] = self._parse(thread, begun[2], begun[3])
+                if call is not None:
+                    yield thread, call, "before"
+            if piece.endswith("\n") and not line.endswith("<unfinished ...>"):
+                call = self._calls.pop(thread, None)
+                if call is not None and SUCCEEDED.search(line):
+                    yield thread, call, "after"
+
+    def _parse(self, thread: str, name: str, arguments: str) -> FileCall | None:
+        if name not in EVENTS or (name.startswith("open") and "O_TRUNC" not in arguments):
+            return None
+        try:
+            path = _find_path(thread, arguments)
+        except OSError:  # the descriptor is not open, or the thread was killed
+            return None
+        for folder in self._folders:
+            if f"{path}/".startswith(f"{folder}/"):
+                return FileCall(EVENTS[name], self._mask.sub("#", os.path.relpath(path, folder)))
+        return None
+
+
+def _find_path(thread: str, arguments: str) -> str:
+    """The absolute path of the file that a call names; for a rename, the new one."""
+    process = Path("/proc", thread)
+    paths = PATH.findall(arguments)
+    if not paths:
+        descriptor = re.split(r"\D", arguments)[0]
+        return str((process / "fd" / descriptor).readlink()).removesuffix(" (deleted)")
+    descriptor, in_hex = paths[-1]
+    name = bytes.fromhex(in_hex.replace("\\x", "")).decode(errors="replace")
+    folder = (process / "fd" / descriptor if descriptor else process / "cwd").readlink()
+    return os.path.normpath(folder / name)
+
+
+def note(state: dict[str, Any], call: FileCall, when: str) -> str | None:
+    """Count a call. Return the id of the crash point at which its thread has to be held, if there is one."""
+    seen = state["seen"]
+    name = f"{call.event} {call.file}"
+    if when == "after" and (name in seen or len(seen) < NAMES_MAX):
+        seen[name] = seen.get(name, 0) + 1
+    due = None
+    for point, wanted in state["points"].items():
+        if (wanted["event"], wanted["when"]) == (call.event, when) and fnmatchcase(call.file, wanted["file"]):
+            state["matches"][point] = state["matches"].get(point, 0) + 1
+            if due is None and state["matches"][point] >= wanted["count"]:
+                due = point
+    if due is not None:
+        state["held"].append(due)
+    return due
+
+
+class Tracer:
+    """One strace, whose child or whose processes are named by `arguments`."""
+
+    def __init__(self, state: str, data: str, mask: str, arguments: Sequence[str]) -> None:
+        self._state = state
+        self._reports = Reports(data, mask)
+        self._is_ending = False
+        self._fifo = Path(f"{state}.{os.getpid()}")
+        os.mkfifo(self._fifo, 0o600)
+        self._pipe = os.open(self._fifo, os.O_RDWR | os.O_NONBLOCK)
+        calls = ",".join(f"?{name}" for name in (*EVENTS, *THREAD_STARTS))  # "?": not every processor has all of them
+        command = ["strace", "-f", "-qq", "-xx", "-e", "signal=none", "-e", f"trace={calls}", "-o", str(self._fifo)]
+        self.strace = subprocess.Popen(  # noqa: S603 - fixed arguments, and pids or our own command
+            [*command, *arguments], process_group=0, preexec_fn=self._stop_at_every_write
+        )
+
+    def _stop_at_every_write(self) -> None:
+        fcntl.fcntl(self._pipe, fcntl.F_SETOWN, os.getpid())
+        fcntl.fcntl(self._pipe, fcntl.F_SETSIG, signal.SIGSTOP)
+        fcntl.fcntl(self._pipe, fcntl.F_SETFL, os.O_NONBLOCK | os.O_ASYNC)
+
+    def pass_on(self, number: int, _frame: object = None) -> None:
+        """Send a signal to the traced command. strace itself ignores the signal."""
+        self._is_ending = number == signal.SIGHUP
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(self.strace.pid, number)
+
+    def follow(self) -> int:
+        """Handle each report of strace, until it ends. Returns its exit status, which is that of its command."""
+        while True:
+            _, status = os.waitpid(self.strace.pid, os.WUNTRACED)
+            if not os.WIFSTOPPED(status):
+                break
+            with contextlib.suppress(OSError, ValueError):  # nothing to read, or a full disk: the server must go on
+                for thread, call, when in self._reports.read(os.read(self._pipe, 1 << 16).decode()):
+                    self._handle(thread, call, when)
+            os.kill(self.strace.pid, signal.SIGCONT)
+        self._fifo.unlink(missing_ok=True)
+        code = self.strace.returncode = os.waitstatus_to_exitcode(status)
+        return code if code >= 0 else 128 - code
+
+    def _handle(self, thread: str, call: FileCall, when: str) -> None:
+        with locked(self._state) as state:
+            point = note(state, call, when)
+        while point is not None:
+            time.sleep(PAUSE_S)
+            with locked(self._state) as state:
+                if point not in state["held"]:
+                    return
+                if self._is_ending or _is_killed(thread):  # a killed thread cannot end without strace
+                    state["held"].remove(point)
+                    return
+
+
+def _is_killed(thread: str) -> bool:
+    try:
+        fields = Path("/proc", thread, "stat").read_text().rpartition(")")[2].split()
+    except OSError:
+        return True
+    return bool(int(fields[6]) & PF_SIGNALED)
+
+
+def run(state: str, data: str, mask: str, parent: str, *command: str) -> int:
+    """Trace a command. It gets our SIGTERM, and SIGHUP when the parent ends."""
+    tracer = Tracer(state, data, mask, ["--seccomp-bpf", "--", *command])
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, tracer.pass_on)
+    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGHUP, 0, 0, 0)
+    if os.getppid() != int(parent):
+        tracer.pass_on(signal.SIGHUP)
+    return tracer.follow()
+
+
+def attach(state: str, data: str, mask: str, *pids: str) -> None:
+    """Trace processes and their future children until they end. Returns when the first is traced, or gone."""
+    if os.fork() == 0:
+        os.setsid()
+        for descriptor in (0, 1, 2):
+            os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
+        os._exit(Tracer(state, data, mask, ["-p", ",".join(pids)]).follow())
+    for _ in range(int(ATTACH_S / PAUSE_S)):
+        try:
+            status = Path("/proc", pids[0], "status").read_text()
+        except OSError:
+            return
+        if "TracerPid:\t0\n" not in status or "State:\tZ" in status:
+            return
+        time.sleep(PAUSE_S)
+    sys.exit(f"strace did not attach to the server in {ATTACH_S:g} s")
+
+
+def answer(verb: str, state: str, question: bytes, wait_s: float) -> str:
+    """Carry out `watch` or `count`, with JSON as input and output."""
+    return json.dumps(watch(state, json.loads(question), wait_s) if verb == "watch" else count(state))
+
+
+if __name__ == "__main__":
+    if sys.argv[1] == "run":
+        sys.exit(run(*sys.argv[2:]))
+    elif sys.argv[1] == "attach":
+        attach(*sys.argv[2:])
+    else:
+        sys.stdout.write(answer(sys.argv[1], sys.argv[2], sys.stdin.buffer.read(), wait_s=0.5))
