@@ -37,7 +37,7 @@ import signal
 import subprocess
 import sys
 import time  # noqa: TID251 - runs on a node, where there is no harness
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -51,6 +51,7 @@ CLONE_NEWUSER = 0x10000000
 TRIES = 500
 PAUSE_S = 0.01
 TAIL_BYTES = 4096
+STAT_BYTES = 4096
 NOBODY = 65534
 CANNOT_START = 127
 """The exit status for a command that cannot be started, as in a shell."""
@@ -159,7 +160,8 @@ def give_folder(folder: str, user: str) -> None:
 def stat(pid: int | str) -> list[str]:
     """The fields of /proc/PID/stat from the state letter on; [] where there is no such process."""
     try:
-        return (PROC / str(pid) / "stat").read_text().rpartition(")")[2].split()
+        with open(f"{PROC}/{pid}/stat", "rb", buffering=0) as file:  # noqa: PTH123 (several times as fast as pathlib)
+            return file.read(STAT_BYTES).rpartition(b")")[2].decode().split()
     except OSError:
         return []
 
@@ -169,7 +171,7 @@ def descendants(keeper: int) -> dict[int, str]:
 
     A program has a session of its own. So `keeper` may also be the tracer above a keeper (`file_calls.py`).
     """
-    fields = {int(path.name): status for path in PROC.glob("[0-9]*") if (status := stat(path.name))}
+    fields = {int(name): status for name in os.listdir(PROC) if name.isdecimal() and (status := stat(name))}  # noqa: PTH208
     children: dict[int, list[int]] = {}
     for pid, status in fields.items():
         children.setdefault(int(status[1]), []).append(pid)
@@ -190,6 +192,13 @@ def state(keeper: int) -> Literal["running", "paused", "stopped"]:
     return "paused" if all(letter in STOPPED for letter in letters) else "running"
 
 
+def send(pids: Iterable[int], number: signal.Signals) -> None:
+    """Signal those of the processes that still exist."""
+    for pid in pids:
+        with contextlib.suppress(OSError):
+            os.kill(pid, number)
+
+
 def strike(keeper: int, number: signal.Signals) -> None:
     """Signal all of the server's processes until each is in the expected state.
 
@@ -207,9 +216,7 @@ def strike(keeper: int, number: signal.Signals) -> None:
         settled = 0 if left else settled + 1
         if settled == 2:
             return
-        for pid in left:
-            with contextlib.suppress(OSError):
-                os.kill(pid, number)
+        send(left, number)
         if left:
             time.sleep(PAUSE_S)
     raise TimeoutError(f"{number.name} did not work on the server's processes {' '.join(map(str, left))}")

@@ -28,7 +28,7 @@ from splitbrain.harness.environments.docker.provision import Provision
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.options import own_options
-from splitbrain.harness.interfaces.protocols import Cluster, capabilities
+from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster, capabilities
 from splitbrain.harness.interfaces.system import System
 
 PREFLIGHT_S: Final = 10.0
@@ -42,7 +42,7 @@ class DockerEnvironment(Environment):
     """
 
     name = "docker"
-    faults = frozenset({"net", "processes", "clocks", "disks"}) | capabilities(
+    faults = frozenset({"net", "processes", "clocks", "disks", CRASH_POINTS}) | capabilities(
         IptablesNet, DockerProcesses, DockerClocks, DockerDisks
     )
     options = OPTIONS
@@ -59,7 +59,11 @@ class DockerEnvironment(Environment):
         return refused(own_options(options, self.name))
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        return lacking(own_options(options, self.name))
+        reasons = dict(lacking(own_options(options, self.name)))
+        if CRASH_POINTS in self.needs:
+            why = "a process can have only one tracer; leave out crash points and watch_files"
+            reasons |= dict.fromkeys(("disk-error", "disk-lying-fsync"), why)
+        return reasons
 
     @asynccontextmanager
     async def cluster(
@@ -81,7 +85,7 @@ class DockerEnvironment(Environment):
                 images = Images(client, self.base_image, threads.is_leaving, self.tell)
                 node = await threads.run(build_node_image, client, self.base_image, threads.is_leaving, self.tell)
                 image = await threads.run(images.of_product, system, str(own.get("image", "")))
-                provision = Provision(client, threads, run_id)
+                provision = Provision(client, threads, run_id, is_traced=CRASH_POINTS in self.needs)
                 async with _with_cleanup(provision.down):
                     cluster = await provision.up(system, nodes, options, own, image, node)
                     cluster.faulty_port = faulty_port

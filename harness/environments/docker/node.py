@@ -24,13 +24,14 @@ from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.engine import FAILURES, plain
 from splitbrain.harness.environments.docker.host import Host
 from splitbrain.harness.environments.docker.kept_log import KeptLog
-from splitbrain.harness.environments.docker.node_image import DATA_FOLDER
+from splitbrain.harness.environments.docker.node_image import DATA_FOLDER, FILE_CALLS, TRACER_STATE
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import DATA, Volume
 from splitbrain.harness.environments.supervised import LINES, Action, Exit, Files, SupervisedNode
 from splitbrain.harness.interfaces.product_protocol import Start
 from splitbrain.harness.interfaces.protocols import ProcessState
 from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.plan.script import NUMBERS
 
 FILES: Final = "/splitbrain"
 """Where a product's container has the files of `Start.files`."""
@@ -56,6 +57,7 @@ class RunContext:
         run_id: Part of the name of every resource.
         control: Runs commands on the nodes.
         product, image, options: The product under test.
+        is_traced: Whether to follow the file calls of the programs.
     """
 
     client: DockerClient
@@ -65,6 +67,7 @@ class RunContext:
     product: System
     image: str
     options: Mapping[str, Any]
+    is_traced: bool = False
 
 
 @dataclass
@@ -204,6 +207,9 @@ class DockerNode(SupervisedNode):
 
     async def _launch(self, program: str, start: Start) -> None:
         await self._on_thread(self._replace_container, program, start)
+        if self._context.is_traced and (pids := await self.processes(program)):
+            attach = [*FILE_CALLS, "attach", TRACER_STATE, self.data, NUMBERS, *map(str, pids)]
+            await self._control.check(self.name, attach)
 
     async def _signal(self, program: str, action: Action) -> None:
         if action == "kill":

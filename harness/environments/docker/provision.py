@@ -29,7 +29,7 @@ from splitbrain.harness.environments.docker.engine import FAILURES, plain
 from splitbrain.harness.environments.docker.host import Host
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.node import DockerNode, RunContext
-from splitbrain.harness.environments.docker.node_image import CAPTURE, LOG_FOLDER
+from splitbrain.harness.environments.docker.node_image import CAPTURE, FILE_CALLS, LOG_FOLDER, TRACER_STATE
 from splitbrain.harness.environments.docker.owner import this_process
 from splitbrain.harness.environments.docker.paths import ThreadedRemote, enter, execute
 from splitbrain.harness.environments.docker.processes import DockerProcesses
@@ -38,6 +38,7 @@ from splitbrain.harness.environments.docker.volume import Volume, release
 from splitbrain.harness.environments.ledger import Ledger
 from splitbrain.harness.environments.ssh import connection as ssh
 from splitbrain.harness.environments.supervised import start_nodes
+from splitbrain.harness.environments.traced_files import TracedFiles
 from splitbrain.harness.interfaces.product_protocol import Image
 from splitbrain.harness.interfaces.system import System
 
@@ -47,9 +48,10 @@ START_CAPTURE: Final = 'setsid "$@" </dev/null >/dev/null 2>&1 &'
 
 
 class Provision:
-    """Makes and removes one run's containers."""
+    """Makes and removes one run's containers. With `is_traced`, the file calls of the servers are followed."""
 
-    def __init__(self, client: DockerClient, threads: Threads, run_id: str) -> None:
+    def __init__(self, client: DockerClient, threads: Threads, run_id: str, *, is_traced: bool = False) -> None:
+        self._is_traced = is_traced
         self._client, self._threads, self._run_id = client, threads, run_id
         self._control: Control | None = None
         self._containers: dict[str, str] = {}
@@ -78,7 +80,9 @@ class Provision:
         disks = await self._make_disks(nodes) if own.get("disk") == "loop" else {}
         containers = await self._create_nodes(nodes, node_image, disks)
         self._control = control = self._connect(containers, str(own.get("control", "ssh")))
-        test = RunContext(self._client, self._threads, self._run_id, control, product, image.name, options)
+        test = RunContext(
+            self._client, self._threads, self._run_id, control, product, image.name, options, self._is_traced
+        )
         self._nodes = {
             container.node: DockerNode(test, container, disks.get(container.node)) for container in containers
         }
@@ -91,7 +95,10 @@ class Provision:
         net = IptablesNet(control, tuple(product.ports.values()), by_netem=own.get("links") == "netem")
         faults = net, DockerProcesses(self._nodes), clocks, DockerDisks(control, self._nodes, disks, self._threads)
         members = await self._supervision.enter_async_context(start_nodes(list(self._nodes.values())))
-        return DockerCluster(self._nodes, members, image, faults, self._read_logs)
+        cluster = DockerCluster(self._nodes, members, image, faults, self._read_logs)
+        if self._is_traced:
+            cluster.files = TracedFiles(self._ask_tracer)
+        return cluster
 
     async def down(self) -> None:
         """Close connections, wait for running calls, and remove everything that carries the run's label."""
@@ -147,6 +154,10 @@ class Provision:
 
     def _by_nsenter(self, node: NodeContainer) -> Remote:
         return ThreadedRemote(node.node, partial(enter, Host(node.node, node.container, node.pid)), self._threads.pool)
+
+    async def _ask_tracer(self, node: str, verb: str, question: bytes) -> str:
+        assert self._control is not None
+        return await self._control.check(node, [*FILE_CALLS, verb, TRACER_STATE], stdin=question, repeatable=True)
 
     async def _why_ended(self, node: str) -> str | None:
         try:

@@ -146,7 +146,9 @@ class LocalNode(SupervisedNode):
     async def _signal(self, program: str, action: Action) -> None:
         if await self._read_state(program) == "stopped":
             return
-        if action == "pause":
+        if action == "kill":  # without waiting for a thread, so that the nodes of one fault die together
+            server.send(server.descendants(self.keepers[program].pid), signal.SIGKILL)
+        elif action == "pause":
             self.paused.add(program)
         elif action == "resume":
             self.paused.discard(program)

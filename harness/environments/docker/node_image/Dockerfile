@@ -22,7 +22,7 @@ RUN if ! { [ -x /usr/sbin/sshd ] && command -v iptables-restore && command -v ip
     && rm -f /etc/ssh/ssh_host_* \
     && mkdir -p /run/sshd /run/splitbrain/heard /var/lib/splitbrain /var/log/splitbrain
 COPY entrypoint.sh probe_listener.py connect.py link_queue.py process_clocks.py sync_faults.py disk_tool.py capture.py \
-        sshd.conf /opt/splitbrain/node/
+        file_calls.py sshd.conf /opt/splitbrain/node/
 COPY --from=compiler /vdso/ /opt/splitbrain/node/
 RUN chmod 755 /opt/splitbrain/node/*.sh
 CMD ["/opt/splitbrain/node/entrypoint.sh"]

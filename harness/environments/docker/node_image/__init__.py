@@ -7,6 +7,7 @@
     link_queue.py       holds, delays, drops, duplicates and corrupts packets from peers
     process_clocks.py, vdso.c, vdso.ld    give the server's processes their own clocks
     sync_faults.py      an fsync that fails or lies
+    file_calls.py       counts the server's file calls, and holds it at a crash point
     disk_tool.py        tests the disk, and damages files
     capture.py          writes packets into a file
     sshd.conf           SSH with one key and nothing else
@@ -26,6 +27,7 @@ FILES: Final = (
     "connect.py",
     "disk_tool.py",
     "entrypoint.sh",
+    "file_calls.py",
     "link_queue.py",
     "probe_listener.py",
     "process_clocks.py",
@@ -48,6 +50,8 @@ QUEUE: Final = 7
 TELL_LINKS: Final = (*PYTHON, "/opt/splitbrain/node/link_queue.py", str(QUEUE), "/run/splitbrain/links.sock")
 CLOCKS: Final = (*PYTHON, "/opt/splitbrain/node/process_clocks.py")
 SYNC_FAULTS: Final = (*PYTHON, "/opt/splitbrain/node/sync_faults.py")
+FILE_CALLS: Final = (*PYTHON, "/opt/splitbrain/node/file_calls.py")
+TRACER_STATE: Final = "/run/splitbrain/file_calls.json"
 DISK_TOOL: Final = (*PYTHON, "/opt/splitbrain/node/disk_tool.py")
 CONNECT: Final = (*PYTHON, "/opt/splitbrain/node/connect.py")
 CAPTURE: Final = (*PYTHON, "/opt/splitbrain/node/capture.py", f"{LOG_FOLDER}/packets.pcap", str(32 << 20))

@@ -80,9 +80,9 @@ def test_without_node_events_a_polled_leader_change_counts_as_an_election():
 
 
 def test_a_trigger_on_an_unreported_event_is_refused():
-    faults = [PlannedFault(kind="kill", after=Trigger("sync"))]
+    faults = [PlannedFault(kind="kill", after=Trigger("append"))]
     check_triggers(faults, EVENTS, observed=True)
-    with pytest.raises(PlanError, match="'sync', which is not reported here"):
+    with pytest.raises(PlanError, match="'append', which is not reported here"):
         check_triggers(faults, EVENTS, observed=False)
 
 
