@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
-from splitbrain.harness.generator import Generator
+from splitbrain.harness.generator import Generator, clients, stagger
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
+from splitbrain.workloads.read_back import Question
+from splitbrain.workloads.roles import Roles
 
 if TYPE_CHECKING:  # `run --help` loads a workload, and must not wait for the checkers
     from splitbrain.checkers.protocol import Checker
@@ -50,8 +52,21 @@ class Workload:
         raise NotImplementedError
 
     def generator(self, plan: Plan) -> Generator:
-        """Client operations of the main phase. The controller applies the rate and the time limit."""
+        """Client operations of the main phase. `paced` applies the rate, and the controller the time limit."""
         raise NotImplementedError
+
+    def roles(self, plan: Plan) -> Roles:
+        """Which workers are impatient, or only read. By default, all are patient."""
+        return Roles()
+
+    def paced(self, plan: Plan) -> Generator:
+        """The operations of `generator` at the plan's rate. The result is also told the events of the nemesis."""
+        work = self.generator(plan)
+        return clients(work if self.sets_pace else stagger(1.0 / plan.rate, work))
+
+    def find_latest_write(self, events: Sequence[Op]) -> Question | None:
+        """A read that shows whether a node has caught up, so that the quiet period can end early; None if unknown."""
+        return None
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Reads after everything is healed and quiet, without which a lost update stays invisible."""

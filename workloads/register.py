@@ -7,6 +7,8 @@ value that any client saw, so about half of them succeed.
 These hot keys (k0, k1, ...) show stale reads, but hide lost writes: the next write covers the loss. So some writes go
 to a key of their own (w4, w7, ...), which is never written again and is read back at the end. They replace other
 writes, so the system gets as many reads as without them.
+
+Some clients are impatient, and each node has a reader of its own: see `workloads.roles` and `workloads.readers`.
 """
 
 from __future__ import annotations
@@ -15,7 +17,7 @@ import zlib
 from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history import Header
@@ -26,6 +28,8 @@ from splitbrain.harness.plan import Plan
 from splitbrain.workloads.keys import RotatingKeys, reads_of
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import Question, read_back
+from splitbrain.workloads.readers import with_readers
+from splitbrain.workloads.roles import Roles, assign_roles
 
 if TYPE_CHECKING:  # `splitbrain run --help` loads this workload, and should not wait for NumPy and the checkers
     from splitbrain.checkers.protocol import Checker
@@ -33,6 +37,9 @@ if TYPE_CHECKING:  # `splitbrain run --help` loads this workload, and should not
 
 WRITE_ONCE: Final = "w"
 """The prefix of write-once keys."""
+READS: Final = 0.5
+READS_BESIDE_READERS: Final = 0.25
+"""The share of reads in the operations of the other clients."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +105,10 @@ def _observed_value(event: Op) -> tuple[int | None] | None:
     return None
 
 
+def _is_write_once(key: Any) -> bool:
+    return isinstance(key, str) and key.startswith(WRITE_ONCE)
+
+
 def _list_questions(events: Sequence[Op], nodes: int) -> Iterator[Question]:
     """Order the final reads so that they are a fair sample of the run if the time is too short for all."""
     values = {op.key: op.value for op in events if op.type == "invoke" and op.key == f"{WRITE_ONCE}{op.value}"}
@@ -133,11 +144,29 @@ class RegisterWorkload(Workload):
         return Header(splitbrain=1, model="cas-register", fail_cas="returned", workload=self.name, plan=plan.digest())
 
     def generator(self, plan: Plan) -> Generator:
-        """The mix of a register: half reads, a quarter each of writes and compare-and-sets."""
+        """The mix of a register: about half reads, and as many writes as compare-and-sets."""
         keys = RotatingKeys.of(int(plan.options["keys"]), int(plan.options["ops-per-key"]))
-        writes = 0.25 if plan.options["cas"] else 0.5
+        reads = READS_BESIDE_READERS if self.roles(plan).readers else READS
+        writes = (1 - reads) / 2 if plan.options["cas"] else 1 - reads
         write_once = float(plan.options["write-once"])
-        return RegisterOps(keys, writes=writes, write_once=write_once, values=int(plan.options["values"]))
+        return RegisterOps(keys, reads=reads, writes=writes, write_once=write_once, values=int(plan.options["values"]))
+
+    def roles(self, plan: Plan) -> Roles:
+        """Repeated values need a search, which each indeterminate write makes slower. So only readers give up then."""
+        roles = assign_roles(plan, with_readers=True)
+        return replace(roles, impatient=frozenset(roles.readers)) if plan.options["values"] else roles
+
+    def paced(self, plan: Plan) -> Generator:
+        readers = self.roles(plan).readers
+        if not readers:
+            return super().paced(plan)
+        return with_readers(plan, self.generator(plan), readers, _is_write_once)
+
+    def find_latest_write(self, events: Sequence[Op]) -> Question | None:
+        for op in reversed(events):
+            if op.type == "ok" and op.f == "write" and _is_write_once(op.key):
+                return Question(Op(f="read", key=op.key), expected=op.value)
+        return None
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Read every hot key from every node, and every acknowledged write-once key until a node shows it."""

@@ -31,6 +31,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.workloads.keys import RotatingKeys, reads_of
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import ask_every_node
+from splitbrain.workloads.roles import Roles, assign_roles
 
 GUARANTEES: Final = (RYW, MR)
 WRITING_VISITS: Final = 0.75
@@ -138,6 +139,10 @@ class SessionWorkload(Workload):
         keys = RotatingKeys.of(int(plan.options["keys"]), int(plan.options["ops-per-key"]))
         operations = 1 + (1 + READS_MAX) / 2
         return SessionOps(keys, plan.node_names(), operations / plan.rate * 1e9)
+
+    def roles(self, plan: Plan) -> Roles:
+        """Patient sessions outlive a fault and remember what they saw. Impatient ones go on writing during it."""
+        return assign_roles(plan, with_readers=False)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Read every key that was written from every node."""

@@ -127,10 +127,9 @@ def _report_run(finished: FinishedRun, judged: Sequence[str]) -> RunReport:
         if verdict.answer == "invalid":
             sentences |= dict.fromkeys(verdict.guarantees, _first_sentence(verdict))
     answers = answers_by_guarantee(result.verdicts)
-    if any(answers.get(guarantee) == "invalid" for guarantee in judged):
-        unexplained = finished.malfunctions()  # a broken guarantee takes others with it, but excuses no crash
-    else:
-        unexplained = [verdict for verdict in result.verdicts if verdict.answer == "invalid"]
+    unexplained = finished.malfunctions()  # a broken guarantee takes others with it, but excuses no crash
+    if not any(answers.get(guarantee) == "invalid" for guarantee in judged):
+        unexplained += [verdict for verdict in result.verdicts if verdict.answer == "invalid"]
     coverage = Coverage(faults=plan.nemesis, nodes=plan.nodes)
     return RunReport(
         seed=plan.seed,

@@ -28,7 +28,7 @@ LINE_BYTES_MAX: Final = 16 << 20
 LOG_LINES_MAX: Final = 10_000
 LOG_LINE_BYTES_MAX: Final = 2_000
 GRACE_S: Final = 1.0
-"""How late an answer may be before the program is killed."""
+"""How long after the plan's timeout a program that has not answered is killed."""
 EXIT_S: Final = 2.0
 DRAIN_S: Final = 0.2
 """How long to read the pipes after an exit. A child may hold them open for ever."""
@@ -75,6 +75,7 @@ class ClientProgram(asyncio.SubprocessProtocol):
         self.operations: frozenset[str] | None = None
         self.exited = asyncio.Future[None]()
         self._answer, self._request_id = asyncio.Future[Answer](), 0
+        self._asked_s = 0.0
         self._buffers = {STDOUT: bytearray(), STDERR: bytearray()}
         self._last_lines: deque[str] = deque(maxlen=LINES_QUOTED)
         self._stray_line, self._has_logged_stray_line, self._stderr_lines = "", False, 0
@@ -92,6 +93,7 @@ class ClientProgram(asyncio.SubprocessProtocol):
             NoAnswerError: The program exited or timed out. A late answer may still come; see `wait_until_idle`.
         """
         self._request_id += 1
+        self._asked_s = asyncio.get_running_loop().time()
         self._answer, self._stray_line = asyncio.Future(), ""
         request = {"id": self._request_id, **fields, "timeout_ms": round(timeout_s * TIMEOUT_SHARE * 1000)}
         line = msgspec.json.encode({name: value for name, value in request.items() if value is not None})
@@ -102,9 +104,18 @@ class ClientProgram(asyncio.SubprocessProtocol):
             raise NoAnswerError(self.describe_exit())
         raise NoAnswerError(f"timeout: the client program did not answer within {timeout_s:.1f} s{self.quote()}")
 
-    async def wait_until_idle(self) -> bool:
-        """Wait for a late answer, and kill the program if none comes. Returns whether it can be used again."""
-        if not await self._wait_for_answer(GRACE_S):
+    def has_answered(self) -> bool:
+        """Whether the program has answered its last request."""
+        return self._answer.done()
+
+    async def wait_until_idle(self, patient_s: float) -> bool:
+        """Wait for a late answer, and kill the program if none comes. Returns whether it can be used again.
+
+        Args:
+            patient_s: The plan's timeout. A program that ignores a shorter one is not killed for that.
+        """
+        left_s = max(0.0, self._asked_s + patient_s - asyncio.get_running_loop().time())
+        if not await self._wait_for_answer(left_s + GRACE_S):
             await self.kill()
         return not self.exited.done()
 

@@ -3,7 +3,8 @@
     system = with_client_programs(system, plan, workload)
 
 A program outlives the processes of its worker: after an indeterminate operation it gets `open` with a new one. It is
-replaced if it exits, or if it does not answer within a second after its deadline.
+replaced if it exits, or if it does not answer within a second after the plan's timeout. While it is late, another
+program serves its worker; there are at most `PROGRAMS_PER_WORKER` times as many programs as workers.
 """
 
 from __future__ import annotations
@@ -30,6 +31,8 @@ OPEN_S: Final = 30.0
 MARGIN_S: Final = 0.1
 """The client gives up this long before the interpreter does, so that it can quote the program's stderr."""
 STARTS_MAX: Final = 3
+PROGRAMS_PER_WORKER: Final = 3
+POLL_S: Final = 0.02
 KINDS_QUOTED: Final = 4
 OWN_OPTIONS: Final = ("deadline_s", "hops")
 """Options of a client that programs are not sent."""
@@ -58,6 +61,7 @@ class ClientPrograms:
         self.offered: frozenset[str] | None = None
         self._command = insert_values(str(plan.options[CLIENT.name]))
         self._concurrency = plan.concurrency
+        self._patient_s = plan.op_timeout_s
         self._needed = workload.operations - (set() if plan.options.get("cas", True) else {"cas"})
         self._idle: list[ClientProgram] = []
         self._all: set[ClientProgram] = set()
@@ -102,16 +106,15 @@ class ClientPrograms:
         """Send `open` to an idle or new program. The task raises `SetupError` if no program accepts it."""
         return self._start_task(self._open(request))
 
-    def mark_idle(self, program: ClientProgram) -> None:
-        """Make a program available that has answered its last request."""
-        self._idle.append(program)
-
     def give_back(self, program: ClientProgram) -> None:
         """Make the program available to other processes, once it has answered its last request."""
+        if program.has_answered():  # at once, or the next `open` would start another program
+            self._idle.append(program)
+            return
 
         async def recycle() -> None:
-            if await program.wait_until_idle():
-                self.mark_idle(program)
+            if await program.wait_until_idle(self._patient_s):
+                self._idle.append(program)
             else:
                 self._all.discard(program)
 
@@ -136,7 +139,7 @@ class ClientPrograms:
         await asyncio.gather(*self._tasks, *(program.close() for program in self._all), return_exceptions=True)
 
     async def _open(self, request: dict[str, Any]) -> ClientProgram:
-        self._idle = [program for program in self._idle if not program.exited.done()]
+        await self._wait_for_room()
         for program in self._idle:
             if program.opened_with == request:
                 self._idle.remove(program)
@@ -161,6 +164,15 @@ class ClientPrograms:
             self._all.discard(program)
             break
         raise SetupError(f"The client program failed at `open`: {reason}.")
+
+    async def _wait_for_room(self) -> None:
+        """Wait until a program is idle, or another may be started. Every late program answers or is killed."""
+        while True:
+            self._idle = [program for program in self._idle if not program.exited.done()]
+            self._all = {program for program in self._all if not program.exited.done()}
+            if self._idle or len(self._all) < PROGRAMS_PER_WORKER * self._concurrency:
+                return
+            await asyncio.sleep(POLL_S)
 
     def _start_task(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
         task = asyncio.create_task(work)
@@ -206,7 +218,7 @@ class ProgramClient:
         must_stay = self._options.get("hops") or op.f == "acquire"
         home = self._home if must_stay else op.node or self._home
         if self._opening is not None and self._opened_at != home:
-            self._release()
+            await self.close()
         if self._opening is None:
             self._opened_at = home
             self._opening = programs.open(_open_request(self._cluster, self._options, op.process, home))
@@ -236,17 +248,12 @@ class ProgramClient:
 
     async def close(self) -> None:
         """Give the program back, without waiting for it."""
-        if self._opening is not None:
-            self._opening.add_done_callback(self._give_back)
-            self._opening = None
-
-    def _release(self) -> None:
-        """Give the program back between two operations, so that the next `open` can take it at once."""
         opening = self._opening
-        assert opening is not None
         self._opening = None
-        if opening.done() and opening.exception() is None:
-            self._programs.mark_idle(opening.result())
+        if opening is None:
+            return
+        if opening.done():
+            self._give_back(opening)
         else:
             opening.add_done_callback(self._give_back)
 

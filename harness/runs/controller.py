@@ -35,7 +35,7 @@ from splitbrain.harness.faults.schedule.overtime import WithOvertime
 from splitbrain.harness.faults.schedule.recording import exact_plan
 from splitbrain.harness.faults.schedule.script import FaultScript, final_script, main_script
 from splitbrain.harness.faults.schedule.watch import POLL_S, Watch
-from splitbrain.harness.generator import Generator, clients, nemesis, phases, stagger, time_limit
+from splitbrain.harness.generator import Generator, clients, nemesis, phases, time_limit
 from splitbrain.harness.generator import any_ as either
 from splitbrain.harness.generator.steering import HurriedFaults, PausableClients, Steering
 from splitbrain.harness.history.answers import AnswerCheck
@@ -53,6 +53,7 @@ from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
 from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.harness.runs.observer import Observer, find_steering
+from splitbrain.harness.runs.quiet import wait_until_caught_up
 from splitbrain.harness.runs.scenario.language import Scenario
 from splitbrain.harness.runs.scenario.play import Playback, Player
 
@@ -256,7 +257,8 @@ class Controller:
         plan = self.plan
         slack_s = plan.op_timeout_s + 120.0
         async with self._main(2 * plan.time_limit_s + slack_s, stop), triggers as watch:
-            await interpreter.run(_main_phase(plan, self.workload, faults, find_steering(self.observers)), stop=stop)
+            main = _main_phase(plan, self.workload, faults, find_steering(self.observers))
+            await interpreter.run(main, stop=stop, impatient=self.workload.roles(plan).impatient)
         self._enter("heal")
         async with _deadline("heal", DEADLINES_S["heal"]):
             if watch is not None and (overdue := fault_nemesis.overdue_ops(watch.struck)):
@@ -291,8 +293,7 @@ class Controller:
         """Wait until the healed cluster is quiet, and do the final reads. Returns the index of their first event."""
         plan = self.plan
         await self._recover(cluster, recorder)
-        self._enter("quiet")
-        await asyncio.sleep(plan.quiet_s)
+        await self._wait_until_quiet(cluster, recorder)
         self._enter("final reads")
         recorder.record(Op(process=NEMESIS, type="info", f=FINAL_READS))
         final_index = len(recorder.events)
@@ -310,6 +311,17 @@ class Controller:
             reason = f"they were stopped after {FINAL_READS_S:g} s"
             recorder.record(Op(process=NEMESIS, type="info", f=READS_CUT, value=reason))
         return final_index
+
+    async def _wait_until_quiet(self, cluster: Cluster, recorder: Recorder) -> None:
+        """Give the nodes time to catch up. Virtual time costs nothing, so a simulation waits the whole period."""
+        self._enter("quiet")
+        plan = self.plan
+        latest = None if isinstance(self.environment, Traced) else self.workload.find_latest_write(recorder.events)
+        if latest is None or not plan.quiet_s:
+            await asyncio.sleep(plan.quiet_s)
+            return
+        open_client = partial(self._open_client, cluster, Streams(plan.seed), process=0, hops=False)
+        await wait_until_caught_up(cluster.nodes, open_client, latest, plan.quiet_s, plan.op_timeout_s)
 
     async def _recover(self, cluster: Cluster, recorder: Recorder) -> None:
         """Wait until the system is ready again. If it isn't in time, record that and go on.
@@ -340,9 +352,11 @@ class Controller:
         if self.violation:
             stop.set()
 
-    def _open_client(self, cluster: Cluster, streams: Streams, home: str, process: int, *, hops: bool) -> Client:
+    def _open_client(
+        self, cluster: Cluster, streams: Streams, home: str, process: int, *, hops: bool, timeout_s: float | None = None
+    ) -> Client:
         """`hops`: whether operations name nodes in order to test replicas, and not only in the final reads."""
-        options = self.settings | {"deadline_s": self.plan.op_timeout_s, "hops": hops}
+        options = self.settings | {"deadline_s": timeout_s or self.plan.op_timeout_s, "hops": hops}
         seed = streams.stream(f"client/{process}").getrandbits(32)
         client = self.system.client(cluster, home, options, seed)
         return FreshKeys(client, cluster.key_prefix) if cluster.key_prefix else client
@@ -363,12 +377,13 @@ class Controller:
     ) -> Interpreter:
         def open_client(worker: int, process: int) -> Client:
             hops = self.workload.hops
-            open_at = partial(self._open_client, cluster, streams, process=process, hops=hops)
+            timeout_s = interpreter.timeouts.seconds(worker, process)
+            open_at = partial(self._open_client, cluster, streams, process=process, hops=hops, timeout_s=timeout_s)
             if hops or self.system.follows_node:  # a session that hops must stay with one client
                 return open_at(_home(cluster, worker))
             return ClientsByNode(open_at, _home(cluster, worker))
 
-        return Interpreter(
+        interpreter = Interpreter(
             recorder,
             concurrency=self.plan.concurrency,
             open_client=open_client,
@@ -377,6 +392,7 @@ class Controller:
             op_timeout_s=self.plan.op_timeout_s,
             answers=AnswerCheck(self.workload.header(self.plan)),
         )
+        return interpreter
 
     async def _collect_logs(self, cluster: Cluster) -> None:
         self._enter("collect logs")
@@ -421,17 +437,15 @@ def _home(cluster: Cluster, worker: int) -> str:
 def _main_phase(plan: Plan, workload: Workload, faults: Sequence[PlannedFault], steering: Steering | None) -> Generator:
     """Build the generator of the main phase: client operations and faults side by side, until the time limit."""
     if plan.operations is not None:
-        work = main_script(plan.operations, plan.concurrency)
+        work = clients(main_script(plan.operations, plan.concurrency))
     else:
-        work = workload.generator(plan)
-        if not workload.sets_pace:
-            work = stagger(1.0 / plan.rate, work)
+        work = workload.paced(plan)
     script: Generator = FaultScript.of(faults, plan.combine) if faults else None
     if steering is not None:
         work = PausableClients(work, steering)
         script = HurriedFaults(script, steering) if script else None
     drawn = frozenset(fault.kind for fault in faults) if plan.faults is None else frozenset[str]()
-    return WithOvertime(time_limit(plan.time_limit_s, either(clients(work), nemesis(script))), drawn)
+    return WithOvertime(time_limit(plan.time_limit_s, either(work, nemesis(script))), drawn)
 
 
 async def _describe_stopped_servers(cluster: Cluster) -> str:

@@ -73,10 +73,11 @@ class FinishedRun:
         return sorted(anomalies, key=lambda each: (len(each.ops), len(each.sentence), each.guarantee, each.name))
 
     def malfunctions(self) -> list[Verdict]:
-        """The violations that are not about the workload's guarantees, such as a crash or a malformed answer."""
+        """What went wrong apart from the workload's guarantees: a crash, or an answer that does not fit its request."""
         own = {checker.info.name for checker in self.test.checkers}
         broken = [verdict for verdict in self.result.verdicts if verdict.answer == "invalid"]
-        return [verdict for verdict in broken if verdict.checker not in own]
+        misfits = [verdict for verdict in self.result.verdicts if verdict.counts.get("malformed_answers")]
+        return [verdict for verdict in broken if verdict.checker not in own] + misfits
 
     def assert_valid(self) -> None:
         """Raise AssertionError unless the run is valid: it tested something, and every guarantee held."""

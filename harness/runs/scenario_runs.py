@@ -144,7 +144,7 @@ def compare_with_scenario(finished: FinishedRun) -> Played:
         if result.outcome == "violation" and not broken:  # a checker need not list anomalies
             broken = {verdict.checker for verdict in result.verdicts if verdict.answer == "invalid"}
         surprises += _compare_verdict(scenario.steps, broken)
-        surprises += _find_unexpected(scenario.steps, finished.malfunctions())
+    surprises += _find_unexpected(scenario.steps, finished.malfunctions())
 
     if result.interrupted or result.outcome in FAILED:
         exit_code = result.exit_code
@@ -173,14 +173,16 @@ def compare_with_scenario(finished: FinishedRun) -> Played:
 def _find_unexpected(steps: Sequence[Step], malfunctions: Sequence[Verdict]) -> list[str]:
     """A sentence for each kind of malfunction that no `expect` names."""
     expected = {step.words["what"] for step in steps if step.kind == "expect"}
-    if "nothing broken" in expected:  # that line reports them all
-        return []
+    # A malfunction that is no violation is an error of the client, which nothing can expect.
+    errors = [verdict.reason for verdict in malfunctions if verdict.answer != "invalid"]
+    if "nothing broken" in expected:  # that line reports all violations
+        return errors
     sentences: dict[str, str] = {}
     for verdict in flat(malfunctions):
         for anomaly in verdict.anomalies:
             if expected.isdisjoint((anomaly.name, anomaly.guarantee)):
                 sentences.setdefault(anomaly.name, anomaly.sentence)
-    return [f"no line expects {name}: {sentence}" for name, sentence in sentences.items()]
+    return errors + [f"no line expects {name}: {sentence}" for name, sentence in sentences.items()]
 
 
 def _compare_verdict(steps: Sequence[Step], broken: set[str]) -> list[str]:

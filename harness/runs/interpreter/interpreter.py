@@ -19,6 +19,7 @@ are in docs/performance.md.
 from __future__ import annotations
 
 import asyncio
+import heapq
 import math
 from collections import deque
 from collections.abc import Sequence
@@ -33,6 +34,7 @@ from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.recorder import Recorder
 from splitbrain.harness.interfaces.protocols import Nemesis
 from splitbrain.harness.randomness.streams import Random
+from splitbrain.harness.runs.interpreter.timeouts import Timeouts
 from splitbrain.harness.runs.interpreter.worker import ClientInvoker, Invoker, NemesisInvoker, OpenClient, Worker
 
 POLL_NS: Final = 1_000_000
@@ -56,6 +58,7 @@ class Interpreter:
 
     Attributes:
         problems: Up to `MAX_PROBLEMS` distinct messages about misbehaving clients, for the log.
+        timeouts: The timeout of each client process.
     """
 
     def __init__(
@@ -71,11 +74,11 @@ class Interpreter:
         answers: AnswerCheck | None = None,
     ) -> None:
         self.problems: list[str] = []
+        self.timeouts = Timeouts(op_timeout_s)
         self._recorder = recorder
         self._answers = answers
         self._open_client = open_client
         self._nemesis = nemesis
-        self._timeout_ns = round(op_timeout_s * 1e9)
         self._nemesis_timeout_ns = round(nemesis_timeout_s * 1e9)
         self._ctx = ThreadContext.start(concurrency, random, nemesis=nemesis is not None)
         self._generator: Generator = None
@@ -86,7 +89,7 @@ class Interpreter:
         self._abandoned: list[Worker] = []
         self._completions: deque[tuple[Worker, Op]] = deque()
         self._announcements: deque[Op] = deque()
-        self._deadlines: deque[tuple[int, Op]] = deque()
+        self._deadlines: list[tuple[int, int, Op]] = []  # a heap of (deadline, index, invocation)
         self._nemesis_deadline: tuple[int, Op] | None = None
         self._wake: asyncio.Future[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -96,11 +99,14 @@ class Interpreter:
 
     # ── what the controller does ─────────────────────────────────────────────────────────────────────────────────────
 
-    async def run(self, generator: Generator, *, stop: asyncio.Event | None = None) -> None:
+    async def run(
+        self, generator: Generator, *, stop: asyncio.Event | None = None, impatient: frozenset[int] = frozenset()
+    ) -> None:
         """Carry out a generator until it is exhausted and everything it began has ended.
 
         Args:
             stop: Once it is set, no more operations start, not even one that the generator has already emitted.
+            impatient: Workers with a short timeout. Their processes are retired afterwards, together with that timeout.
 
         Raises:
             SplitbrainError: the generator emitted an operation that cannot be started.
@@ -108,6 +114,7 @@ class Interpreter:
         """
         loop = asyncio.get_running_loop()
         self._generator, self._stop, self._disk_failed = generator, stop, False
+        self.timeouts.impatient = impatient
         flusher = loop.create_task(self._flush_periodically(), name="flush history")
         helpers = [flusher]
         if stop is not None:
@@ -122,6 +129,8 @@ class Interpreter:
             self._recorder.flush()
         if flusher.done() and not flusher.cancelled() and (error := flusher.exception()) is not None:
             raise error
+        for worker in sorted(impatient):
+            self._ctx = self._ctx.retired(worker)
 
     def skip_processes(self, count: int) -> None:
         """Give no worker a process number below `count`: a scenario has used these."""
@@ -217,10 +226,11 @@ class Interpreter:
         now_ns = recorded.time or 0
         self._ctx = ctx = ctx.busy(thread, now_ns)
         self._generator = tell(rest, ctx, recorded)
-        if thread == NEMESIS:
-            self._nemesis_deadline = now_ns + self._nemesis_timeout_ns, recorded
+        if isinstance(thread, int):
+            timeout_ns = round(self.timeouts.seconds(thread, op.process) * 1e9)
+            heapq.heappush(self._deadlines, (now_ns + timeout_ns, recorded.index, recorded))
         else:
-            self._deadlines.append((now_ns + self._timeout_ns, recorded))
+            self._nemesis_deadline = now_ns + self._nemesis_timeout_ns, recorded
         worker = self._workers.get(thread) or self._start_worker(thread)
         self._invocations[thread] = recorded
         worker.begin(recorded)
@@ -252,18 +262,21 @@ class Interpreter:
         self._generator = tell(self._generator, self._ctx, recorded)
         if recorded.type == "info" and isinstance(thread, int):
             self._ctx = self._ctx.retired(thread)
+        elif recorded.type == "ok" and isinstance(thread, int):
+            latency_ns = (recorded.time or 0) - (self._invocations[thread].time or 0)
+            self.timeouts.note_success(thread, latency_ns / 1e9)
 
     def _pop_overdue(self, now_ns: int) -> Sequence[Op]:
-        """Return the operations that have timed out. All clients have the same timeout, so their queue is sorted."""
+        """Return the operations that have timed out."""
         overdue = []
         deadlines = self._deadlines
         while deadlines:
-            deadline_ns, op = deadlines[0]
+            deadline_ns, _, op = deadlines[0]
             if self._is_running(op):
                 if deadline_ns > now_ns:
                     break
                 overdue.append(op)
-            deadlines.popleft()
+            heapq.heappop(deadlines)
         if self._nemesis_deadline is not None:
             deadline_ns, op = self._nemesis_deadline
             if not self._is_running(op):

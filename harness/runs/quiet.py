@@ -1,0 +1,61 @@
+"""The quiet period before the final reads, on a real cluster: it lasts until the nodes have caught up.
+
+    heal ├── a third of the period ──┼── ask every node for the latest write, again and again ──┤ final reads
+
+It ends early once every node that answers shows that write. If no node answers at all, as during a slow election, it
+goes on for up to `SILENCE_S` longer. Like the questions of `wait_ready`, these reads are not part of the history.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import msgspec
+
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import Client
+from splitbrain.workloads.read_back import Question
+
+SHORTEST_SHARE: Final = 1 / 3
+"""Gives a restarted node the time to start an election."""
+SILENCE_S: Final = 10.0
+POLL_S: Final = 0.2
+
+
+async def wait_until_caught_up(
+    nodes: Sequence[str], open_client: Callable[[str], Client], latest: Question, quiet_s: float, timeout_s: float
+) -> None:
+    """Wait as the module describes.
+
+    Args:
+        nodes: The nodes to ask.
+        open_client: Opens a client of a node.
+        latest: The read of the latest acknowledged write, and its value.
+        quiet_s: The plan's quiet period.
+        timeout_s: The timeout of one read.
+    """
+    loop = asyncio.get_running_loop()
+    end_s = loop.time() + quiet_s
+    await asyncio.sleep(quiet_s * SHORTEST_SHARE)
+    while loop.time() < end_s + SILENCE_S:
+        answers = await asyncio.gather(*(_ask(open_client, node, latest.op, timeout_s) for node in nodes))
+        values = [answer.value for answer in answers if answer.type == "ok"]
+        have_caught_up = all(value == latest.expected for value in values)
+        if values and (have_caught_up or loop.time() >= end_s):
+            return
+        await asyncio.sleep(POLL_S)
+
+
+async def _ask(open_client: Callable[[str], Client], node: str, read: Op, timeout_s: float) -> Op:
+    """Ask through a new client: one whose answer is late must not be used again."""
+    try:
+        async with asyncio.timeout(timeout_s):
+            client = open_client(node)
+            try:
+                return await client.invoke(msgspec.structs.replace(read, process=0, node=node))
+            finally:
+                await client.close()
+    except (Exception, SystemExit) as error:  # whatever a client raises, the node has not answered
+        return read.fail(str(error))

@@ -1,0 +1,192 @@
+"""Readers: clients that stay with one node and read what the others have written.
+
+Mostly a reader asks for the latest acknowledged write. A node that is cut off, replaced or just restarted misses that
+one first. Sometimes it asks for an old write-once key, which a bad snapshot or recovery may have dropped.
+
+Whenever a fault is lifted, every reader also reads back recent writes, as fast as its node answers. Later writes and
+snapshots would repair the damage:
+
+    writes   w1 w2 w3 w4 │ w5 … w90 │ w91 …
+    fault                ├──────────┤
+    reader of each node             └ w4 w3 w2, a sample of w1 … w90, and a few older ones
+
+A node that does not answer is asked at the usual pace. Its share of the read-back waits until it does answer: a
+follower that serves no reads shows what it has once it leads.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from splitbrain.harness.generator import BUSY, Context, Generator, Pending
+from splitbrain.harness.generator.lift import Next, ask, tell
+from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.plan import Plan
+
+OLD_SHARE: Final = 0.2
+"""The share of a reader's paced reads that ask for any write-once key."""
+LAST_WRITES: Final = 3
+"""How many of the last writes before a fault are read back. If the end of a log is lost, these are."""
+RECENT_WRITES: Final = 12
+OLD_WRITES: Final = 5
+BACKLOG_MAX: Final = 60
+REMEMBERED_MAX: Final = 256
+
+Keys = tuple[Any, ...]
+
+
+class Written(msgspec.Struct, frozen=True):
+    """What the readers remember of the acknowledged writes.
+
+    Attributes:
+        latest: The key of the latest write; None before the first.
+        recent: The write-once keys since the last read-back.
+        old: The write-once keys before that.
+        before_faults: Of the recent ones, the last before each fault.
+    """
+
+    latest: Any = None
+    recent: Keys = ()
+    old: Keys = ()
+    before_faults: Keys = ()
+
+
+class WithReaders(msgspec.Struct, frozen=True):
+    """Paces a workload's operations, and adds those of the readers. Build it with `with_readers`.
+
+    Attributes:
+        work: The generator of the other workers.
+        writers: These workers.
+        nodes: By reader, its node.
+        is_write_once: Whether a key is never written again.
+        spread_ns: Twice the mean time between two operations.
+        next_ns: When the next operation is due. The read-back does not wait for that.
+        backlogs: By reader, the keys that it still has to read back, the most urgent first.
+        hurrying: The readers that have a backlog, and whose node has answered since the last fault was lifted.
+    """
+
+    work: Generator
+    writers: frozenset[int | str]
+    nodes: Mapping[int, str]
+    is_write_once: Callable[[Any], bool]
+    spread_ns: int
+    next_ns: int = 0
+    written: Written = Written()
+    backlogs: Mapping[int, Keys] = {}
+    hurrying: frozenset[int] = frozenset()
+
+    def op(self, ctx: Context) -> Next:
+        for reader in sorted(self.hurrying):
+            if ctx.is_free(reader):
+                return self._read(ctx, reader, self.backlogs[reader][0]), self
+        if ctx.time_ns < self.next_ns:
+            return Pending(self.next_ns), self
+        for thread in ctx.free:
+            if thread in self.writers:
+                return self._ask_work(ctx)
+            if isinstance(thread, int) and self.written.latest is not None:
+                return self._read(ctx, thread, self._choose_key(ctx)), self._paced(ctx, self.work)
+        return BUSY, self
+
+    def update(self, ctx: Context, event: Op) -> Generator:
+        if event.process == NEMESIS:
+            return self._note_fault(ctx, event)
+        thread = ctx.thread(event.process)
+        if isinstance(thread, int) and thread in self.nodes:
+            return self if event.type == "invoke" else self._note_read(thread, event)
+        work = tell(self.work, ctx.restrict(self.writers), event)
+        if event.type != "ok" or event.f == "read":
+            return self if work is self.work else replace(self, work=work)
+        written = replace(self.written, latest=event.key)
+        if self.is_write_once(event.key):
+            written = replace(written, recent=_thin((*written.recent, event.key)))
+        return replace(self, work=work, written=written)
+
+    def _ask_work(self, ctx: Context) -> Next:
+        step = ask(self.work, ctx.restrict(self.writers))
+        if step is None:
+            return None
+        op, work = step
+        return op, replace(self, work=work) if isinstance(op, Pending) else self._paced(ctx, work)
+
+    def _paced(self, ctx: Context, work: Generator) -> WithReaders:
+        gap_ns = int(ctx.random.random() * self.spread_ns)
+        return replace(self, work=work, next_ns=ctx.time_ns + gap_ns)
+
+    def _read(self, ctx: Context, reader: int, key: Any) -> Op:
+        return Op(process=ctx.process(reader), time=ctx.time_ns, f="read", key=key, node=self.nodes[reader])
+
+    def _choose_key(self, ctx: Context) -> Any:
+        candidates = self.written.old or self.written.recent
+        if candidates and ctx.random.random() < OLD_SHARE:
+            return candidates[ctx.random.randrange(len(candidates))]
+        return self.written.latest
+
+    def _note_read(self, reader: int, event: Op) -> WithReaders:
+        backlog = self.backlogs.get(reader)
+        if not backlog:
+            return self
+        if event.type != "ok":
+            return replace(self, hurrying=self.hurrying - {reader})
+        left = tuple(key for key in backlog if key != event.key)
+        hurrying = self.hurrying | {reader} if left else self.hurrying - {reader}
+        return replace(self, backlogs={**self.backlogs, reader: left}, hurrying=hurrying)
+
+    def _note_fault(self, ctx: Context, event: Op) -> WithReaders:
+        written = self.written
+        if event.type in ("invoke", "fail"):
+            return self
+        if event.f.startswith("start-"):
+            last = written.recent[-LAST_WRITES:]
+            return replace(self, written=replace(written, before_faults=_thin((*written.before_faults, *last))))
+        if not event.f.startswith("stop-"):
+            return self
+        keys = (
+            *reversed(written.before_faults),
+            *_spread(written.recent, RECENT_WRITES),
+            *(written.old[ctx.random.randrange(len(written.old))] for _ in written.old[:OLD_WRITES]),
+        )
+        backlogs = {}
+        for reader in self.nodes:
+            without_repeats = dict.fromkeys((*keys, *self.backlogs.get(reader, ())))
+            backlogs[reader] = tuple(without_repeats)[:BACKLOG_MAX]
+        afterwards = Written(latest=written.latest, old=_thin((*written.old, *written.recent)))
+        return replace(self, written=afterwards, backlogs=backlogs, hurrying=frozenset())
+
+
+def with_readers(
+    plan: Plan, work: Generator, readers: Mapping[int, str], is_write_once: Callable[[Any], bool]
+) -> Generator:
+    """Run `work` on the other workers. Together they keep to the plan's rate, apart from the read-back.
+
+    The result must be told the events of the nemesis, too.
+    """
+    return WithReaders(
+        work=work,
+        writers=frozenset(range(plan.concurrency)).difference(readers),
+        nodes=readers,
+        is_write_once=is_write_once,
+        spread_ns=round(2e9 / plan.rate),
+    )
+
+
+def _thin(keys: Keys) -> Keys:
+    """Bound the memory: of too many keys, drop every other one from the older half."""
+    while len(keys) > REMEMBERED_MAX:
+        half = len(keys) // 2
+        keys = keys[:half:2] + keys[half:]
+    return keys
+
+
+def _spread(keys: Sequence[Any], count: int) -> Sequence[Any]:
+    """Pick at most `count` keys at even distances, beginning with the last.
+
+    >>> _spread("abcdefg", 3)
+    'gda'
+    """
+    step = max(1, -(-len(keys) // count))
+    return keys[::-step]

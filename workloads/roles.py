@@ -1,0 +1,50 @@
+"""Divides the workers into patient clients, impatient clients and readers. Each finds what the others miss.
+
+    10 workers, 3 nodes:    0 1 2 3 patient     4 5 6 impatient     7 8 9 readers, one for each node
+
+- A patient client waits for the plan's timeout. It gets the late answers: the "done" of a replaced leader, or the
+  result of a retry.
+- An impatient client gives up soon (`harness/runs/interpreter/timeouts.py`). So writes reach a new leader while the
+  patient clients still wait for the old one.
+- A reader is impatient too. It only reads, and stays with its node whatever happens to it (`workloads.readers`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from splitbrain.harness.plan import Plan
+
+WRITERS_MIN: Final = 4
+"""Two patient and two impatient clients: those of one kind must not all have the same node."""
+
+
+@dataclass(frozen=True)
+class Roles:
+    """The workers that are not patient clients.
+
+    Attributes:
+        impatient: The workers with a short timeout, including the readers.
+        readers: By worker, the node that it reads from.
+    """
+
+    impatient: frozenset[int] = frozenset()
+    readers: Mapping[int, str] = field(default_factory=dict)
+
+
+def assign_roles(plan: Plan, *, with_readers: bool) -> Roles:
+    """Give each node a reader, and make half of the others impatient. With too few workers, all are patient.
+
+    >>> assign_roles(Plan(nodes=3, concurrency=7), with_readers=True).readers
+    {4: 'n2', 5: 'n3', 6: 'n1'}
+    """
+    nodes = plan.node_names()
+    writers = plan.concurrency - len(nodes) if with_readers else plan.concurrency
+    if plan.concurrency < len(nodes) + WRITERS_MIN:
+        return Roles()
+    patient = writers - writers // 2
+    # This is the node that the worker's clients connect to anyway.
+    readers = {worker: nodes[worker % len(nodes)] for worker in range(writers, plan.concurrency)}
+    return Roles(impatient=frozenset(range(patient, plan.concurrency)), readers=readers)
