@@ -21,6 +21,7 @@ from splitbrain.checkers.durability import Durability
 from splitbrain.checkers.protocol import Checker
 from splitbrain.checkers.sessions import Sessions, Token
 from splitbrain.checkers.sessions.definition import MR, RYW
+from splitbrain.checkers.sessions.stream_by_time import StreamingSessionsByTime
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.streaming import StreamingChecker, StreamingSessions
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
@@ -149,8 +150,10 @@ class SessionWorkload(Workload):
         return ask_every_node(plan, reads_of(events, ("write",)))
 
     def streaming(self, plan: Plan) -> Sequence[StreamingChecker]:
-        """Both session guarantees of the pattern, while it runs."""
-        return (StreamingSessions(self.header(plan), GUARANTEES),)
+        """Both session guarantees of the pattern, while it runs: by versions, and by real time for systems without."""
+        header = self.header(plan)
+        by_time = [StreamingSessionsByTime(header, guarantee) for guarantee in GUARANTEES]
+        return (StreamingSessions(header, GUARANTEES), *by_time)
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         """Both session guarantees of the pattern, lost acknowledged writes, tokens, and how stale reads are."""

@@ -46,7 +46,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         concurrency: client workers.
         rate: operations per second over all workers together.
         time_limit_s: length of the main phase.
-        op_timeout_s: a client's deadline for one operation.
+        op_timeout_s: a patient client's deadline for one operation.
         seed: decides every random choice; on `sim` it decides the run.
         nemesis: kinds of faults to inject; each happens at least once. Empty: a run without faults.
         target: which nodes faults aim at: one, minority, majority, leader, followers, all, none, random, or n1,n2.
@@ -56,7 +56,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         interval_s: mean pause between faults.
         duration_s: mean length of one fault. A run that is too short for one fault of each kind shortens both.
         combine: whether faults of different kinds may overlap.
-        quiet_s: pause after the final heal, before the final reads.
+        quiet_s: pause after the final heal, before the final reads; `runs/quiet.py` adapts it to a real cluster.
         options: options of the system, the workload and the environment, by name.
         check_budget_s: deadline for all checkers together.
         checkers: names of the checkers that judge the run. Empty: the workload's checkers.

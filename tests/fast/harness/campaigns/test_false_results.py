@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 from datetime import UTC, datetime
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
+from msgspec import structs
 
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.evidence import Evidence, find_gaps
@@ -18,6 +20,7 @@ from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.cli import main, planning
 from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.harness.testing import simulate
+from splitbrain.system_under_test.leader_follower.client import StoreClient
 from tests.support import ROOT
 from tests.support.campaigns import make_cases_here, make_here
 
@@ -83,6 +86,28 @@ def test_a_crash_is_a_surprise_unless_the_scenario_expects_it(capsys):
     assert "no line expects log-line" in capsys.readouterr().out
     Path("crash.txt").write_text(STALE_READ.read_text() + "expect log-line\n")
     assert command("run crash.txt") == 0
+
+
+@pytest.fixture
+def garbling(monkeypatch):
+    """The practice store's client answers every third write for another key."""
+    invoke = StoreClient.invoke
+    writes = itertools.count()
+
+    async def garble(self, op):
+        answer = await invoke(self, op)
+        return structs.replace(answer, key="other") if op.f == "write" and next(writes) % 3 == 0 else answer
+
+    monkeypatch.setattr(StoreClient, "invoke", garble)
+
+
+@pytest.mark.usefixtures("garbling")
+def test_a_malformed_answer_is_a_surprise_in_a_scenario_and_breaks_a_table(capsys):
+    Path("write.txt").write_text("A write\nwrite x=1 by alice\nread x by bob\nexpect nothing broken\n")
+    assert command("run write.txt") == 1
+    assert "Error of the client" in " ".join(capsys.readouterr().out.split())
+    assert main(["run", "--matrix", "--only", "quorum at rest", "--runs", "1", "--time-limit", "0.3"]) == 1
+    assert "Error of the client" in " ".join(capsys.readouterr().out.split())
 
 
 def test_the_reports_and_the_summary_of_scenarios_say_whether_they_went_as_written():

@@ -232,3 +232,24 @@ asyncio.run(main())
 """
     # `sleep` holds the harness's stdout open, so this times out unless it dies.
     assert subprocess.run([sys.executable, "-c", harness], stdout=subprocess.PIPE, timeout=300).returncode == -9
+
+
+@pytest.mark.real_time
+def test_a_program_that_ignores_short_timeouts_is_not_started_without_end(command: str) -> None:
+    async def run_test() -> None:
+        plan = Plan(concurrency=1, op_timeout_s=50, options={"client": command})
+        programs = ClientPrograms(plan, SimpleNamespace(operations=frozenset({"write"})))
+        try:
+            await programs.prepare(CLUSTER, OPTIONS)
+            errors = []
+            for process in range(7):
+                client = ProgramClient(programs, CLUSTER, "n1", {"deadline_s": 0.5})
+                errors.append((await client.invoke(Op(process=process, f="write", value="hang"))).error or "")
+                await client.close()
+            assert len(programs._all) == 3
+            assert errors[-1].startswith("starting")
+            await asyncio.gather(*(program.kill() for program in programs._all))
+        finally:
+            await programs.close()
+
+    idle_time.run(run_test())

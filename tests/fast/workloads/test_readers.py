@@ -1,0 +1,83 @@
+"""Each node has a reader, which asks for the latest write, and reads back recent ones after every fault."""
+
+from splitbrain.harness.generator import any_, nemesis, time_limit
+from splitbrain.harness.generator.simulate import simulate
+from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.plan import Plan
+from splitbrain.workloads import readers
+from splitbrain.workloads.register import WORKLOAD as REGISTER
+
+MS = 1_000_000
+OPTIONS = {option.name: option.default for option in REGISTER.options}
+PLAN = Plan(nodes=3, options=OPTIONS)
+START_NS = 1000 * MS
+STOP_NS = 1500 * MS
+
+
+def run(is_up=lambda node, time_ns: True):
+    def complete(op):
+        if op.node is not None and not is_up(op.node, op.time):
+            return op.fail("down"), MS
+        return op.ok(), MS
+
+    fault = [Op(f="start-kill", time=START_NS), Op(f="stop-kill", time=STOP_NS)]
+    generator = time_limit(2.5, any_(REGISTER.paced(PLAN), nemesis(fault)))
+    return simulate(generator, complete, concurrency=PLAN.concurrency)
+
+
+def keys_read(events, node, from_ns, until_ns):
+    return {op.key for op in events if op.type == "ok" and op.node == node and from_ns <= op.time <= until_ns}
+
+
+def written_once(events, until_ns):
+    writes = [op for op in events if op.type == "ok" and op.f == "write" and op.time <= until_ns]
+    return [op.key for op in writes if op.key.startswith("w")]
+
+
+def test_a_reader_only_reads_and_stays_with_its_node_although_that_is_down():
+    events = run(lambda node, _time_ns: node != "n2")
+    asked = {(op.process, op.f, op.node) for op in events if op.process != NEMESIS and op.process >= 7}
+    assert asked == {(7, "read", "n2"), (8, "read", "n3"), (9, "read", "n1")}
+    assert any(op.process == 7 and op.time > 2400 * MS for op in events)
+
+
+def test_readers_mostly_ask_for_the_latest_write_and_keep_to_the_rate():
+    events = [op for op in run() if op.time < START_NS]
+    latest = None
+    hits = []
+    for op in events:
+        if op.type == "ok" and op.f != "read":
+            latest = op.key
+        elif op.type == "invoke" and op.node is not None:
+            hits.append(op.key == latest)
+    assert 0.7 < sum(hits) / len(hits) < 1
+    assert 170 < sum(op.type == "invoke" for op in events) < 230
+
+
+def test_every_node_is_asked_for_the_last_writes_before_a_fault_as_soon_as_it_is_lifted():
+    events = run()
+    last = written_once(events, START_NS)[-readers.LAST_WRITES :]
+    during = set(written_once(events, STOP_NS)) - set(written_once(events, START_NS))
+    for node in PLAN.node_names():
+        read = keys_read(events, node, STOP_NS, STOP_NS + 150 * MS)
+        assert read >= set(last)
+        assert len(read & during) >= 3
+
+
+def test_the_read_back_waits_for_a_node_that_comes_back_late_and_does_not_flood_it():
+    back_ns = 2000 * MS
+    events = run(lambda node, time_ns: node != "n1" or not START_NS < time_ns < back_ns)
+    last = written_once(events, START_NS)[-readers.LAST_WRITES :]
+    assert keys_read(events, "n1", back_ns, back_ns + 150 * MS) >= set(last)
+    assert sum(op.type == "fail" for op in events) < 30
+
+
+def test_few_workers_are_all_patient():
+    roles = REGISTER.roles(Plan(nodes=3, concurrency=6, options=OPTIONS))
+    assert not roles.impatient
+    assert not roles.readers
+
+
+def test_no_writer_gives_up_early_if_values_repeat():
+    roles = REGISTER.roles(Plan(nodes=3, options=OPTIONS | {"values": 5}))
+    assert roles.impatient == {7, 8, 9}
