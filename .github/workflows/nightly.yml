@@ -3,6 +3,7 @@
 # 1 where it must be seen broken (a run that does not see it has lost its eyes), both where it merely may break.
 # And examples/all-faults.toml, several faults at once, which fails also if the store comes back too slowly.
 # And the tests that are too long for every commit: every product, and `make torture`.
+# And the benchmark of bugs that the search is told nothing about, which fails on a false alarm.
 name: nightly
 
 on:
@@ -169,6 +170,30 @@ jobs:
         with:
           python-version: "3.11"
       - run: make torture ARGS="-n auto"
+
+  bugs:
+    name: benchmarks/bugs · ${{ matrix.mode }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    strategy:
+      fail-fast: false
+      matrix:
+        mode: [hunt, plans, correct]
+    env:
+      MODE: ${{ matrix.mode }}
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@a26af69be951a213d495a4c3e4e4022e16d87065 # v5.6.0
+        with:
+          python-version: "3.11"
+      - run: make setup
+      # Power failures and clock faults need root.
+      - run: |
+          set -o pipefail
+          sudo env "PATH=$PATH" .venv/bin/python benchmarks/bugs/measure.py "$MODE" --seed "$GITHUB_RUN_NUMBER" |
+            tee -a "$GITHUB_STEP_SUMMARY"
 
   summary:
     name: what is new

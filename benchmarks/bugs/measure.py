@@ -18,6 +18,7 @@ import shutil
 import statistics
 import subprocess
 import sys
+import threading
 import tomllib
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
@@ -31,6 +32,7 @@ RAFTSTORE = shlex.quote(str(BUILD / "raftstore"))
 VIOLATION = 1
 VERDICTS = (0, 1, 2)
 """The exit codes of splitbrain that come with a result."""
+INTERRUPTED = threading.Event()
 
 
 @dataclass(frozen=True)
@@ -104,7 +106,7 @@ def build(subjects: Sequence[Subject]) -> None:
 
 
 def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
-    """All that splitbrain is told about a subject: a server, a client, and for sessions the workload."""
+    """All that splitbrain is told about a subject: a server, a client, and what a session mode promises."""
     if subject.pysyncobj:
         program = shlex.join(["env", f"PYTHONPATH={BUILD / subject.name}", sys.executable, f"{HERE}/syncobj/server.py"])
         settings = "{choose:30,5000} {choose:0.3,5}" if may_choose else "5000 5"
@@ -117,7 +119,7 @@ def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
     options = ["--server", f"{RAFTSTORE} serve {switches} {data}{{node}} {{peers}}"]
     options += ["--client", f"{RAFTSTORE} client {switches}"]
     if subject.reads == "session":
-        options += ["--workload", "session"]
+        options += ["--promises", "read-your-writes,monotonic-reads"]
     return options
 
 
@@ -132,6 +134,8 @@ def call_splitbrain(subject: Subject, words: Sequence[str], options: argparse.Na
         print(shlex.join(command), file=output, flush=True)
         ended = subprocess.run(command, stdout=subprocess.PIPE, stderr=output, text=True, check=False)
         output.write(ended.stdout)
+    if INTERRUPTED.is_set():
+        raise KeyboardInterrupt
     if ended.returncode not in VERDICTS or not ended.stdout.startswith("{"):
         return Result(is_violation=False, document={}, log=log)
     return Result(is_violation=ended.returncode == VIOLATION, document=json.loads(ended.stdout), log=log)
@@ -146,8 +150,6 @@ def measure(subject: Subject, options: argparse.Namespace) -> Row:
     hunt = None
     if options.mode != "run":
         hunt = call_splitbrain(subject, ["hunt", "--time-limit", options.time_limit, "--no-shrink"], options)
-        if hunt.document.get("interrupted"):
-            raise KeyboardInterrupt
     return Row(subject, hunt=hunt, run=call_splitbrain(subject, ["run"], options))
 
 
@@ -268,6 +270,7 @@ def main() -> int:
             rows.append(future.result())
             print(format_row(rows[-1]), flush=True)
     except KeyboardInterrupt:
+        INTERRUPTED.set()
         return 130  # the terminal has interrupted splitbrain too, which cleans up
     finally:
         pool.shutdown(cancel_futures=True)

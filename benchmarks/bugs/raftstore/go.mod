@@ -1,6 +1,6 @@
 module raftstore
 
-go 1.24
+go 1.24.0
 
 require github.com/hashicorp/raft v1.7.3
 
