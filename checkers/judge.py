@@ -105,7 +105,7 @@ def judge_run(
 
 def _kinds_that_must_happen(plan: Plan) -> tuple[str, ...]:
     """The kinds of faults that a plan requires. Faults with a trigger are not required, since it may never fire."""
-    timed = {fault.kind for fault in plan.faults or () if fault.after is None}
+    timed = {fault.kind for fault in plan.faults or () if fault.is_timed}
     return tuple(sorted(timed)) or plan.nemesis
 
 

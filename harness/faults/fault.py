@@ -91,6 +91,7 @@ class FaultContext:
         planned: The fault as listed in the plan, with exact cuts or offsets.
         target: The nodes to hit, in the terms of `targets.resolve`.
         program: The only program of these nodes to hit; "" for all.
+        probed: The kinds of cuts that real traffic has tested in this run. All faults of a run share the set.
     """
 
     kind: str
@@ -100,6 +101,7 @@ class FaultContext:
     cluster: Cluster
     random: Random
     program: str = ""
+    probed: set[str] = field(default_factory=set)
 
     def interface(self, protocol: type[Interface]) -> Interface:
         """The fault interface of the cluster that implements a protocol, such as `Net` or `ShapesLinks`.

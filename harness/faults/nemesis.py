@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -15,8 +16,8 @@ from splitbrain.harness.faults.encounters import Encounters, with_evidence
 from splitbrain.harness.faults.fault import FaultContext, FaultKind
 from splitbrain.harness.faults.partition import Partition
 from splitbrain.harness.faults.runner import FaultRunner
-from splitbrain.harness.faults.targets import NO_ROLES, Scene, resolve_cuts
-from splitbrain.harness.history.circumstances import OLD_LEADER, Situation
+from splitbrain.harness.faults.targets import NO_ROLES, VOTER, Scene, resolve_cuts
+from splitbrain.harness.history.circumstances import LEADER, OLD_LEADER, Situation
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -33,6 +34,8 @@ Holder = Callable[[], str | None]
 
 class FaultNemesis:
     """Injects and lifts planned faults. An operation names one by its index in the list: `{"planned": 3}`.
+
+    A start may also name the "node" that the target `THERE` means, or say which cue the fault has "missed".
 
     Args:
         situation: Asks the cluster who leads, and what it is doing.
@@ -52,12 +55,16 @@ class FaultNemesis:
         self._runners: dict[int, FaultRunner] = {}
         self._encounters: dict[FaultRunner, Encounters] = {}
         self._lifted_s: float | None = None
+        self._probed: set[str] = set()
+        self._turn = -1
         self._leaders: tuple[str | None, str | None] = (None, None)
         """The current and the previous leader, as far as they are known."""
 
     async def invoke(self, op: Op) -> Op:
         index = op.value["planned"]
         starts = op.f.startswith("start-")
+        if "missed" in op.value:
+            return op.fail(f"no-target: {op.value['missed']}")
         if starts:
             self._runners[index] = self._new_runner(index, op.value.get("node"))
         runner = self._runners.get(index)
@@ -67,9 +74,12 @@ class FaultNemesis:
         if frozen := _nodes_hit_by(other for other in others if other.context.kind == "freeze"):
             return op.fail(f"not-now: {' '.join(sorted(frozen))} stands still, so no fault can be changed")
         completion = await (self._inject if starts else self._lift)(runner, op, others)
-        return (
-            replace(completion, value={**completion.value, "planned": index}) if completion.type == "ok" else completion
-        )
+        if completion.type != "ok":
+            return completion
+        value = {**completion.value, "planned": index}
+        if episode := self._faults[index].episode:
+            value["episode"] = episode
+        return replace(completion, value=value)
 
     def overdue_ops(self, struck: Iterable[tuple[int, str]]) -> list[Op]:
         """Operations that record and prove faults which a trigger injected just before the main phase ended.
@@ -102,11 +112,11 @@ class FaultNemesis:
         kind = find_fault(fault.kind)
         target, program = split_target(kind.target or fault.target)
         if target == THERE:
-            target = node or "none"
+            target = node or (LEADER if fault.episode else "none")  # the fault before it may have been deleted
         if not kind.hits_programs or not isinstance(self._cluster.processes, RunsPrograms):
             program = ""
         random = Streams(fault.draw).stream(f"faults/{fault.kind}")
-        context = FaultContext(fault.kind, fault, target, self._plan, self._cluster, random, program)
+        context = FaultContext(fault.kind, fault, target, self._plan, self._cluster, random, program, self._probed)
         return FaultRunner(f"{fault.kind}-{index + 1}", kind, context)
 
     async def _inject(self, runner: FaultRunner, op: Op, others: Sequence[FaultRunner]) -> Op:
@@ -119,8 +129,9 @@ class FaultNemesis:
         situation = await self._look(runner.context.planned)
         now_s = asyncio.get_running_loop().time()
         lifted_ago_s = None if self._lifted_s is None else now_s - self._lifted_s
-        roles = self._update_roles(situation.leader)
-        scene = _build_scene(self._cluster, others, situation.leader, roles, _nodes_hit_by(rivals))
+        leader = situation.leader if situation.is_known else self._take_turn(runner, others)
+        roles = self._update_roles(leader, others)
+        scene = _build_scene(self._cluster, others, leader, roles, _nodes_hit_by(rivals))
         if has_exact_cuts and (rival := _find_rival(runner, rivals, scene)) is not None:
             return op.fail(f"in-force: {rival.name} is not lifted yet")
         encounters = Encounters(self._cluster, runner.kind.needs)
@@ -129,7 +140,10 @@ class FaultNemesis:
             return injected
         injected = _with_crash_point(injected, runner, op.value.get("node"))
         self._encounters[runner] = encounters
-        await encounters.injected(runner.active["nodes"])
+        if isinstance(runner.fault, Partition) and runner.fault.probing is not None:
+            runner.fault.after_probes = partial(encounters.injected, runner.active["nodes"])
+        else:
+            await encounters.injected(runner.active["nodes"])
         if not situation.is_known:
             return injected
         hit = [situation.role(node, roles.get(OLD_LEADER)) for node in injected.value["nodes"]]
@@ -153,12 +167,20 @@ class FaultNemesis:
         self._lifted_s = asyncio.get_running_loop().time()
         return lifted if reached is None else replace(lifted, value=with_evidence(lifted.value, reached))
 
-    def _update_roles(self, leader: str | None) -> Mapping[str, str]:
+    def _take_turn(self, runner: FaultRunner, others: Sequence[FaultRunner]) -> str:
+        """The node that stands in for a leader that nobody can see. Each fault that aims at it takes the next one."""
+        if runner.context.target == LEADER or not others:
+            self._turn += 1
+        return self._cluster.nodes[self._turn % len(self._cluster.nodes)]
+
+    def _update_roles(self, leader: str | None, others: Sequence[FaultRunner]) -> Mapping[str, str]:
         """Note who leads now. Returns the nodes with other roles."""
         now, before = self._leaders
         if leader not in (None, now):
             self._leaders = now, before = leader, now
-        roles = {OLD_LEADER: before, LOCK_HOLDER: self._holder()}
+        hit = _nodes_hit_by(others)
+        voter = next((node for node in self._cluster.nodes if node != leader and node not in hit), None)
+        roles = {OLD_LEADER: before, VOTER: voter, LOCK_HOLDER: self._holder()}
         return {role: node for role, node in roles.items() if node is not None}
 
 

@@ -3,18 +3,24 @@
 Evidence comes from probes, which send real traffic over a link. A probe says nothing while an end of the link has no
 power: silence would not prove the cut, and a healed link would stay silent. Such links are not probed, and a partition
 without a single link to probe is neither made nor lifted.
+
+On real nodes a probe waits a second for silence, which a cut of a second cannot afford. There the evidence is the rules
+that the kernel reports, and the servers' packets that they drop (`encounters.py`). Only the first cut of a run is
+probed, in the background.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import Final
 
-from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
+from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, repeat_until_lifted
 from splitbrain.harness.faults.shapes import Shape, draw, exactly
 from splitbrain.harness.faults.targets import Scene, resolve, resolve_cuts
-from splitbrain.harness.interfaces.protocols import Cut, CutsPorts, Net, ProbesPorts
+from splitbrain.harness.interfaces.protocols import Cut, CutsPorts, Net, ProbesPorts, ReadsFilters
 
 HEAL_RETRIES: Final = 5
 """How often to probe a link again that stays silent after healing."""
@@ -31,6 +37,8 @@ class Partition:
         nodes: All nodes of the cluster.
         cuts: The links that it cuts, as (source, destination).
         exact_cuts: The links in the plan, if it lists them. Either end may be a role, such as "leader".
+        probing: Probes the cut in the background, if it is the first of its kind.
+        after_probes: Called when those probes are over.
     """
 
     def __init__(self, context: FaultContext, net: Net | None = None, *, between_servers: bool = False) -> None:
@@ -41,6 +49,9 @@ class Partition:
         self._net = net or context.interface(Net)
         self._context, self._between_servers = context, between_servers
         self._detail = ""
+        self.probing: asyncio.Task[None] | None = None
+        self.after_probes: Callable[[], Awaitable[None]] | None = None
+        self._leaking: list[Cut] = []
 
     def choose_targets(self) -> Nodes:
         """Choose which links to cut now; returns the nodes that are cut off."""
@@ -53,6 +64,8 @@ class Partition:
     async def inject(self, nodes: Nodes) -> Evidence:
         probes = self._links_with_power()
         await self._net.cut(self.cuts)
+        if isinstance(filters := self._context.cluster.net, ReadsFilters):
+            return await self._read_back_cut(filters, probes)
         passing, _ = await self._probe(probes)
         if passing:
             return Evidence(f"still passing: {_format_links(passing)}", proven=False, detail=self._detail)
@@ -64,7 +77,53 @@ class Partition:
         if not probes:
             # Healing now could never be proven. The caller tries again, and by then the power may be back.
             raise NotNow("every cut link has an end without power")
+        filters = self._context.cluster.net
+        if not isinstance(filters, ReadsFilters):
+            await self._net.heal()
+            return await self._probe_healed(probes)
+        figures = await self._end_probes()
         await self._net.heal()
+        blocked = await filters.read_cuts({destination for _, destination in probes})
+        if left := [link for link in probes if link in blocked]:
+            return Evidence(f"still blocked: {_format_links(left)}", proven=False, figures=figures)
+        if self.probing is None:
+            return Evidence(f"the packet filters pass all {len(probes)} links again", proven=True)
+        healed = await self._probe_healed(probes)
+        return Evidence(healed.text, healed.proven, figures=figures)
+
+    async def _read_back_cut(self, filters: ReadsFilters, links: Sequence[Cut]) -> Evidence:
+        blocked = await filters.read_cuts({destination for _, destination in links})
+        if passing := [link for link in links if link not in blocked]:
+            return Evidence(f"still passing: {_format_links(passing)}", proven=False, detail=self._detail)
+        if self._context.kind not in self._context.probed:
+            self.probing = repeat_until_lifted(self._probe_cut(links))
+        text = f"the packet filters block {len(links)} links ({_format_links(links[:2])}…)"
+        return Evidence(text, proven=True, detail=self._detail)
+
+    async def _probe_cut(self, links: Sequence[Cut]) -> None:
+        """Note each link that carries traffic as soon as it does: the cut may end before silence is certain."""
+
+        async def probe(link: Cut) -> None:
+            with suppress(InfrastructureError):  # another fault has taken the node away meanwhile
+                if await self._net.reaches(*link):
+                    self._leaking.append(link)
+
+        await asyncio.gather(*map(probe, links))
+        if self.after_probes is not None:
+            await self.after_probes()
+
+    async def _end_probes(self) -> dict[str, str]:
+        """Stop the probes of the cut. If one got through, return the field of the completion that refutes the cut."""
+        if self.probing is None:
+            return {}
+        self.probing.cancel()
+        await asyncio.wait([self.probing])
+        if self._leaking:
+            return {"refutation": f"Probes passed the cut of {_format_links(sorted(self._leaking))}."}
+        self._context.probed.add(self._context.kind)
+        return {}
+
+    async def _probe_healed(self, probes: Sequence[Cut]) -> Evidence:
         _, silent = await self._probe(probes)
         for _ in range(HEAL_RETRIES):  # a lossy link, which is another fault, may have dropped the first probe
             _, silent = await self._probe(silent)

@@ -16,7 +16,18 @@ from typing import Final
 from splitbrain.harness.interfaces.protocols import Cut
 from splitbrain.harness.randomness.streams import Random
 
-SHAPES: Final = ("auto", "halves", "random-halves", "isolate", "blocks", "majorities-ring", "bridge", "one-way")
+SHAPES: Final = (
+    "auto",
+    "halves",
+    "random-halves",
+    "isolate",
+    "blocks",
+    "majorities-ring",
+    "bridge",
+    "one-way",
+    "mute",
+    "deaf",
+)
 
 
 @dataclass(frozen=True)
@@ -37,7 +48,9 @@ def draw(kind: str, nodes: Sequence[str], aimed: Sequence[str], random: Random) 
     - isolate: the targets against all others; each node alone if all are targets; a random node if none is.
     - majorities-ring: every node sees a majority, and no two see the same one.
     - bridge: two halves that are connected only through one node, the first target.
-    - one-way: either no node hears the targets, or the targets hear no other node.
+    - mute: no node hears the targets.
+    - deaf: the targets hear no other node.
+    - one-way: mute or deaf, at random.
 
     Args:
         kind: One of the names above.
@@ -51,6 +64,8 @@ def draw(kind: str, nodes: Sequence[str], aimed: Sequence[str], random: Random) 
         return _split(nodes, aimed or random.sample(nodes, 1))
     if kind == "one-way":
         return _one_way(nodes, aimed or random.sample(nodes, 1), deaf=random.random() < 0.5)
+    if kind in ("mute", "deaf"):
+        return _one_way(nodes, aimed or random.sample(nodes, 1), deaf=kind == "deaf")
     rest = [node for node in nodes if node not in aimed]
     if kind != "halves":
         random.shuffle(rest)

@@ -19,7 +19,7 @@ from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.history.circumstances import OLD_LEADER
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.interfaces.protocols import Cut
-from splitbrain.harness.plan.script import split_target
+from splitbrain.harness.plan.script import PlannedFault, split_target
 from splitbrain.harness.randomness.streams import Random
 
 
@@ -43,20 +43,30 @@ class Scene:
 
 
 NO_ROLES: Final[Mapping[str, str]] = MappingProxyType({})
-ROLES: Final = (OLD_LEADER, LOCK_HOLDER)
+VOTER: Final = "voter"
+"""A node that does not lead, and that no fault in force has hit: the one whose vote a successor needs."""
+ROLES: Final = (OLD_LEADER, VOTER, LOCK_HOLDER)
 FOLLOWER: Final = re.compile(r"follower-([1-9][0-9]?)")
 """The nth follower in cluster order."""
 NAMED: Final = ("none", "one", "minority", "minority-third", "majority", "leader", "followers", "all", "random", *ROLES)
 
 
 def validate(target: str, nodes: Sequence[str]) -> None:
-    """Raise PlanError unless the target is a known group, or a list of these nodes and of roles."""
+    """Raise PlanError unless the target is a known group, a role, or a list of nodes and roles."""
     target, _ = split_target(target)
     if target in NAMED:
         return
     for name in target.split(","):
         if name not in ("leader", *ROLES, *nodes) and not _is_follower(name, nodes):
             raise PlanError(f"Target {target!r}: there is no node or group {name!r}.{nearest(name, [*NAMED, *nodes])}")
+
+
+def needs_leader(fault: PlannedFault) -> bool:
+    """Whether the fault is aimed or timed by who leads."""
+    names = [*split_target(fault.target)[0].split(","), *(end for cut in fault.cuts or () for end in cut)]
+    if fault.after is not None:
+        names += [fault.after.node, fault.after.event]
+    return any(re.fullmatch(r"(old-)?leader|follower.*|voter|elected", name) for name in names)
 
 
 def validate_end(name: str, nodes: Sequence[str]) -> None:
@@ -113,10 +123,10 @@ def resolve(
     "minority" is the largest minority, "majority" the smallest majority, "minority-third" less than a third but at
     least one node, and "random" any non-empty subset. "follower-2" is the second follower, and needs a leader.
     "old-leader" is the previous leader that the nemesis saw. "lock-holder" is the node that serves the client with the
-    lock (`harness.history.holders`).
+    lock (`harness.history.holders`). "voter" is the first follower that no other fault has hit.
 
     Args:
-        target: A group, or nodes and roles separated by commas.
+        target: A group, or roles and node names separated by commas.
         nodes: All nodes, in cluster order.
         leader: The current leader, if there is one.
         random: Chooses the members of a group.
@@ -134,14 +144,10 @@ def resolve(
             chosen = random.sample(nodes, max(1, (count - 1) // 3))
         case "majority":
             chosen = random.sample(nodes, count // 2 + 1)
-        case "leader":
-            chosen = () if leader is None else (leader,)
         case "followers":
             chosen = tuple(node for node in nodes if node != leader)
         case "all":
             chosen = nodes
-        case "old-leader" | "lock-holder":
-            chosen = (roles[target],) if target in roles else ()
         case "random":
             chosen = random.sample(nodes, random.randint(1, count))
         case _:

@@ -188,6 +188,7 @@ def _complete_lifting(
         lifted_proven=proven,
         certain_until=window.certain_until or invocation.index,
         reached=reached if isinstance(reached := fields.get("reached"), bool) else None,
+        refutation=_text(fields.get("refutation")),
         evidence=window.evidence + _read_evidence(op, fields),
     )
     if done:  # an indeterminate lifting leaves the window open for the next attempt

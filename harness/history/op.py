@@ -36,6 +36,8 @@ FINAL_READS: Final = "final-reads"
 """The `f` of the event after which clients only do the workload's last operations, on a cluster without faults."""
 READS_CUT: Final = "final-reads-cut"
 """The `f` of the event that says that the time for the final reads ran out. Its value says what was left out."""
+LEADER_SEEN: Final = "leader"
+"""The `f` of the event that names a new leader: `{"node": "n2", "known_by": "traffic"}` (`faults/leaders.py`)."""
 NOT_WELL: Final = "not-well"
 """The `f` of the event that says the system did not recover before the final reads. Its value is the reason."""
 

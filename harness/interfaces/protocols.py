@@ -187,6 +187,27 @@ class ProbesPorts(Protocol):
         """Try a TCP connection from the node `source` to a `port` of the node `destination`."""
 
 
+class Traffic(msgspec.Struct, frozen=True):
+    """What has arrived over one direction of a link, headers included."""
+
+    packets: int
+    bytes: int
+
+
+@runtime_checkable
+class ReadsFilters(Protocol):
+    """On `net`: packet filters that can be read. That is much faster than a probe, which has to wait for silence."""
+
+    async def read_cuts(self, destinations: Iterable[str]) -> frozenset[Cut]:
+        """The links to these nodes on which the kernel now blocks packets, of all ports or of some."""
+
+    async def count_traffic(self) -> Mapping[Cut, Traffic]:
+        """What has arrived over each link since the first call, or since the last change of a link fault.
+
+        Links to a node that cannot be asked are left out.
+        """
+
+
 @runtime_checkable
 class StopsProcesses(Processes, Protocol):
     """On `processes`: graceful shutdown."""

@@ -10,7 +10,7 @@ import hashlib
 import re
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -21,6 +21,8 @@ from splitbrain.harness.plan.script import PlannedFault, PlannedOp
 Setting = str | int | float | bool
 Fields = Mapping[str, Any]
 """The fields of a plan that a user has set, by name."""
+FAULT_FIELDS: Final = ("nemesis", "target", "partition", "interval_s", "duration_s", "combine", "faults")
+"""The fields with which a user chooses faults, instead of the default episodes."""
 
 
 class Thresholds(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -51,11 +53,13 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         nemesis: kinds of faults to inject; each happens at least once. Empty: a run without faults.
         target: which nodes faults aim at: one, minority, majority, leader, followers, all, none, random, or n1,n2.
             With a suffix, as in leader:sentinel, process faults hit only that program of these nodes.
-        partition: shape of partitions: halves, random-halves, isolate, blocks, majorities-ring, bridge, one-way; auto
-            isolates the target, and draws random halves when the target is random.
+        partition: shape of partitions: halves, random-halves, isolate, blocks, majorities-ring, bridge, one-way,
+            mute, deaf; auto isolates the target, and draws random halves when the target is random.
         interval_s: mean pause between faults.
         duration_s: mean length of one fault. A run that is too short for one fault of each kind shortens both.
         combine: whether faults of different kinds may overlap.
+        episodes: the episodes to draw faults from (`faults/schedule/episodes.py`), as far as `nemesis` has their kinds.
+            They replace the five fields above. A plan that says nothing about faults gets the default ones.
         quiet_s: pause after the final heal, before the final reads; `runs/quiet.py` adapts it to a real cluster.
         options: options of the system, the workload and the environment, by name.
         check_budget_s: deadline for all checkers together.
@@ -85,6 +89,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     interval_s: float = 3.0
     duration_s: float = 3.0
     combine: bool = False
+    episodes: tuple[str, ...] = ()
     quiet_s: float = 3.0
     options: dict[str, Setting] = msgspec.field(default_factory=dict)
     check_budget_s: float = 120.0
@@ -102,6 +107,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         """Derive `nemesis` from an explicit list of faults."""
         if self.faults is not None:
             msgspec.structs.force_setattr(self, "nemesis", tuple(sorted({fault.kind for fault in self.faults})))
+            msgspec.structs.force_setattr(self, "episodes", ())
 
     @property
     def traces_files(self) -> bool:
@@ -161,6 +167,8 @@ def merge_fields(base: Fields, changes: Fields) -> dict[str, Any]:
     {'nodes': 3, 'options': {'read': 'leader', 'fsync': 'never'}}
     """
     merged = {**base, **changes}
+    if "episodes" not in changes and any(name in changes for name in FAULT_FIELDS):
+        merged.pop("episodes", None)
     for name in ("options", "thresholds"):
         if isinstance(base.get(name), Mapping) and isinstance(changes.get(name), Mapping):
             merged[name] = {**base[name], **changes[name]}

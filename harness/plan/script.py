@@ -28,6 +28,23 @@ A fault at one of FILE_CALLS is a crash point. These work on real servers, too:
 
     after = {event = "rename", file = "snapshot-#", when = "after"}
 
+Faults that follow each other in the list and name the same `episode` keep the pace of the system, not of the clock:
+
+    [[faults]]
+    episode = "cut, then kill"       # begins when the episode before it is over, and the cluster serves again
+    kind = "partition"
+    target = "leader"
+    until = "served"                 # lasts until a successor has acknowledged a write, and then duration_s more
+    duration_s = 0.5
+
+    [[faults]]
+    episode = "cut, then kill"
+    kind = "kill"
+    target = "there"                 # the node that the fault before it hit
+    cue = "lifted"                   # at_s counts from the end of the fault before it, not from its start
+    at_s = 0.1
+    duration_s = 0.2
+
 >>> PlannedFault(kind="kill", at_s=1.5, target="n1").duration_s is None
 True
 """
@@ -50,7 +67,9 @@ SENT: Final = "sent"
 EFFECTS: Final = (*DISK_EVENTS, SEND, SENT)
 """The disk and message events, at which a fault can take effect immediately."""
 THERE: Final = "there"
-"""As a fault's target: the node at which its trigger happened."""
+"""As a fault's target: the node at which its trigger happened; in an episode, the one that the fault before it hit."""
+Cue = Literal["started", "lifted", "replaced"]
+Until = Literal["", "elected", "served"]
 
 
 def split_target(target: str) -> tuple[str, str]:
@@ -155,6 +174,12 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
             kinds can be active at once on different links.
         offset_ms: how far a clock jumps; None for a random distance.
         draw: the seed of the fault's remaining random choices.
+        episode: the episode that it belongs to; "" for none. In an episode, `at_s` counts from the `cue`. For the first
+            fault, it counts from when the cluster serves again.
+        cue: what must have happened to the fault before it: it "started", it was "lifted", or the leader that it hit
+            was "replaced" by one that serves. If no successor is seen, this fault is given up.
+        until: in an episode, `duration_s` counts from when another leader is "elected", or has "served" a write. The
+            wait is bounded (`faults/schedule/pacing.py`).
         hit: the nodes that it hit in the recorded run; informational only.
     """
 
@@ -167,10 +192,18 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
     cuts: tuple[tuple[str, str], ...] | None = None
     offset_ms: float | None = None
     draw: int = 0
+    episode: str = ""
+    cue: Cue = "started"
+    until: Until = ""
     hit: str = ""
 
     def __post_init__(self) -> None:
         _intern_defaults(self)
+
+    @property
+    def is_timed(self) -> bool:
+        """Whether `at_s` alone says when it begins."""
+        return self.after is None and not self.episode
 
 
 class PlannedOp(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True, kw_only=True):

@@ -97,7 +97,7 @@ class OwnServer(System):
         Option("server_port", 0, "port of each server (0: 7000, or on compose the lowest exposed port)", most=65535),
         Option("init_command", "", "forms the cluster: runs once, when every port is open; placeholders as for n1"),
         Option("ready_command", "", "succeeds once a node is ready; empty: when its port is open"),
-        Option("leader_command", "", "prints the name or the address of the leader"),
+        Option("leader_command", "", "prints the name or the address of the leader; empty: it is inferred"),
     )
     settings: Mapping[str, Any] = {option.name: option.default for option in options}
     _current_folder = ""  # set if the servers run on this machine
@@ -118,8 +118,6 @@ class OwnServer(System):
         needs_image = any(option.name == "image" for option in environment_traits(plan.on).options)
         if needs_image and not settings.get("image"):
             raise PlanError("Say which image your server runs in: --image IMAGE, such as python:3.12.")
-        if plan.nemesis and re.search("leader|follower", plan.target) and not settings["leader_command"]:
-            raise PlanError(f"--target {plan.target} needs --leader-command CMD, which prints the leader's name.")
         for name in COMMAND_OPTIONS:
             refuse_typos(flag(name), settings[name])
         system = copy.copy(self)
@@ -181,18 +179,29 @@ class OwnServer(System):
         return Situation((await self._ask_for_leader(cluster))[0])
 
     async def _ask_for_leader(self, cluster: Cluster) -> tuple[str | None, str]:
-        """Run the leader command for each node, or once if it has no placeholders. Returns leader and first output."""
+        """Run the leader command for each node, or once if it has no placeholders. Returns the leader and an output."""
         addresses = _addresses(self.members_of(cluster))
         lines = dict.fromkeys(fill_in(self.settings["leader_command"], node, addresses) for node in addresses)
-        answers = await asyncio.gather(*(_run("--leader-command", line, LEADER_COMMAND_S) for line in lines))
         aliases = cluster.aliases
         taken = {alias for names in aliases.values() for alias in names}  # the user's "n1" may be our "n2"
         names = {
             node: [*{node} - taken, host, format_address(host, port), *aliases.get(node, ())]
             for node, (host, port) in addresses.items()
         }
-        votes = Counter(filter(None, (find_named_node(output, names) for succeeded, output in answers if succeeded)))
-        return votes.most_common(1)[0][0] if votes else None, answers[0][1]
+        tasks = [asyncio.create_task(_run("--leader-command", line, LEADER_COMMAND_S)) for line in lines]
+        votes: Counter[str] = Counter()
+        try:
+            for answer in asyncio.as_completed(tasks):
+                succeeded, output = await answer
+                if succeeded and (named := find_named_node(output, names)):
+                    votes[named] += 1
+                    if 2 * votes[named] > len(tasks):
+                        return named, output  # a paused node would take seconds to answer
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+        return votes.most_common(1)[0][0] if votes else None, tasks[0].result()[1]
 
     async def find_missing(self, cluster: Cluster) -> str:
         """The cluster is ready once every node is, and the leader command, if there is one, names a leader."""

@@ -12,6 +12,7 @@ from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS
+from splitbrain.harness.plan.plan import FAULT_FIELDS
 
 if TYPE_CHECKING:
     from splitbrain.harness.runs.resolve import Test
@@ -45,6 +46,8 @@ def repeat_command(plan: Plan) -> str:
         always_named = name == "nodes" and (environment_traits(plan.on).is_remote or not is_built_in)
         if name == "workload" and (plan.level or plan.promises):  # these choose another default
             always_named = True
+        if plan.episodes and name in FAULT_FIELDS:
+            continue  # naming one would replace the default episodes
         if name not in ("system", "on", "seed") and (always_named or value != getattr(defaults, name)):
             words += [flag] if value is True else [flag, format_value(value)]
     for name, (flag, _) in THRESHOLDS.items():

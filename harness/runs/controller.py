@@ -18,7 +18,7 @@ import asyncio
 import signal
 import sys
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, contextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -29,13 +29,16 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.faults.crash_points import CrashPoints, counting_file_calls
 from splitbrain.harness.faults.fault import end_repeated
+from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.faults.nemesis import FaultNemesis, situation_of
 from splitbrain.harness.faults.schedule.drawing import draw_faults
 from splitbrain.harness.faults.schedule.overtime import WithOvertime
+from splitbrain.harness.faults.schedule.pacing import EpisodeScript
 from splitbrain.harness.faults.schedule.recording import exact_plan
 from splitbrain.harness.faults.schedule.script import FaultScript, final_script, main_script
-from splitbrain.harness.faults.schedule.watch import POLL_S, Watch
-from splitbrain.harness.generator import Generator, clients, nemesis, phases, time_limit
+from splitbrain.harness.faults.schedule.watch import ELECTED, POLL_S, Watch
+from splitbrain.harness.faults.targets import needs_leader
+from splitbrain.harness.generator import Generator, clients, nemesis, phases, stagger, time_limit
 from splitbrain.harness.generator import any_ as either
 from splitbrain.harness.generator.steering import HurriedFaults, PausableClients, Steering
 from splitbrain.harness.history.answers import AnswerCheck
@@ -162,15 +165,18 @@ class Controller:
 
     async def _test(self, cluster: Cluster, streams: Streams, stop: asyncio.Event) -> None:
         self._enter("set up")
+        faults = draw_faults(self.plan, streams)
+        has_episodes = any(fault.episode for fault in faults)
+        elected = self.system.events.get(ELECTED, "") if has_episodes else ""
+        leaders = Leaders(cluster, situation_of(self.system, cluster), elected)  # in time to read the first election
         async with _deadline("set up", self.patience.start_s + 5.0):
             await self.system.wait_ready(cluster, self.settings, self.patience.start_s)
             if identity := await self.system.identity(cluster):
                 self.run.write("product.json", msgspec.json.format(msgspec.json.encode(identity), indent=2) + b"\n")
         for observer in self.observers:
             observer.on_cluster(cluster)
-        faults = draw_faults(self.plan, streams)
         holders = Holders(lambda process: _home(cluster, process % self.plan.concurrency))
-        fault_nemesis = FaultNemesis(self.plan, faults, cluster, situation_of(self.system, cluster), holders.node)
+        fault_nemesis = FaultNemesis(self.plan, faults, cluster, leaders.situation, holders.node)
         triggered = any(fault.after is not None for fault in faults)
         leader = await self.system.leader(cluster) if triggered else None
         self.recorder = recorder = Recorder(
@@ -191,7 +197,8 @@ class Controller:
                 await self._finish(cluster, interpreter, recorder)
             else:
                 triggers = self._watch_triggers(faults, leader, cluster, recorder, interpreter)
-                await self._follow_workload(interpreter, faults, fault_nemesis, triggers, stop)
+                async with self._follow_leader(leaders, faults, recorder, interpreter):
+                    await self._follow_workload(interpreter, faults, fault_nemesis, triggers, stop)
                 final_index = await self._finish(cluster, interpreter, recorder)
                 self.exact = exact_plan(self.plan, faults, recorder.events, final_index)
         finally:
@@ -204,6 +211,17 @@ class Controller:
             self.problems.extend(interpreter.problems)
             for problem in interpreter.problems:
                 self.run.log("problem", text=problem)
+
+    def _follow_leader(
+        self, leaders: Leaders, faults: Sequence[PlannedFault], recorder: Recorder, interpreter: Interpreter
+    ) -> AbstractAsyncContextManager[None]:
+        """While inside, record each new leader: if episodes wait for one, or if faults aim at one that nobody names."""
+        has_episodes = any(fault.episode for fault in faults)
+        may_need_inference = not isinstance(self.environment, Traced) and any(map(needs_leader, faults))
+        if not has_episodes and not may_need_inference:
+            return nullcontext()
+        recorder.listeners.append(leaders.event)
+        return leaders.follow(lambda op: interpreter.announce(recorder.record(op)), is_optional=not has_episodes)
 
     @asynccontextmanager
     async def _watch_triggers(
@@ -257,7 +275,7 @@ class Controller:
         plan = self.plan
         slack_s = plan.op_timeout_s + 120.0
         async with self._main(2 * plan.time_limit_s + slack_s, stop), triggers as watch:
-            main = _main_phase(plan, self.workload, faults, find_steering(self.observers))
+            main = _main_phase(plan, self.workload, faults, self._script(faults), find_steering(self.observers))
             await interpreter.run(main, stop=stop, impatient=self.workload.roles(plan).impatient)
         self._enter("heal")
         async with _deadline("heal", DEADLINES_S["heal"]):
@@ -265,6 +283,19 @@ class Controller:
                 await interpreter.run(phases(*overdue))
             await interpreter.run(phases(*fault_nemesis.lifting_ops()))
             await fault_nemesis.heal()
+
+    def _script(self, faults: Sequence[PlannedFault]) -> Generator:
+        """The generator that starts and stops the faults."""
+        if not faults:
+            return None
+        plan = self.plan
+        # Only on real nodes does it take time to inject, prove and lift a fault.
+        keeps_pauses = plan.faults is None and not isinstance(self.environment, Traced)
+        single = FaultScript.of(faults, plan.combine, elect_s=self.patience.elect_s, keeps_pauses=keeps_pauses)
+        if not any(fault.episode for fault in faults):
+            return nemesis(single)
+        episodes = EpisodeScript.of(faults, self.patience, plan.time_limit_s)  # it sees the clients' events, too
+        return episodes if all(fault.episode for fault in faults) else either(episodes, nemesis(single))
 
     async def _play(self, player: Player, interpreter: Interpreter, stop: asyncio.Event) -> None:
         """Run the main phase with the steps of a scenario. Then heal."""
@@ -434,18 +465,19 @@ def _home(cluster: Cluster, worker: int) -> str:
     return cluster.nodes[worker % len(cluster.nodes)]
 
 
-def _main_phase(plan: Plan, workload: Workload, faults: Sequence[PlannedFault], steering: Steering | None) -> Generator:
+def _main_phase(
+    plan: Plan, workload: Workload, faults: Sequence[PlannedFault], script: Generator, steering: Steering | None
+) -> Generator:
     """Build the generator of the main phase: client operations and faults side by side, until the time limit."""
     if plan.operations is not None:
         work = clients(main_script(plan.operations, plan.concurrency))
     else:
         work = workload.paced(plan)
-    script: Generator = FaultScript.of(faults, plan.combine) if faults else None
     if steering is not None:
         work = PausableClients(work, steering)
         script = HurriedFaults(script, steering) if script else None
-    drawn = frozenset(fault.kind for fault in faults) if plan.faults is None else frozenset[str]()
-    return WithOvertime(time_limit(plan.time_limit_s, either(work, nemesis(script))), drawn)
+    drawn = frozenset(fault.kind for fault in faults if fault.is_timed and plan.faults is None)
+    return WithOvertime(time_limit(plan.time_limit_s, either(work, script)), drawn)
 
 
 async def _describe_stopped_servers(cluster: Cluster) -> str:

@@ -111,7 +111,8 @@ def with_nodes(plan: Plan, count: int) -> Plan:
 def cut_after(plan: Plan, time_s: float) -> Plan:
     """Drop everything that begins after `time_s`, except the final phase."""
     ops = [op for op in operations(plan) if op.phase == "final" or op.at_s <= time_s]
-    return with_operations(with_faults(plan, [fault for fault in faults(plan) if fault.at_s <= time_s]), ops)
+    kept = [fault for fault in faults(plan) if fault.episode or fault.at_s <= time_s]
+    return with_operations(with_faults(plan, kept), ops)
 
 
 def cut_before(plan: Plan, time_s: float, started_ns: int = 0) -> Plan | None:
@@ -125,7 +126,7 @@ def cut_before(plan: Plan, time_s: float, started_ns: int = 0) -> Plan | None:
     Returns:
         None if a fault has a trigger, because its time is unknown.
     """
-    if any(fault.after is not None for fault in faults(plan)):
+    if any(not fault.is_timed for fault in faults(plan)):
         return None
     removed_s = round(time_s - SLACK_S, 9)
     if removed_s <= 0:
@@ -138,7 +139,7 @@ def cut_before(plan: Plan, time_s: float, started_ns: int = 0) -> Plan | None:
 
 def end_at(plan: Plan, time_s: float) -> Plan:
     """End the main phase at `time_s`, or when the last timed fault is lifted if that is later."""
-    lifted = [fault.at_s + (fault.duration_s or 0.0) for fault in faults(plan) if fault.after is None]
+    lifted = [fault.at_s + (fault.duration_s or 0.0) for fault in faults(plan) if fault.is_timed]
     end = round(max([time_s, *lifted]) + SLACK_S, 3)
     return replace(plan, time_limit_s=min(plan.time_limit_s, end))
 
@@ -150,7 +151,7 @@ def times(plan: Plan) -> list[float]:
 
 def end_s(plan: Plan) -> float:
     """Return a time just after the main phase's last element begins, or the time limit if a fault has a trigger."""
-    if any(fault.after is not None for fault in faults(plan)):
+    if any(not fault.is_timed for fault in faults(plan)):
         return plan.time_limit_s
     return max([*times(plan), *(fault.at_s for fault in faults(plan)), 0.0]) + SLACK_S
 
@@ -167,7 +168,7 @@ def close_gaps(plan: Plan, started_ns: int = 0) -> Plan | None:
     """
     longest = PAUSE_UNITS * unit_s(plan)
     spans = [(op.at_s, op.at_s) for op in operations(plan) if op.phase == "main"]
-    spans += [(fault.at_s, fault.at_s + (fault.duration_s or 0.0)) for fault in faults(plan) if fault.after is None]
+    spans += [(fault.at_s, fault.at_s + (fault.duration_s or 0.0)) for fault in faults(plan) if fault.is_timed]
     # With longest = 0.6, the spans (0, 1) and (5, 5) give the gap (5, 3.4): what began at 5 now begins at 1.6.
     gaps, busy_until = [], 0.0
     for began, ended in sorted(spans):
@@ -242,13 +243,13 @@ def _renumber_keys_and_values(plan: Plan) -> Plan | None:
 
 def _map_times(plan: Plan, move: Callable[[float], float]) -> Plan:
     ops = [replace(op, at_s=move(op.at_s)) if op.phase == "main" else op for op in operations(plan)]
-    moved = [replace(fault, at_s=move(fault.at_s)) if fault.after is None else fault for fault in faults(plan)]
+    moved = [replace(fault, at_s=move(fault.at_s)) if fault.is_timed else fault for fault in faults(plan)]
     return with_operations(with_faults(plan, moved), ops)
 
 
 def start_earlier(plan: Plan, started_ns: int = 0) -> Plan | None:
     """Move everything earlier, so that the first element begins at time 0."""
-    starts = times(plan) + [fault.at_s for fault in faults(plan) if fault.after is None]
+    starts = times(plan) + [fault.at_s for fault in faults(plan) if fault.is_timed]
     first = min(starts, default=0.0)
     if first <= SLACK_S:
         return None

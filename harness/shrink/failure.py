@@ -14,13 +14,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-import msgspec
+from msgspec.structs import replace
 
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
-from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.plan.script import PlannedFault, PlannedOp
+from splitbrain.harness.plan.script import THERE, PlannedFault, PlannedOp
 
 
 @dataclass(frozen=True)
@@ -34,6 +34,7 @@ class FailingRun:
         hit: The nodes that each fault hit.
         started_ns: The virtual time at which the main phase began.
         memory: The run's random draws as text, if they were recorded.
+        fault_lengths_s: How long each fault was in force.
     """
 
     exact: Plan
@@ -42,6 +43,7 @@ class FailingRun:
     hit: tuple[tuple[str, ...], ...] = ()
     started_ns: int = 0
     memory: str = ""
+    fault_lengths_s: tuple[float | None, ...] = ()
 
     @property
     def last_s(self) -> float | None:
@@ -51,14 +53,22 @@ class FailingRun:
         return max(op.at_s for op in self.witness)
 
     def with_fixed_times(self) -> Plan:
-        """Return the plan with each triggered fault pinned to the time and the nodes that it had in this run."""
-        faults = tuple(
-            msgspec.structs.replace(fault, after=None, at_s=at_s, target=",".join(nodes) or fault.target)
-            if fault.after is not None
-            else fault
-            for fault, at_s, nodes in zip(self.exact.faults or (), self.fault_starts_s, self.hit, strict=True)
-        )
-        return msgspec.structs.replace(self.exact, faults=faults)
+        """Return the plan with each fault that waits for something pinned to the time that it had in this run.
+
+        A triggered fault is pinned to its nodes, too. One that never began is moved to the end of the main phase.
+        """
+        faults = []
+        for index, fault in enumerate(self.exact.faults or ()):
+            if fault.is_timed:
+                faults.append(fault)
+                continue
+            pinned = replace(fault, after=None, episode="", cue="started", until="", at_s=self.fault_starts_s[index])
+            if fault.until:
+                pinned = replace(pinned, duration_s=self.fault_lengths_s[index])
+            if fault.after is not None or fault.target == THERE:
+                pinned = replace(pinned, target=",".join(self.hit[index]) or "leader")
+            faults.append(pinned)
+        return replace(self.exact, faults=tuple(faults))
 
 
 def locate_anomaly(exact: Plan, events: Sequence[Op], anomaly: Anomaly) -> FailingRun:
@@ -73,21 +83,24 @@ def locate_anomaly(exact: Plan, events: Sequence[Op], anomaly: Anomaly) -> Faili
     positions = {index: position for position, index in enumerate(invocations)}
     operations = exact.operations or ()
     windows = {window.id: window for window in fault_windows(events)}
-    begun = zip(_find_started_faults(events), exact.faults or (), strict=True)
-    matched = [windows.get(f"{fault.kind}-{position + 1}") for position, fault in begun]
+    matched = [(windows.get(f"{fault.kind}-{number}"), fault) for number, fault in enumerate(exact.faults or (), 1)]
     return FailingRun(
-        exact,
-        tuple(operations[positions[index]] for index in anomaly.ops if index in positions),
-        tuple(_start_s(window, fault) for window, fault in zip(matched, exact.faults or (), strict=True)),
-        tuple(window.nodes if window is not None else () for window in matched),
+        exact=exact,
+        witness=tuple(operations[positions[index]] for index in anomaly.ops if index in positions),
+        fault_starts_s=tuple(_start_s(window, fault, exact.time_limit_s) for window, fault in matched),
+        hit=tuple(window.nodes if window is not None else () for window, _ in matched),
+        fault_lengths_s=tuple(_length_s(window, fault, events) for window, fault in matched),
     )
 
 
-def _find_started_faults(events: Sequence[Op]) -> list[int]:
-    """Return the indexes, in the original plan, of the faults that started. The exact plan lists only those."""
-    starts = (op for op in events if op.process == NEMESIS and op.f.startswith("start-") and isinstance(op.value, dict))
-    return sorted({op.value["planned"] for op in starts if isinstance(op.value.get("planned"), int)})
+def _start_s(window: FaultWindow | None, fault: PlannedFault, time_limit_s: float) -> float:
+    if window is not None:
+        return window.start_ns / 1e9
+    return fault.at_s if fault.is_timed else time_limit_s
 
 
-def _start_s(window: FaultWindow | None, fault: PlannedFault) -> float:
-    return fault.at_s if window is None else window.start_ns / 1e9
+def _length_s(window: FaultWindow | None, fault: PlannedFault, events: Sequence[Op]) -> float | None:
+    """The `duration_s` that a fault would need without its `until`."""
+    if window is None or not fault.until or window.certain_until is None:
+        return fault.duration_s
+    return ((events[window.certain_until].time or 0) - (events[window.certain_from].time or 0)) / 1e9

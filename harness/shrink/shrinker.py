@@ -383,6 +383,9 @@ def _cut_after_witness(search: Search) -> None:
     search.runs += 1
     if search.failure is None:
         return
+    if any(fault.episode for fault in search.plan.faults or ()):
+        # All later steps go by the times of faults.
+        search.try_adopt(search.failure.with_fixed_times(), 1)
     last_s = search.failure.last_s
     if last_s is not None:
         search.try_adopt(edits.end_at(edits.cut_after(search.failure.exact, last_s), last_s), 1)

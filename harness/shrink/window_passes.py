@@ -79,7 +79,8 @@ def _distinct_plans(
 def _find_windows(failure: FailingRun, count: int) -> list[_Window]:
     """Return a window for every `count` consecutive faults, those with most of the witness first."""
     plan, unit = failure.exact, edits.unit_s(failure.exact)
-    faults, starts_s = plan.faults or (), failure.fault_starts_s
+    faults = failure.with_fixed_times().faults or ()
+    starts_s = failure.fault_starts_s
     order = sorted(range(len(faults)), key=lambda index: starts_s[index])
     moments = [op.at_s for op in failure.witness if op.phase == "main"]
     if count == 0:

@@ -19,6 +19,7 @@ import re
 import secrets
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final, Literal
 
@@ -28,8 +29,17 @@ from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.docker import netem
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.node_image import CONNECT, HEARD_FOLDER, PROBE_PORT, TELL_LINKS
-from splitbrain.harness.environments.docker.rules import SAVE, CountsPackets, Faults, packets, rules, rules_ipv6
-from splitbrain.harness.interfaces.protocols import Cut, LinkShape
+from splitbrain.harness.environments.docker.rules import (
+    SAVE,
+    CountsPackets,
+    Faults,
+    find_blocked,
+    find_traffic,
+    packets,
+    rules,
+    rules_ipv6,
+)
+from splitbrain.harness.interfaces.protocols import Cut, LinkShape, Traffic
 
 LISTEN_S: Final = (0.0, 0.03, 0.1, 0.4)
 """Pauses before each check for a probe. The first check usually finds it."""
@@ -45,7 +55,7 @@ UNSHAPED: Final = LinkShape()
 
 
 class IptablesNet(CountsPackets):
-    """Implements `Net`, `ShapesLinks`, `ClogsLinks`, `CutsPorts` and `ProbesPorts` of `harness.interfaces.protocols`.
+    """Implements `Net` and its capabilities: `ShapesLinks`, `ClogsLinks`, `CutsPorts`, `ProbesPorts`, `ReadsFilters`.
 
     Args:
         control: Runs commands on the nodes.
@@ -152,6 +162,33 @@ class IptablesNet(CountsPackets):
         """The number of packets that matched one of our rules on any node."""
         queries = (self._control.check(node, SAVE, repeatable=True) for node in self._control.nodes)
         return sum(map(packets, await asyncio.gather(*queries)))
+
+    async def read_cuts(self, destinations: Iterable[str]) -> frozenset[Cut]:
+        nodes = sorted(destinations)
+        outputs = await asyncio.gather(*(self._control.check(node, SAVE, repeatable=True) for node in nodes))
+        cuts = set()
+        for node, saved in zip(nodes, outputs, strict=True):
+            blocked = find_blocked(saved)
+            cuts |= {(source, node) for source, address in self._control.addresses.items() if address in blocked}
+        return frozenset(cuts)
+
+    async def count_traffic(self) -> Mapping[Cut, Traffic]:
+        if not self._faults.is_counted:
+            await self._enforce(replace(self._faults, is_counted=True))
+        addresses = await self._find_addresses()
+        links = {}
+
+        async def read(node: str) -> None:
+            with suppress(InfrastructureError):
+                counted = find_traffic(await self._control.check(node, SAVE))
+                for source, own in addresses.items():
+                    if parts := [counted[address] for address in own if address in counted]:
+                        links[source, node] = Traffic(
+                            packets=sum(part.packets for part in parts), bytes=sum(part.bytes for part in parts)
+                        )
+
+        await self._control.everywhere(self._control.nodes, read)
+        return links
 
     async def _apply_netem(self, shapes: dict[Cut, LinkShape]) -> None:
         """Replace the netem shapes on all affected senders."""

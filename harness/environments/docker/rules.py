@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from splitbrain.harness.environments.docker.node_image import CHAIN, QUEUE
-from splitbrain.harness.interfaces.protocols import Cut
+from splitbrain.harness.interfaces.protocols import Cut, Traffic
 
 SAVE: Final = ("iptables-save", "--counters")
 """Prints what `packets` reads."""
@@ -35,12 +35,14 @@ class Faults:
         reset: Links that answer TCP with a reset, and drop everything else.
         ports: (link, blocked TCP port of the destination, whether to answer with a reset).
         queued: Links whose packets go through the packet queue.
+        is_counted: Whether the packets that pass are counted, by a last rule for each peer.
     """
 
     cut: frozenset[Cut] = frozenset()
     reset: frozenset[Cut] = frozenset()
     ports: frozenset[tuple[Cut, int, bool]] = frozenset()
     queued: frozenset[Cut] = frozenset()
+    is_counted: bool = False
 
     def links(self) -> frozenset[Cut]:
         """Every link that has a fault."""
@@ -55,12 +57,33 @@ class CountsPackets:
 
 
 def packets(saved: str) -> int:
-    """Sum the packet counters of our rules in the output of SAVE.
+    """Sum the packet counters of our faults' rules in the output of SAVE.
 
     >>> packets("[12:720] -A SPLITBRAIN -s 172.18.0.2/32 -j DROP")
     12
     """
-    return sum(map(int, re.findall(rf"^\[(\d+):\d+\] -A {CHAIN} ", saved, re.MULTILINE)))
+    return sum(map(int, re.findall(rf"^\[(\d+):\d+\] -A {CHAIN} (?!.* -j RETURN$)", saved, re.MULTILINE)))
+
+
+def find_blocked(saved: str) -> set[str]:
+    """The source addresses that our rules block, in the output of SAVE; none if nothing calls our chain.
+
+    >>> find_blocked("[9:540] -A INPUT -j SPLITBRAIN\\n[0:0] -A SPLITBRAIN -s 172.18.0.2/32 -j DROP")
+    {'172.18.0.2'}
+    """
+    if not re.search(rf" -A INPUT .*-j {CHAIN}$", saved, re.MULTILINE):
+        return set()
+    return set(re.findall(rf" -A {CHAIN} -s ([\d.]+)\S* .*-j (?:DROP|REJECT)", saved))
+
+
+def find_traffic(saved: str) -> dict[str, Traffic]:
+    """What has passed our rules, by source address, in the output of SAVE.
+
+    >>> find_traffic("[12:720] -A SPLITBRAIN -s 172.18.0.2/32 -j RETURN")
+    {'172.18.0.2': Traffic(packets=12, bytes=720)}
+    """
+    counters = re.findall(rf"^\[(\d+):(\d+)\] -A {CHAIN} -s ([\d.]+)\S* -j RETURN$", saved, re.MULTILINE)
+    return {address: Traffic(packets=int(count), bytes=int(size)) for count, size, address in counters}
 
 
 def rules(faults: Faults, node: str, addresses: Mapping[str, Sequence[str]]) -> bytes:
@@ -74,7 +97,10 @@ def rules(faults: Faults, node: str, addresses: Mapping[str, Sequence[str]]) -> 
     queue = f"NFQUEUE --queue-num {QUEUE} --queue-bypass"
     links = [source for source, destination in sorted(faults.queued) if destination == node]
     queued = (f"-s {address} -j {queue}" for source in links for address in addresses[source])
-    return _format_table("filter", _blocking_rules(faults, node, addresses)) + _format_table("raw", queued)
+    chain = list(_blocking_rules(faults, node, addresses))
+    if faults.is_counted:
+        chain += [f"-s {address} -j RETURN" for peer in addresses if peer != node for address in addresses[peer]]
+    return _format_table("filter", chain) + _format_table("raw", queued)
 
 
 def rules_ipv6(faults: Faults, node: str, addresses: Mapping[str, Sequence[str]]) -> bytes:

@@ -1,8 +1,11 @@
 """Represents a run's faults and operations as plain lists, so that a run can be edited and repeated.
 
 - `drawing`    turns a plan that names kinds of faults into a list of faults
+- `episodes`   the table of short chains of aimed faults, from which the default run and hunts draw
+- `profile`    what runs have shown of a system: how long it takes to elect and to recover
 - `checking`   validates the lists before the run
 - `script`     generators that execute the lists
+- `pacing`     the generator that executes episodes, at the pace of the system
 - `watch`      counts events of nodes and clients, and fires triggers
 - `overtime`   extends the main phase until every kind of fault has happened
 - `recording`  turns a finished run back into lists

@@ -6,6 +6,7 @@ from collections.abc import Collection
 
 from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.faults.catalogue import find_fault, general_faults
+from splitbrain.harness.faults.schedule.episodes import find_episode
 from splitbrain.harness.faults.schedule.watch import check_triggers
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import NAMED, validate, validate_end
@@ -27,6 +28,8 @@ def check_lists(plan: Plan, system: System, *, observed: bool) -> None:
     Raises:
         PlanError: An element is invalid. The message gives its position and the field.
     """
+    for name in plan.episodes:
+        find_episode(name)
     for index, fault in enumerate(plan.faults or ()):
         try:
             _check_fault(plan, fault)
@@ -89,7 +92,11 @@ def _check_fault(plan: Plan, fault: PlannedFault) -> None:
     if fault.at_s < 0 or (fault.duration_s is not None and fault.duration_s < 0):
         raise PlanError("at_s and duration_s must not be below zero.")
     nodes, _ = split_target(fault.target)
-    if nodes == THERE and fault.after is None:
+    if fault.episode and (fault.after is not None or fault.duration_s is None):
+        raise PlanError("in an episode, it needs a duration_s and cannot have a trigger.")
+    if not fault.episode and (fault.until or fault.cue != "started"):
+        raise PlanError("only a fault of an episode can have a cue or an until.")
+    if nodes == THERE and fault.is_timed:
         raise PlanError(f"the target {THERE!r} is where a trigger happened, and it has none.")
     if nodes != THERE:
         validate(fault.target, plan.node_names())

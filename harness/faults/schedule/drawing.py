@@ -2,7 +2,7 @@
 
 Pauses and durations vary between 0.5 and 1.5 times their mean, so that faults do not synchronize with the system's
 timers. By default one fault is active at a time. With `combine`, each kind has its own schedule, and faults may
-overlap. Every kind that the plan names is drawn at least once.
+overlap. Every kind that the plan names is drawn at least once. A plan with `episodes` draws those instead.
 
 >>> from splitbrain.harness.plan import Plan
 >>> from splitbrain.harness.randomness.streams import Streams
@@ -13,16 +13,14 @@ overlap. Every kind that the plan names is drawn at least once.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 
 import msgspec
 
+from splitbrain.harness.faults.schedule.episodes import FAULTS_MAX, draw_episodes, find_episode
+from splitbrain.harness.faults.schedule.profile import Profile
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, split_target
 from splitbrain.harness.randomness.streams import Random, Streams
-
-FAULTS_MAX: Final = 100_000
-"""Bounds the list if pauses and durations are close to zero."""
 
 
 def draw_faults(plan: Plan, streams: Streams) -> tuple[PlannedFault, ...]:
@@ -31,6 +29,8 @@ def draw_faults(plan: Plan, streams: Streams) -> tuple[PlannedFault, ...]:
         return plan.faults
     if not plan.nemesis or split_target(plan.target)[0] == "none":
         return ()
+    if names := [name for name in plan.episodes if find_episode(name).kinds.issubset(plan.nemesis)]:
+        return draw_episodes(names, Profile(), plan.time_limit_s, streams.stream("schedule"))
     if not plan.combine:
         return tuple(_draw_sequence(plan, plan.nemesis, streams.stream("schedule")))
     drawn = [

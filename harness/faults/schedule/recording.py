@@ -24,7 +24,7 @@ def exact_plan(plan: Plan, faults: Sequence[PlannedFault], events: Sequence[Op],
         final_index: Index of the first event of the final phase; `len(events)` if there was none.
     """
     return msgspec.structs.replace(
-        plan, faults=_list_started_faults(faults, events), operations=_list_operations(plan, events, final_index)
+        plan, faults=_list_faults(faults, events), operations=_list_operations(plan, events, final_index)
     )
 
 
@@ -45,16 +45,22 @@ def _list_operations(plan: Plan, events: Sequence[Op], final_index: int) -> tupl
     )
 
 
-def _list_started_faults(faults: Sequence[PlannedFault], events: Sequence[Op]) -> tuple[PlannedFault, ...]:
-    """Include failed attempts, since they take time.
+def _list_faults(faults: Sequence[PlannedFault], events: Sequence[Op]) -> tuple[PlannedFault, ...]:
+    """Keep the list up to the last fault that the run tried or waited for. So the history's indexes fit the new list.
 
-    Keep the planned times: they decide the order of faults that are due together.
+    A failed attempt takes time. A trigger that never fired, or the episode that was to come next, keeps the main phase
+    going and has the cluster watched. Leaving out any of these would shift the timing.
     """
-    started: dict[int, PlannedFault] = {}
+    hits: dict[int, str] = {}
     for op in events:
-        if op.process != NEMESIS or not op.f.startswith("start-") or not isinstance(op.value, dict):
-            continue
-        index = op.value.get("planned")
-        if isinstance(index, int):
-            started[index] = msgspec.structs.replace(faults[index], hit=str(op.value.get("detail", "")))
-    return tuple(started[index] for index in sorted(started))
+        if op.process == NEMESIS and op.f.startswith("start-") and isinstance(op.value, dict):
+            index = op.value.get("planned")
+            if isinstance(index, int):
+                hits[index] = str(op.value.get("detail", ""))
+    last_tried = max((index for index in hits if faults[index].episode), default=-1)
+    next_episode = next((fault.episode for fault in faults[last_tried + 1 :] if fault.episode), None)
+    count = 0
+    for index, fault in enumerate(faults):
+        if index in hits or fault.after is not None or fault.episode == next_episode:
+            count = index + 1
+    return tuple(msgspec.structs.replace(faults[index], hit=hits.get(index, "")) for index in range(count))

@@ -4,8 +4,12 @@ An operation starts at its planned time, or as soon as its worker is free. A fau
 its trigger fires. It waits until no other fault is active or, if faults may overlap, none of the same kind. Its
 duration counts from the end of the injection.
 
-If lifting fails, for example because another fault is in the way, it is retried. A failed injection is retried only
-until one fault of that kind has succeeded. The nemesis does one thing at a time, in chronological order.
+If lifting fails, for example because another fault is in the way, it is retried. A fault that cannot start, for
+example for lack of a leader, is retried for as long as an election may take, or for ever while none of its kind has
+happened. The history has each refusal. The nemesis does one thing at a time, in chronological order; of all that is
+overdue, stops come first.
+
+Faults that belong to an episode are left to `pacing.py`.
 
 >>> from splitbrain.harness.generator.simulate import quick
 >>> script = ClientScript.of([PlannedOp(at_s=0.5, f="read"), PlannedOp(at_s=0.2, f="write", value=1)], workers=1)
@@ -19,6 +23,7 @@ from collections.abc import Sequence
 from typing import Final, Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
@@ -93,21 +98,41 @@ class FaultState(msgspec.Struct, frozen=True):
     state: State = "waiting"
     next_ns: int | None = None
     node: str | None = None
+    refusals: int = 0
 
 
 class FaultScript(msgspec.Struct, frozen=True):
-    """Listed faults; see the module docstring. Build it with `of`."""
+    """Listed faults; see the module docstring. Build it with `of`.
+
+    Attributes:
+        refusals_max: How often a start is retried.
+        keeps_pauses: Whether a fault that ends late delays the next one by as much, once every kind has happened.
+    """
 
     faults: tuple[PlannedFault, ...]
     overlap: bool
     states: tuple[FaultState, ...]
+    refusals_max: int
+    keeps_pauses: bool
 
     @classmethod
-    def of(cls, faults: Sequence[PlannedFault], overlap: bool) -> FaultScript:
-        states = tuple(
-            FaultState(next_ns=round(fault.at_s * SECOND_NS) if fault.after is None else None) for fault in faults
+    def of(
+        cls, faults: Sequence[PlannedFault], overlap: bool, *, elect_s: float = 5.0, keeps_pauses: bool = False
+    ) -> FaultScript:
+        """Build the script. `elect_s` is how long an election may take."""
+        states = []
+        for fault in faults:
+            if fault.episode:
+                states.append(FaultState("refused"))
+            else:
+                states.append(FaultState(next_ns=round(fault.at_s * SECOND_NS) if fault.after is None else None))
+        return cls(
+            faults=tuple(faults),
+            overlap=overlap,
+            states=tuple(states),
+            refusals_max=round(elect_s * SECOND_NS / RETRY_NS),
+            keeps_pauses=keeps_pauses,
         )
-        return cls(tuple(faults), overlap, states)
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator] | None:
         """The next start or stop."""
@@ -118,9 +143,9 @@ class FaultScript(msgspec.Struct, frozen=True):
             for fault, state in zip(self.faults, self.states, strict=True)
             if state.state in ("starting", "in force", "stopping")
         }
-        # (time, is a start, index): at equal times, a stop sorts before a start.
+        # Of all that is due at one time, or overdue, stops come first: a start may need what they release.
         due = [
-            (state.next_ns, state.state == "waiting", index)
+            (max(state.next_ns, ctx.time_ns), state.state == "waiting", state.next_ns, index)
             for index, state in enumerate(self.states)
             if state.next_ns is not None
             and (
@@ -130,22 +155,22 @@ class FaultScript(msgspec.Struct, frozen=True):
         ]
         if not due:
             return (FAR, self) if any(state.state == "waiting" for state in self.states) else None
-        at_ns, starts, index = min(due)
+        at_ns, starts, _, index = min(due)
         fault, state = self.faults[index], self.states[index]
         op = Op(
             process=NEMESIS,
-            time=max(at_ns, ctx.time_ns),
+            time=at_ns,
             f=f"{'start' if starts else 'stop'}-{fault.kind}",
             value={"planned": index} if state.node is None else {"planned": index, "node": state.node},
         )
-        return op, self._with_state(index, FaultState("starting" if starts else "stopping", None, state.node))
+        return op, self._with_state(index, replace(state, state="starting" if starts else "stopping", next_ns=None))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         """Advance a fault's state when its trigger fires, or when its start or stop completes."""
         if event.process != NEMESIS or event.type == "invoke" or not isinstance(event.value, dict):
             return self
         index = event.value.get("planned")
-        if not isinstance(index, int):
+        if not isinstance(index, int) or self.faults[index].episode:
             return self
         fault, state, now_ns = self.faults[index], self.states[index], event.time or 0
         if event.f == WITHDRAWN:
@@ -158,13 +183,40 @@ class FaultScript(msgspec.Struct, frozen=True):
         if event.type == "fail" and event.error != NOTHING_TO_LIFT:
             if state.state == "stopping":
                 return self._with_state(index, FaultState("in force", now_ns + RETRY_NS, state.node))
-            if self._was_injected(fault.kind):
+            if state.refusals >= self.refusals_max and self._was_injected(fault.kind):
                 return self._with_state(index, FaultState("refused"))
-            return self._with_state(index, FaultState("waiting", now_ns + RETRY_NS, state.node))
+            return self._with_state(index, FaultState("waiting", now_ns + RETRY_NS, state.node, state.refusals + 1))
         if state.state == "starting":
             stop_ns = None if fault.duration_s is None else now_ns + round(fault.duration_s * SECOND_NS)
             return self._with_state(index, FaultState("in force", stop_ns))
-        return self._with_state(index, FaultState("over"))
+        return self._with_state(index, FaultState("over"))._keep_pause(index, now_ns)
+
+    def _keep_pause(self, index: int, lifted_ns: int) -> FaultScript:
+        """Give the fault that follows the one just lifted its planned pause. One of a new kind must not be delayed."""
+        if not self.keeps_pauses:
+            return self
+        lifted = self.faults[index]
+        for position in range(index + 1, len(self.faults)):
+            fault = self.faults[position]
+            state = self.states[position]
+            if state.state != "waiting" or state.next_ns is None or (self.overlap and fault.kind != lifted.kind):
+                continue
+            if not all(self._was_injected(kind) for kind in {later.kind for later in self.faults[position:]}):
+                return self
+            pause_s = fault.at_s - lifted.at_s - (lifted.duration_s or 0.0)
+            next_ns = max(state.next_ns, lifted_ns + round(pause_s * SECOND_NS))
+            return self._delay_from(position, next_ns)
+        return self
+
+    def _delay_from(self, position: int, next_ns: int) -> FaultScript:
+        """Move a start to `next_ns`. The faults that it would hold up must not overtake it."""
+        states = list(self.states)
+        for later in range(position, len(states)):
+            state = states[later]
+            is_held_up = not self.overlap or self.faults[later].kind == self.faults[position].kind
+            if is_held_up and state.state == "waiting" and state.next_ns is not None:
+                states[later] = replace(state, next_ns=max(state.next_ns, next_ns))
+        return replace(self, states=tuple(states))
 
     def _was_injected(self, kind: str) -> bool:
         injected = ("in force", "stopping", "over")
@@ -172,7 +224,7 @@ class FaultScript(msgspec.Struct, frozen=True):
         return any(fault.kind == kind and state.state in injected for fault, state in states)
 
     def _with_state(self, index: int, state: FaultState) -> FaultScript:
-        return FaultScript(self.faults, self.overlap, (*self.states[:index], state, *self.states[index + 1 :]))
+        return replace(self, states=(*self.states[:index], state, *self.states[index + 1 :]))
 
 
 def main_script(ops: Sequence[PlannedOp], workers: int) -> Generator:

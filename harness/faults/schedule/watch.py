@@ -16,7 +16,7 @@ from typing import Final
 
 from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.faults.schedule.script import TRIGGERED
-from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
 from splitbrain.harness.plan.script import (
     ACKNOWLEDGED,
@@ -76,7 +76,11 @@ class Watch:
         return self._observed is None and any(each.event == ELECTED or each.node == "leader" for each in triggers)
 
     def client_event(self, op: Op) -> None:
-        """Count a history event if it is a successful client operation."""
+        """Count a history event if it is a successful client operation, or names a leader that no log announces."""
+        if op.process == NEMESIS and op.f == LEADER_SEEN and op.value["known_by"] != "log":
+            if self.leader is None:
+                self.leader = op.value["node"]  # it has led since before the main phase
+            self.polled(op.value["node"])
         if self._triggers and op.type == "ok" and op.process != NEMESIS:
             self._count_event(ACKNOWLEDGED, op.node or "")
 

@@ -41,7 +41,7 @@ LOG_FOLDER: Final = "/var/log/splitbrain"
 HEARD_FOLDER: Final = "/run/splitbrain/heard"
 HOST_KEY_FILE: Final = "/etc/ssh/ssh_host_ed25519_key.pub"
 CHAIN: Final = "SPLITBRAIN"
-"""The iptables chain, called from INPUT, that holds the cuts and nothing else."""
+"""The iptables chain, called from INPUT, that holds the cuts and the counters of traffic."""
 PROBE_PORT: Final = 7999
 DATA_FOLDER: Final = "/var/lib/splitbrain"
 PYTHON: Final = ("python3", "-I", "-S")

@@ -1,0 +1,398 @@
+"""Episodes: short chains of aimed, overlapping faults. Each is made for a way in which leader-follower systems break.
+
+The default run and every round of a hunt draw their faults from this one table. A fault is aimed by role when it
+begins, and most last until a successor serves, so one list suits a fast system and a slow one (`pacing.py`).
+
+>>> from splitbrain.harness.randomness.streams import Streams
+>>> faults = draw_episodes(["kill-in-cut"], Profile(), 10.0, Streams(1).stream("schedule"))
+>>> [(fault.episode, fault.kind, fault.target) for fault in faults[:2]]
+[('kill-in-cut#1', 'partition', 'leader'), ('kill-in-cut#1', 'kill', 'there')]
+
+Limits: clients always reach every node, so only replies between servers can be lost.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec.structs import replace
+
+from splitbrain.harness.base.errors import PlanError, nearest
+from splitbrain.harness.faults.catalogue import find_fault
+from splitbrain.harness.faults.schedule.profile import Profile
+from splitbrain.harness.faults.targets import VOTER
+from splitbrain.harness.plan.script import THERE, Cue, PlannedFault, Until
+from splitbrain.harness.randomness.streams import Random
+
+FAULTS_MAX: Final = 100_000
+"""Bounds the list of a very long run."""
+PAUSE_S: Final = (0.4, 0.7)
+"""The shortest pause between two episodes. Clients read back the recent writes in it."""
+LOOK_S: Final = 0.4
+"""How long clients need to ask an old leader for what its successor has written."""
+UNIT_S_MIN: Final = 0.4
+JUMP_MS: Final = (2_000.0, 30_000.0)
+"""How far a clock jumps: further than a lease lasts."""
+QUORUM_NODES: Final = 3
+"""The smallest cluster that can lose a node and still have a majority."""
+
+
+@dataclass(frozen=True)
+class Draw:
+    """Draws the faults of an episode. `unit_s` is the time that an election takes."""
+
+    unit_s: float
+    random: Random
+
+    def units(self, low: float, high: float) -> float:
+        """Draw between `low` and `high` election times, in seconds. The logarithm is uniform."""
+        count = math.exp(self.random.uniform(math.log(low), math.log(high)))
+        return round(count * self.unit_s, 6)
+
+    def fault(
+        self,
+        kind: str,
+        target: str,
+        duration_s: float,
+        *,
+        until: Until = "",
+        cue: Cue = "started",
+        at_s: float = 0.0,
+        shape: str = "auto",
+    ) -> PlannedFault:
+        """Create a fault with its own seed. `plan/script.py` explains the arguments."""
+        return PlannedFault(
+            kind=kind,
+            target=target,
+            duration_s=duration_s,
+            until=until,
+            cue=cue,
+            at_s=at_s,
+            partition=shape,
+            draw=self.random.getrandbits(32),
+        )
+
+    def depose(self, kind: str, *, cue: Cue = "started", at_s: float = 0.0) -> PlannedFault:
+        """Hit the leader until a successor serves, and a little longer, so that clients can see both."""
+        return self.fault(kind, "leader", max(LOOK_S, self.units(0.7, 1.5)), until="served", cue=cue, at_s=at_s)
+
+
+Chain = Callable[[Draw], list[PlannedFault]]
+
+
+@dataclass(frozen=True)
+class Episode:
+    """One row of the table.
+
+    Attributes:
+        summary: What it does.
+        kinds: The kinds of its faults.
+        draw: Draws its faults, in order.
+        needs_disk: Whether a correct system survives it only if its nodes keep their data when they restart.
+        nodes_min: The smallest cluster in which it makes sense.
+    """
+
+    summary: str
+    kinds: frozenset[str]
+    draw: Chain
+    needs_disk: bool = False
+    nodes_min: int = 1
+
+
+EPISODES: Final[dict[str, Episode]] = {}
+"""By name, the most productive first. `find_episode` also has one for every other kind of fault."""
+
+
+def _episode(name: str, kinds: str, *, needs_disk: bool = False, nodes_min: int = 2) -> Callable[[Chain], Chain]:
+    """Enter a function into the table. The first line of its docstring is the summary."""
+
+    def enter(draw: Chain) -> Chain:
+        summary = (draw.__doc__ or name).splitlines()[0]
+        EPISODES[name] = Episode(
+            summary=summary, kinds=frozenset(kinds.split()), draw=draw, needs_disk=needs_disk, nodes_min=nodes_min
+        )
+        return draw
+
+    return enter
+
+
+# ── the leader is replaced ───────────────────────────────────────────────────────────────────────────────────────────
+
+
+@_episode("cut-leader", "partition")
+def _cut_leader(draw: Draw) -> list[PlannedFault]:
+    """Cut the leader off until its successor serves.
+
+    The old leader may go on reading, or acknowledge what it has not replicated. The new one may serve before it has
+    applied its log.
+    """
+    return [draw.fault("partition", "leader", draw.units(1.0, 2.5), until="served")]
+
+
+@_episode("cut-then-kill", "partition kill", nodes_min=QUORUM_NODES)
+def _cut_then_kill(draw: Draw) -> list[PlannedFault]:
+    """Cut the leader off, then kill its successor.
+
+    This is the one kill that a store without a disk must survive. The cut shows that it can replace a leader at all.
+    The dead node returns empty only after the others have elected and committed without it, so its forgotten vote and
+    log decide nothing.
+    """
+    cut = draw.depose("partition")
+    assert cut.duration_s is not None
+    return [cut, draw.depose("kill", cue="replaced", at_s=round(cut.duration_s + draw.units(0.5, 1.5), 6))]
+
+
+@_episode("kill-leader", "kill", needs_disk=True, nodes_min=1)
+def _kill_leader(draw: Draw) -> list[PlannedFault]:
+    """Kill the leader, and start it again when another is elected."""
+    return [draw.fault("kill", "leader", draw.units(0.1, 1.0), until="elected")]
+
+
+@_episode("clock-in-cut", "partition clock")
+def _clock_in_cut(draw: Draw) -> list[PlannedFault]:
+    """Cut the leader off and set its clock back, so that a lease on the wall clock outlives the election."""
+    cut = draw.fault("partition", "leader", draw.units(1.0, 2.0), until="served")
+    assert cut.duration_s is not None
+    jump = draw.fault("clock", THERE, cut.duration_s, until="served")
+    return [cut, replace(jump, offset_ms=-round(draw.random.uniform(*JUMP_MS)))]
+
+
+@_episode("cut-successors", "partition")
+def _cut_successors(draw: Draw) -> list[PlannedFault]:
+    """Cut the leader off, then each successor as soon as it is elected.
+
+    The logs diverge, and entries of old generations are committed or overwritten (figure 8 of the Raft paper).
+    """
+    first = draw.fault("partition", "leader", draw.units(0.02, 0.5), until="elected")
+    second = draw.fault("partition", "leader", draw.units(0.02, 0.5), until="elected", cue="lifted")
+    return [first, second, draw.depose("partition", cue="lifted")]
+
+
+@_episode("pause-leader", "pause", nodes_min=1)
+def _pause_leader(draw: Draw) -> list[PlannedFault]:
+    """Pause the leader until its successor serves. It wakes up among old requests, and believes that it leads."""
+    return [draw.depose("pause")]
+
+
+@_episode("wake-in-cut", "pause partition")
+def _wake_in_cut(draw: Draw) -> list[PlannedFault]:
+    """Pause the leader, and let it wake up behind a cut, where nobody can tell it of its successor."""
+    pause = draw.fault("pause", "leader", draw.units(0.2, 0.5), until="served")
+    return [pause, draw.fault("partition", THERE, draw.units(1.2, 2.0), until="served")]
+
+
+# ── nodes restart ────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _crash_all_after_cut(draw: Draw, kind: str) -> list[PlannedFault]:
+    cut = draw.depose("partition")
+    return [cut, draw.fault(kind, "all", draw.units(0.05, 0.3), cue="lifted", at_s=draw.units(0.05, 1.5))]
+
+
+@_episode("kill-all-after-cut", "partition kill", needs_disk=True)
+def _kill_all_after_cut(draw: Draw) -> list[PlannedFault]:
+    """Kill all nodes right after a cut, while the old leader repairs its log. Each must recover from its own disk."""
+    return _crash_all_after_cut(draw, "kill")
+
+
+@_episode("power-all", "power", needs_disk=True, nodes_min=1)
+def _power_all(draw: Draw) -> list[PlannedFault]:
+    """Cut the power of all nodes under load. What was acknowledged before it was synced is gone."""
+    return [draw.fault("power", "all", draw.units(0.05, 0.3))]
+
+
+@_episode("restart-voter", "partition kill", needs_disk=True, nodes_min=QUORUM_NODES)
+def _restart_voter(draw: Draw) -> list[PlannedFault]:
+    """Restart the node that has voted for a successor, then cut the successor off instead of the old leader.
+
+    A voter that forgets its generation obeys the old leader again.
+    """
+    cut = draw.fault("partition", "leader", draw.units(0.4, 0.8), until="served")
+    restart = draw.fault("kill", VOTER, draw.units(0.8, 1.0), cue="replaced", at_s=draw.units(0.1, 0.3))
+    # The voter is still down when the cut moves, so the successor cannot remind it.
+    moved = draw.fault("partition", "leader", draw.units(3.0, 4.0), at_s=draw.units(0.7, 0.8))
+    return [cut, restart, moved]
+
+
+@_episode("lagging-successor", "partition kill", needs_disk=True, nodes_min=QUORUM_NODES)
+def _lagging_successor(draw: Draw) -> list[PlannedFault]:
+    """Let a follower fall far behind and catch up, perhaps from a snapshot. Then make it lead."""
+    behind = draw.fault("kill", "follower-1", draw.units(2.0, 4.0))
+    # The other follower misses the last writes, so it cannot win the election.
+    rival = draw.fault("partition", "follower-2", draw.units(0.5, 0.7), cue="lifted", at_s=draw.units(2.0, 3.0))
+    return [behind, rival, draw.depose("kill", at_s=draw.units(0.3, 0.4))]
+
+
+@_episode("kill-in-cut", "partition kill", needs_disk=True)
+def _kill_in_cut(draw: Draw) -> list[PlannedFault]:
+    """Cut the leader off, and restart it there, with entries that nobody else has."""
+    cut = draw.fault("partition", "leader", draw.units(1.0, 2.0), until="served")
+    return [cut, draw.fault("kill", THERE, draw.units(0.05, 0.5), at_s=draw.units(0.2, 1.2))]
+
+
+@_episode("restart-in-election", "partition kill", needs_disk=True, nodes_min=QUORUM_NODES)
+def _restart_in_election(draw: Draw) -> list[PlannedFault]:
+    """Restart a voter quickly during an election. One that forgets its vote gives it twice."""
+    cut = draw.depose("partition")
+    return [cut, draw.fault("kill", VOTER, 0.0, at_s=draw.units(0.5, 1.2))]
+
+
+@_episode("kill-all", "kill", needs_disk=True, nodes_min=1)
+def _kill_all(draw: Draw) -> list[PlannedFault]:
+    """Kill all nodes under load."""
+    return [draw.fault("kill", "all", draw.units(0.05, 0.5))]
+
+
+@_episode("kill-successors", "kill", needs_disk=True)
+def _kill_successors(draw: Draw) -> list[PlannedFault]:
+    """Kill the leader, then each successor as soon as it is elected."""
+    first = draw.fault("kill", "leader", 0.0, until="elected")
+    second = draw.fault("kill", "leader", 0.0, until="elected", cue="lifted")
+    return [first, second, draw.depose("kill", cue="lifted")]
+
+
+@_episode("power-all-after-cut", "partition power", needs_disk=True)
+def _power_all_after_cut(draw: Draw) -> list[PlannedFault]:
+    """Cut the power of all nodes right after a cut. A vote or a repair of the log that was not synced is undone."""
+    return _crash_all_after_cut(draw, "power")
+
+
+@_episode("power-followers", "partition power", needs_disk=True, nodes_min=QUORUM_NODES)
+def _power_followers(draw: Draw) -> list[PlannedFault]:
+    """Cut the power of the followers, and let them elect without the leader. They must have what they confirmed."""
+    return [draw.fault("power", "followers", draw.units(0.3, 0.5)), draw.depose("partition")]
+
+
+# ── links fail in part ───────────────────────────────────────────────────────────────────────────────────────────────
+
+
+@_episode("lost-replies", "partition")
+def _lost_replies(draw: Draw) -> list[PlannedFault]:
+    """Drop what the leader sends, briefly and then for good. It does what followers forward, and they ask again."""
+    brief = draw.fault("partition", "leader", draw.units(0.3, 0.8), shape="mute")
+    lasting = draw.fault(
+        "partition", "leader", draw.units(0.3, 1.0), until="served", cue="lifted", at_s=draw.units(0.3, 0.8)
+    )
+    return [brief, replace(lasting, partition="mute")]
+
+
+@_episode("deaf-leader", "partition")
+def _deaf_leader(draw: Draw) -> list[PlannedFault]:
+    """Drop what the leader receives. Followers store entries that it never learns to be committed."""
+    return [draw.fault("partition", "leader", draw.units(0.5, 1.5), until="elected", shape="deaf")]
+
+
+@_episode("bridge", "partition", nodes_min=QUORUM_NODES)
+def _bridge(draw: Draw) -> list[PlannedFault]:
+    """Let two sides see each other only through one follower, so that each can have a majority."""
+    return [draw.fault("partition", VOTER, draw.units(0.5, 1.5), until="elected", shape="bridge")]
+
+
+@_episode("cut-follower", "partition")
+def _cut_follower(draw: Draw) -> list[PlannedFault]:
+    """Cut a follower off, and the leader as soon as the follower is back. The follower must not serve or win."""
+    behind = draw.fault("partition", VOTER, draw.units(1.0, 3.0))
+    return [behind, draw.depose("partition", cue="lifted")]
+
+
+@_episode("splits", "partition")
+def _splits(draw: Draw) -> list[PlannedFault]:
+    """Split the cluster three times in a row, at random. That soon separates every pair (Majumdar and Niksic, 2018)."""
+    shapes = ("random-halves", "random-halves", "majorities-ring", "blocks", "one-way")
+    return [
+        draw.fault("partition", "random", draw.units(0.5, 4.0), cue="lifted", shape=draw.random.choice(shapes))
+        for _ in range(3)
+    ]
+
+
+@_episode("skew-clocks", "partition clock")
+def _skew_clocks(draw: Draw) -> list[PlannedFault]:
+    """Cut the leader off while the clocks of the others are wrong. Leases end early, and timestamps go backwards."""
+    jump = draw.fault("clock", "followers", draw.units(1.0, 2.0), until="served")
+    offset_ms = draw.random.choice((-1, 1)) * round(draw.random.uniform(*JUMP_MS))
+    return [replace(jump, offset_ms=offset_ms), draw.depose("partition")]
+
+
+@_episode("cut-with-slow-links", "partition latency")
+def _cut_with_slow_links(draw: Draw) -> list[PlannedFault]:
+    """Replace the leader while links are slow, which widens every gap between storing, committing and applying."""
+    slow = draw.fault("latency", "all", draw.units(1.0, 2.0), until="served")
+    return [slow, draw.depose("partition", at_s=draw.units(0.5, 1.0))]
+
+
+# ── drawing ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def find_episode(name: str) -> Episode:
+    """Return an episode of the table, or the one that injects a single fault of the kind `name`.
+
+    Raises:
+        PlanError: There is neither.
+    """
+    if name in EPISODES:
+        return EPISODES[name]
+    try:
+        kind = find_fault(name)
+    except PlanError as error:
+        raise PlanError(f"There is no episode {name!r}.{nearest(name, EPISODES)}") from error
+
+    def draw_one(draw: Draw) -> list[PlannedFault]:
+        target = draw.random.choice(("leader", "leader", "one"))
+        return [draw.fault(name, target, draw.units(0.5, 6.0))]
+
+    ends_process = kind.holds and name not in ("pause", "freeze")
+    return Episode(
+        summary=f"{kind.summary.capitalize()}.",
+        kinds=frozenset({name}),
+        draw=draw_one,
+        needs_disk=ends_process or "disks" in kind.needs,
+        nodes_min=2 if "net" in kind.needs else 1,
+    )
+
+
+def feasible(kinds: Collection[str], *, nodes: int, keeps_data: bool) -> list[str]:
+    """List the episodes that a correct system survives, and that need only these kinds of faults.
+
+    Args:
+        kinds: The kinds of faults that may happen.
+        nodes: The size of the cluster.
+        keeps_data: Whether a node is meant to have its data after a restart.
+    """
+    names = []
+    for name in (*EPISODES, *sorted(kinds)):
+        episode = find_episode(name)
+        if episode.kinds.issubset(kinds) and nodes >= episode.nodes_min and (keeps_data or not episode.needs_disk):
+            names.append(name)
+    return names
+
+
+def draw_episodes(names: Sequence[str], profile: Profile, length_s: float, random: Random) -> tuple[PlannedFault, ...]:
+    """Draw the faults of a run: more episodes than fit, because nobody knows how long each will take.
+
+    The episodes come in the given order first, and then in shuffled rounds. So none is repeated before all were tried.
+
+    Args:
+        names: The episodes, as `find_episode` takes them.
+        profile: What is known of the system. Times are multiples of its election time.
+        length_s: The length of the main phase.
+        random: The source of all choices.
+    """
+    draw = Draw(unit_s=max(UNIT_S_MIN, profile.election_s), random=random)
+    # With its pause, hardly any episode is shorter than two elections.
+    count = max(len(names), math.ceil(length_s / (2 * draw.unit_s))) if names else 0
+    waiting = list(names)
+    faults: list[PlannedFault] = []
+    for number in range(1, count + 1):
+        if len(faults) >= FAULTS_MAX:
+            break
+        if not waiting:
+            waiting = random.sample(names, len(names))
+        name = waiting.pop(0)
+        first, *others = find_episode(name).draw(draw)
+        pause_s = round(max(random.uniform(*PAUSE_S), profile.recovery_s), 6)
+        chain = [replace(first, at_s=pause_s, cue="started"), *others]
+        faults += [replace(fault, episode=f"{name}#{number}") for fault in chain]
+    return tuple(faults)

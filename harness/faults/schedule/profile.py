@@ -1,0 +1,138 @@
+"""What runs have shown of a system: how long it takes to elect and to recover, and how its leader is known.
+
+>>> slow = Profile(elections_s=(4.0, 6.0), leader_known_by="traffic")
+>>> slow.merge(Profile(elections_s=(5.0,))).election_s
+5.0
+"""
+
+from __future__ import annotations
+
+import statistics
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+import msgspec
+
+from splitbrain.harness.history.circumstances import LEADER
+from splitbrain.harness.history.faults import FaultWindow, fault_windows
+from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NEMESIS, Op
+
+GUESS_S: Final = 0.5
+"""The time of an election or a recovery that has not been measured."""
+SAMPLES_MAX: Final = 200
+READS: Final = frozenset({"read", "contains", "assign", "subscribe", "poll", "watch", "events"})
+"""Operations that can succeed without a leader."""
+KNOWN_BY: Final = {
+    "status": "The servers said who leads.",
+    "log": "The servers' logs said who leads.",
+    "traffic": "The leader was inferred from the traffic between the nodes.",
+    "answers": "The leader was inferred from which node acknowledges writes.",
+    "turns": "No leader could be seen, so faults took every node in turn.",
+}
+
+
+class Profile(msgspec.Struct, frozen=True, kw_only=True):
+    """Measurements of one system. Times are in seconds, the newest last.
+
+    Attributes:
+        elections_s: From a fault that hit the leader until a successor was seen.
+        recoveries_s: From the end of all faults until a write that began afterwards was acknowledged.
+        leader_known_by: A key of `KNOWN_BY`; "" if nobody looked for a leader.
+        file_operations: How often the servers made each call on their files.
+    """
+
+    elections_s: tuple[float, ...] = ()
+    recoveries_s: tuple[float, ...] = ()
+    leader_known_by: str = ""
+    file_operations: dict[str, int] = {}
+
+    @property
+    def election_s(self) -> float:
+        """The median, or a guess."""
+        return statistics.median(self.elections_s or (GUESS_S,))
+
+    @property
+    def recovery_s(self) -> float:
+        """The median, or a guess."""
+        return statistics.median(self.recoveries_s or (GUESS_S,))
+
+    def merge(self, newer: Profile) -> Profile:
+        """Combine the measurements. Only the newest `SAMPLES_MAX` times stay, so a long hunt's profile is bounded."""
+        return Profile(
+            elections_s=(*self.elections_s, *newer.elections_s)[-SAMPLES_MAX:],
+            recoveries_s=(*self.recoveries_s, *newer.recoveries_s)[-SAMPLES_MAX:],
+            leader_known_by=newer.leader_known_by or self.leader_known_by,
+            file_operations=dict(Counter(self.file_operations) + Counter(newer.file_operations)),
+        )
+
+    def describe(self) -> str:
+        """Say what was measured, in sentences; "" if nobody looked for a leader."""
+        if self.leader_known_by not in KNOWN_BY:
+            return ""
+        sentences = [KNOWN_BY[self.leader_known_by]]
+        if self.elections_s:
+            sentences.append(f"An election took about {self.election_s:.2g} s.")
+        if self.recoveries_s:
+            sentences.append(f"Writes succeeded about {self.recovery_s:.2g} s after a fault ended.")
+        return " ".join(sentences)
+
+
+def is_write(op: Op) -> bool:
+    """Whether this is an event of a client's operation that needs a leader."""
+    return op.process != NEMESIS and op.f not in READS
+
+
+def learn_profile(events: Sequence[Op], file_operations: Mapping[str, int] | None = None) -> Profile:
+    """Measure a system in the history of a run.
+
+    Args:
+        events: The whole history.
+        file_operations: Counts of the calls on files that the run saw, by any name.
+    """
+    windows = fault_windows(events)
+    sightings = [op for op in events if op.process == NEMESIS and op.f == LEADER_SEEN and isinstance(op.value, dict)]
+    return Profile(
+        elections_s=tuple(_measure_elections(windows, sightings)[-SAMPLES_MAX:]),
+        recoveries_s=tuple(_measure_recoveries(events)[-SAMPLES_MAX:]),
+        leader_known_by=str(sightings[-1].value.get("known_by", "")) if sightings else "",
+        file_operations=dict(file_operations or {}),
+    )
+
+
+def _measure_elections(windows: Sequence[FaultWindow], sightings: Iterable[Op]) -> list[float]:
+    """Time each new leader from the first fault that hit its predecessor and was still in force."""
+    times_s = []
+    previous_index = 0
+    for sighting in sightings:
+        for window in windows:
+            is_cause = LEADER in window.roles and previous_index < window.start_index
+            if is_cause and window.overlaps(sighting.index, sighting.index):
+                times_s.append(((sighting.time or 0) - window.start_ns) / 1e9)
+                break
+        previous_index = sighting.index
+    return times_s
+
+
+def _measure_recoveries(events: Iterable[Op]) -> list[float]:
+    times_s = []
+    in_force: set[str] = set()
+    healed_ns: int | None = None
+    writers: set[int | str] = set()  # the processes that have begun a write since `healed_ns`
+    for op in events:
+        if op.f == FINAL_READS:
+            break
+        if op.process == NEMESIS and op.type == "ok" and isinstance(op.value, dict):
+            if op.f.startswith("start-"):
+                in_force.add(str(op.value.get("fault")))
+            else:
+                in_force.discard(str(op.value.get("fault")))
+            healed_ns = None if in_force else op.time
+            writers.clear()
+        elif healed_ns is not None and is_write(op):
+            if op.type == "invoke":
+                writers.add(op.process)
+            elif op.type == "ok" and op.process in writers:
+                times_s.append(((op.time or 0) - healed_ns) / 1e9)
+                healed_ns = None
+    return times_s

@@ -1,0 +1,71 @@
+"""Chooses the faults of a plan that says nothing about them: one good round of the episodes that hunts use.
+
+It cuts the leader off, kills and pauses it, sets clocks where the environment can, and cuts the power where that is
+possible and the system is meant to survive it. A system that keeps no data loses only one node at a time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from splitbrain.harness.faults.catalogue import find_fault
+from splitbrain.harness.faults.schedule.episodes import EPISODES, feasible
+from splitbrain.harness.interfaces.protocols import Tunable
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.plan import FAULT_FIELDS
+from splitbrain.harness.runs.promises import find_promised, may_kill_all
+
+if TYPE_CHECKING:
+    from splitbrain.harness.runs.resolve import Test
+
+NEEDED: Final = ("partition", "kill")
+"""A default run that cannot inject these would test little. It is refused, with advice."""
+KINDS: Final = (*NEEDED, "pause", "clock", "power")
+OPENING: Final = (
+    "cut-leader",
+    "kill-leader",
+    "clock-in-cut",
+    "pause-leader",
+    "kill-all-after-cut",
+    "power-all",
+    "lagging-successor",
+    "restart-voter",
+    "lost-replies",
+    "cut-successors",
+    "cut-follower",
+)
+"""The episodes that come first, because a run has time for about a dozen. Each is made for another kind of mistake."""
+
+
+def names_faults(fields: Collection[str]) -> bool:
+    """Whether these fields of a plan, set by a user or by a system's defaults, say anything about faults."""
+    return any(name in fields for name in ("episodes", *FAULT_FIELDS))
+
+
+def with_default_faults(test: Test) -> Plan:
+    """Return the test's plan with the default episodes; unchanged if its cluster cannot be cut or killed."""
+    plan = test.plan
+    kinds = possible_kinds(test, KINDS)
+    if plan.nodes == 1 or not set(NEEDED).issubset(kinds):
+        return plan
+    if "power" in kinds and find_promised(test, ["power"]) != find_promised(test, []):
+        kinds.remove("power")
+    keeps_data = may_kill_all(test)
+    possible = [name for name in feasible(kinds, nodes=plan.nodes, keeps_data=keeps_data) if name in EPISODES]
+    opening = OPENING if keeps_data else ("cut-then-kill", *OPENING)
+    names = tuple(name for name in dict.fromkeys((*opening, *possible)) if name in possible)
+    used = {kind for name in names for kind in EPISODES[name].kinds}
+    return replace(plan, episodes=names, nemesis=tuple(kind for kind in kinds if kind in used), combine=True)
+
+
+def possible_kinds(test: Test, kinds: Iterable[str]) -> list[str]:
+    """Those of the kinds of faults that the test's environment can inject here, with the plan's options."""
+    environment = test.build_environment()
+    is_tunable = isinstance(environment, Tunable)
+    if is_tunable and environment.refused(test.plan.options) is not None:
+        return []
+    lacking = environment.lacking(test.plan.options) if is_tunable else {}
+    return [kind for kind in kinds if kind not in lacking and find_fault(kind).needs <= environment.faults]
