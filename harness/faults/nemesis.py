@@ -16,7 +16,7 @@ from splitbrain.harness.faults.encounters import Encounters, with_evidence
 from splitbrain.harness.faults.fault import FaultContext, FaultKind
 from splitbrain.harness.faults.partition import Partition
 from splitbrain.harness.faults.runner import FaultRunner
-from splitbrain.harness.faults.targets import NO_ROLES, VOTER, Scene, resolve_cuts
+from splitbrain.harness.faults.targets import NO_ROLES, VOTER, Scene, needs_leader, resolve_cuts
 from splitbrain.harness.history.circumstances import LEADER, OLD_LEADER, Situation
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.holders import LOCK_HOLDER
@@ -129,7 +129,10 @@ class FaultNemesis:
         situation = await self._look(runner.context.planned)
         now_s = asyncio.get_running_loop().time()
         lifted_ago_s = None if self._lifted_s is None else now_s - self._lifted_s
-        leader = situation.leader if situation.is_known else self._take_turn(runner, others)
+        leader = situation.leader
+        aim = replace(runner.context.planned, target=runner.context.target, after=None)
+        if not situation.is_known and needs_leader(aim):
+            leader = self._take_turn(runner, others)
         roles = self._update_roles(leader, others)
         scene = _build_scene(self._cluster, others, leader, roles, _nodes_hit_by(rivals))
         if has_exact_cuts and (rival := _find_rival(runner, rivals, scene)) is not None:

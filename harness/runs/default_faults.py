@@ -6,14 +6,13 @@ possible and the system is meant to survive it. A system that keeps no data lose
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.faults.catalogue import find_fault
+from splitbrain.harness.faults.catalogue import available_faults
 from splitbrain.harness.faults.schedule.episodes import EPISODES, feasible
-from splitbrain.harness.interfaces.protocols import Tunable
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import FAULT_FIELDS
 from splitbrain.harness.runs.promises import find_promised, may_kill_all
@@ -48,7 +47,8 @@ def names_faults(fields: Collection[str]) -> bool:
 def with_default_faults(test: Test) -> Plan:
     """Return the test's plan with the default episodes; unchanged if its cluster cannot be cut or killed."""
     plan = test.plan
-    kinds = possible_kinds(test, KINDS)
+    available = available_faults(test.build_environment(), plan.options)
+    kinds = [kind for kind in KINDS if kind in available]
     if plan.nodes == 1 or not set(NEEDED).issubset(kinds):
         return plan
     if "power" in kinds and find_promised(test, ["power"]) != find_promised(test, []):
@@ -59,13 +59,3 @@ def with_default_faults(test: Test) -> Plan:
     names = tuple(name for name in dict.fromkeys((*opening, *possible)) if name in possible)
     used = {kind for name in names for kind in EPISODES[name].kinds}
     return replace(plan, episodes=names, nemesis=tuple(kind for kind in kinds if kind in used), combine=True)
-
-
-def possible_kinds(test: Test, kinds: Iterable[str]) -> list[str]:
-    """Those of the kinds of faults that the test's environment can inject here, with the plan's options."""
-    environment = test.build_environment()
-    is_tunable = isinstance(environment, Tunable)
-    if is_tunable and environment.refused(test.plan.options) is not None:
-        return []
-    lacking = environment.lacking(test.plan.options) if is_tunable else {}
-    return [kind for kind in kinds if kind not in lacking and find_fault(kind).needs <= environment.faults]

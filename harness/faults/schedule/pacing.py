@@ -17,7 +17,7 @@ import msgspec
 from msgspec.structs import replace
 
 from splitbrain.harness.faults.schedule.profile import is_write
-from splitbrain.harness.faults.schedule.script import RETRY_NS, SECOND_NS, State
+from splitbrain.harness.faults.schedule.script import FAR, RETRY_NS, SECOND_NS, State
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
@@ -80,6 +80,11 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
     outage_ns: int = 0
     rest_ns: int = 0
 
+    @property
+    def spare_ns(self) -> int:
+        """Ample time for one more election."""
+        return 3 * (self.election_ns or 0) + USUAL_OUTAGE_NS
+
     def limit_wait_ns(self, fault: PlannedFault) -> int:
         """How long a fault waits for what it lasts `until`."""
         if fault.until == "elected" and self.election_ns is not None:
@@ -110,6 +115,7 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         episodes: The indexes of each episode's faults.
+        end_ns: When the main phase ends.
         number: The position of the current episode.
         steps: The progress of its faults.
         healed_ns: When the episode before it ended.
@@ -122,6 +128,7 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
     faults: tuple[PlannedFault, ...]
     episodes: tuple[tuple[int, ...], ...]
     pace: Pace
+    end_ns: int
     number: int = -1
     steps: tuple[Step, ...] = ()
     healed_ns: int = 0
@@ -141,7 +148,8 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
             elect_ns=min(wait_max_ns, _to_ns(patience.elect_s)),
             recover_ns=min(wait_max_ns, _to_ns(patience.recover_s)),
         )
-        return cls(faults=tuple(faults), episodes=episodes, pace=pace)._begin_next_episode(0)
+        script = cls(faults=tuple(faults), episodes=episodes, pace=pace, end_ns=_to_ns(time_limit_s))
+        return script._begin_next_episode(0)
 
     # ── what happens next ────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -157,6 +165,8 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
             if due_ns is not None:
                 # Of all that is due now, stops come first: a start may need what they release.
                 due.append((max(due_ns, step.retry_ns, ctx.time_ns), step.state == "waiting", due_ns, position))
+        if not due:
+            return FAR, self
         at_ns, starts, _, position = min(due)
         step = self.steps[position]
         fault = self.faults[step.index]
@@ -185,6 +195,9 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
             cue_ns = before.began_ns
         elif fault.cue == "replaced" and before.served_ns is not None:
             cue_ns = before.served_ns
+            if fault.until and cue_ns + _to_ns(fault.at_s) + self.pace.spare_ns > self.end_ns:
+                # The final heal would lift it before the election, and a store without a disk need not survive that.
+                return None
         elif fault.cue == "replaced":
             return before.ended_ns  # to be given up
         else:

@@ -183,7 +183,8 @@ class FaultScript(msgspec.Struct, frozen=True):
         if event.type == "fail" and event.error != NOTHING_TO_LIFT:
             if state.state == "stopping":
                 return self._with_state(index, FaultState("in force", now_ns + RETRY_NS, state.node))
-            if state.refusals >= self.refusals_max and self._was_injected(fault.kind):
+            has_passed = fault.after is not None and fault.after.is_file_call  # a crash point cannot be made up for
+            if (has_passed or state.refusals >= self.refusals_max) and self._was_injected(fault.kind):
                 return self._with_state(index, FaultState("refused"))
             return self._with_state(index, FaultState("waiting", now_ns + RETRY_NS, state.node, state.refusals + 1))
         if state.state == "starting":
