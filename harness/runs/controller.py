@@ -38,7 +38,7 @@ from splitbrain.harness.faults.schedule.recording import exact_plan
 from splitbrain.harness.faults.schedule.script import FaultScript, final_script, main_script
 from splitbrain.harness.faults.schedule.watch import ELECTED, POLL_S, Watch
 from splitbrain.harness.faults.targets import needs_leader
-from splitbrain.harness.generator import Generator, clients, nemesis, phases, stagger, time_limit
+from splitbrain.harness.generator import Generator, clients, nemesis, phases, time_limit
 from splitbrain.harness.generator import any_ as either
 from splitbrain.harness.generator.steering import HurriedFaults, PausableClients, Steering
 from splitbrain.harness.history.answers import AnswerCheck
