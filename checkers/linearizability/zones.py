@@ -189,7 +189,8 @@ class _Zones:
 
     def _report_conflict(self, first: Chain, other: Chain) -> None:
         """Report two chains that each ended a step before the other began one."""
-        if first.finished_by != VIRTUAL and (other.finished_by == VIRTUAL or other.starting > first.starting):
+        # The culprit is the step that still saw the older value, and not a later one that saw the newer value.
+        if first.finished_by != VIRTUAL and (other.finished_by == VIRTUAL or other.finished < first.finished):
             first, other = other, first
         steps = (first.finished_by, other.starting_by, other.finished_by, first.starting_by)
         self.refutations.append(Refutation("blocks", steps, first.starting_by, self.register))

@@ -9,8 +9,9 @@ see `history.op`. Writes are known by their versions, from their own answers or 
     token 1.9, applied 1.8                                          not honoured
     applied 1.9, returned 1.4 although the key was written at 1.7   not honest
 
-Limits: versions are positions in one log. A write that was acknowledged and lost shows as dishonesty, although tokens
-do not promise durability. If no read carried a token, the answer is "unknown".
+Limits: versions are positions in one log. If another node served the write in an earlier generation, it may have been
+rolled back, so the anomaly accuses neither node. It counts, although tokens do not promise durability. If no
+read carried a token, the answer is "unknown".
 """
 
 from __future__ import annotations
@@ -46,6 +47,13 @@ KINDS: Final = (
         many="answers came from nodes that had not caught up with their client",
         severity=83,
     ),
+    AnomalyKind(
+        name="token-withdrawn",
+        headline="A value was served, and is missing in a later generation",
+        one="answer of a later generation lacked a value that another node had served",
+        many="answers of later generations lacked a value that another node had served",
+        severity=82,
+    ),
 )
 
 
@@ -72,6 +80,7 @@ class _Judge:
 
     history: History
     writes: dict[Any, dict[Version, int]] = field(default_factory=dict)  # per key: version → invocation that shows it
+    servers: dict[int, str | None] = field(default_factory=dict)  # the node that answered each such invocation
     anomalies: list[Anomaly] = field(default_factory=list)
     carried: int = 0
     answered: int = 0
@@ -109,6 +118,7 @@ class _Judge:
             if op.version is not None and not (is_read and token_of(op.value) == token_of(self.history.header.initial)):
                 known = self.writes.setdefault(token_of(op.key), {})
                 known.setdefault((op.version[0], op.version[1]), invoke)
+                self.servers[invoke] = op.node
             if is_read and op.applied is not None:
                 reads.append((invoke, op))
         return reads
@@ -121,7 +131,7 @@ class _Judge:
         if tuple(read.applied) < tuple(read.token):
             token, applied = format_version(read.token), format_version(read.applied)
             sentence = f"{_where(read)} answered a read that carried the token {token} when it was only at {applied}."
-            self._add("token-ignored", sentence, invoke, read, (invoke,), {"read": invoke})
+            self._add("token-ignored", "token-ignored", sentence, read, (invoke,), {"read": invoke})
 
     def _check_honest(self, invoke: int, read: Op, ordered: dict[Any, list[Version]]) -> None:
         key = token_of(read.key)
@@ -134,17 +144,30 @@ class _Judge:
         newest = versions[position - 1]
         write = self.writes[key][newest]
         version = "no version" if read.version is None else format_version(read.version)
+        answer = f"{format_plain(read.value)} ({version})"
+        applied = format_version(read.applied)
+        server = self.servers[write]
+        certificate = {"read": invoke, "write": write}
+        if newest[0] < read.applied[0] and server != read.node:
+            # A new leader may have replaced the entry. Then the reader's node is right, and the other one was wrong.
+            sentence = (
+                f"{_where(read)} was at {applied} and returned {answer}, but {server or 'a node'} served "
+                f"{format_version(newest)}. Either that version was rolled back, or {read.node or 'a node'} lacks it."
+            )
+            self._add("token-withdrawn", "token-dishonest", sentence, read, (write, invoke), certificate)
+            return
         sentence = (
-            f"{_where(read)} said that it was at {format_version(read.applied)}, but returned "
-            f"{format_plain(read.value)} ({version}), although the key was written at {format_version(newest)}."
+            f"{_where(read)} said that it was at {applied}, but returned "
+            f"{answer}, although the key was written at {format_version(newest)}."
         )
-        self._add("token-dishonest", sentence, invoke, read, (write, invoke), {"read": invoke, "write": write})
+        self._add("token-dishonest", "token-dishonest", sentence, read, (write, invoke), certificate)
 
     def _add(
-        self, rule: str, sentence: str, invoke: int, read: Op, ops: tuple[int, ...], certificate: dict[str, Any]
+        self, name: str, rule: str, sentence: str, read: Op, ops: tuple[int, ...], certificate: dict[str, Any]
     ) -> None:
         shown = tuple(sorted(set(ops)))
-        self.anomalies.append(Anomaly(rule, "token", sentence, read.key, shown, invoke, "", rule, certificate))
+        culprit = certificate["read"]
+        self.anomalies.append(Anomaly(name, "token", sentence, read.key, shown, culprit, "", rule, certificate))
 
 
 def _where(read: Op) -> str:

@@ -16,8 +16,8 @@ Limits: at most ROWS_MAX operations are searched, on the keys that the verdicts 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 import numpy as np
@@ -51,6 +51,8 @@ class Example:
         anomaly: the checker's anomaly; None if our own search found the example.
         omitted: how many of the anomaly's operations are left out.
         keys: for transactions and drains, the keys that matter; empty for all.
+        endings: as `ending`, for other operations, by the index of their invocation.
+        last_sight, first_sign: where a loss is narrowed down, the operations just before and after it.
     """
 
     calls: tuple[Call, ...]
@@ -62,6 +64,9 @@ class Example:
     anomaly: Anomaly | None = None
     omitted: int = 0
     keys: tuple[Any, ...] = ()
+    endings: Mapping[int, str] = field(default_factory=dict)
+    last_sight: Call | None = None
+    first_sign: Call | None = None
 
     def rank(self, final: int) -> tuple[Any, ...]:
         """Return a sort key, simplest first. `final` is the index of the first event of the final reads."""
@@ -131,7 +136,7 @@ def _missed_on_key(calls: Sequence[Call], initial: Any, missing_since: MissingSi
     writes: dict[Any, list[Call]] = {}
     for call in calls:
         if call.f != "read" and call.status != "fail":
-            writes.setdefault(Interner.token(_written_value(call)), []).append(call)
+            writes.setdefault(Interner.token(written_value(call)), []).append(call)
     done = sorted((call for call in calls if call.f != "read" and call.status == "ok"), key=lambda call: call.response)
     since = {call.index: since_ns for call in done if (since_ns := missing_since(call)) is not None}
     finished = [call for call in done if call.index in since]
@@ -156,7 +161,7 @@ def _missed_on_key(calls: Sequence[Call], initial: Any, missing_since: MissingSi
                 yield _missed_write(candidates[count - 1], read)
 
 
-def _written_value(call: Call) -> Any:
+def written_value(call: Call) -> Any:
     """The value that a write or a cas leaves."""
     if call.f == "cas":
         return call.argument[1] if isinstance(call.argument, list | tuple) and len(call.argument) > 1 else None
@@ -165,7 +170,7 @@ def _written_value(call: Call) -> Any:
 
 def _missed_write(write: Call, read: Call) -> Example:
     """Describe a read that shows an older value than a write that was over before it began."""
-    value = value_of(_written_value(write))
+    value = value_of(written_value(write))
     result = "nothing" if read.result is None else f"{value_of(read.result)}, an older value"
     key = "" if write.key is None else name_text(write.key, 24)
     done = _describe_acknowledgement(write, "write", value, key)

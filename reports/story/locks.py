@@ -11,7 +11,8 @@ wrong too, but does not mean that two clients held the lock at once.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from splitbrain.harness.base.deadline import checkpoint
@@ -35,6 +36,8 @@ def _find_overlaps(calls: list[Call]) -> Iterator[Example]:
     for call in calls:
         if call.f == "release":  # the hold ends with the request, whatever its answer
             released.setdefault(Interner.token(call.argument), call)
+    releases = [call for call in calls if call.f == "release" and call.status == "ok"]
+    releases.sort(key=lambda call: call.response)
     grants = [call for call in calls if call.f == "acquire" and call.status == "ok" and call.end is not None]
     grants.sort(key=lambda call: call.response)
     holders: list[tuple[int, Call]] = []
@@ -45,13 +48,26 @@ def _find_overlaps(calls: list[Call]) -> Iterator[Example]:
         holders = [holder for holder in holders if holder[0] > grant.response][-HOLDERS_MAX:]
         others = [holder for _, holder in holders if holder.process != grant.process]
         if others:
-            yield _make_example(others[-1], grant)
+            yield _make_example(others[-1], grant, releases)
         holders.append((int(until), grant))
 
 
-def _make_example(holder: Call, grant: Call) -> Example:
+def _make_example(holder: Call, grant: Call, releases: Sequence[Call]) -> Example:
     lock = "the lock" if grant.key is None else f"lock {name_text(grant.key, 24)}"
     summary = f"{holder.client} held {lock}. {later(holder, grant)} {grant.client} was given it as well."
     ending = f", while {holder.client} holds it."
-    calls = tuple(sorted((holder, grant), key=lambda call: call.index))
-    return Example(calls, grant, summary, ending)
+    # A release of somebody else that succeeded between the two grants may have freed the lock.
+    first = bisect_right(releases, holder.response, key=lambda release: release.response)
+    foreign = [release for release in releases[first : first + HOLDERS_MAX] if _may_free(release, holder, grant)][:1]
+    calls = tuple(sorted((holder, *foreign, grant), key=lambda call: call.index))
+    endings = {release.index: f", although {holder.client} holds it, and succeeds." for release in foreign}
+    return Example(calls, grant, summary, ending, endings=endings)
+
+
+def _may_free(release: Call, holder: Call, grant: Call) -> bool:
+    """Whether a release can have taken effect between two grants, also by their versions."""
+    if release.index > grant.response or release.argument in (holder.result, grant.result):
+        return False
+    if release.version is None or holder.version is None or grant.version is None:
+        return True
+    return holder.version < release.version < grant.version

@@ -13,8 +13,11 @@ known events and their optional named groups:
 
 An index is the second number of `Op.version`, so that a deleted entry can be matched with the write that made it.
 
-A line begins with its time: seconds since the start of the cluster (in the simulation) or since 1970, or a date. The
-run recorded both clocks when the history began (`log.jsonl`, event "history").
+A system without patterns gets COMMON_EVENTS, the words of well-known consensus libraries.
+
+A line begins with its time: seconds since the start of the cluster (in the simulation) or since 1970, or a date. Of a
+JSON line, the time and the message are taken from their usual fields. The run recorded both clocks when the history
+began (`log.jsonl`, event "history").
 
 Limits: lines without a time are skipped. A wall clock is trusted, so the caller leaves out the logs of nodes whose
 clock was changed. At most BYTES_MAX of each file are read.
@@ -28,7 +31,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -46,6 +49,23 @@ _SECONDS: Final = re.compile(r"^\s*(\d+\.\d+)\s+")
 _DATE: Final = re.compile(
     r"(\d{4})[-/](\d\d)[-/](\d\d)[T ](\d\d):(\d\d):(\d\d)(?:[.,](\d{1,9}))?\s*(Z|UTC|[+-]\d\d:?\d\d)?"
 )
+MESSAGE_FIELDS: Final = ("msg", "message", "@message", "MESSAGE")
+TIME_FIELDS: Final = ("ts", "time", "timestamp", "@timestamp", "t")
+COMMON_EVENTS: Final = {
+    # Only what a node says about itself: "elected leader n2" also stands in the log of n1.
+    "elected": (
+        r"(?i)\b(?:entering leader state|bec[ao]me (?:the )?leader|becoming (?:the )?leader|i am (?:now )?the leader"
+        r"|won (?:the )?election|(?:transition(?:ed|ing)?|chang(?:ed|ing) state|candidate) to leader)\b"
+    ),
+    "deposed": (
+        r"(?i)\b(?:entering follower state|bec[ao]me (?:a )?follower|becoming (?:a )?follower|stepp(?:ed|ing) down"
+        r"|lost leadership|no longer (?:the )?leader|(?:transition(?:ed|ing)?|chang(?:ed|ing) state) to follower)\b"
+    ),
+    "dropped": (
+        r"(?i)\b(?:clearing log suffix|found conflict at index|truncat(?:ed|ing) (?:conflicting|uncommitted)"
+        r"|roll(?:ed|ing) back (?:the )?(?:log|entries|\d+ entries))"
+    ),
+}
 
 
 @dataclass(frozen=True)
@@ -63,17 +83,21 @@ class Origin:
 
 @dataclass(frozen=True)
 class LogEvent:
-    """One event in a node's log; see the module docstring for the groups."""
+    """One event in a node's log; see the module docstring for the groups.
+
+    An election that the harness saw itself has no `log`. It `is_inferred` if the system did not name its leader.
+    """
 
     time_ns: int
     node: str
     kind: str
-    log: LogLine
+    log: LogLine | None
     generation: int = 0
     leader: str = ""
     count: int = 0
     after: int | None = None
     end: Version | None = None
+    is_inferred: bool = False
 
 
 @dataclass(frozen=True)
@@ -126,7 +150,7 @@ def read_events(
         is_error = (file, number) in errors
         if not (matches or is_error) or (time_ns := _parse_time_ns(line, origin)) is None:
             continue
-        log = LogLine(node, file, number, inert(message, TEXT_MAX))
+        log = LogLine(node, file, number, inert(_find_message(message), TEXT_MAX))
         if is_error:
             events.append(LogEvent(time_ns, node, "error", log))
         events += (_make_event(time_ns, node, kind, log, match.groupdict()) for kind, match in matches)
@@ -142,7 +166,10 @@ def read_lines(
     """
     if origin is None:
         return []
-    kinds = {(event.log.file, event.log.line): "error" if event.kind == "error" else "event" for event in events}
+    kinds = {}
+    for event in events:
+        if event.log is not None:
+            kinds[event.log.file, event.log.line] = "error" if event.kind == "error" else "event"
     lines = [
         Line(time_ns, LogLine(node, file, number, inert(message, TEXT_MAX)), kinds.get((file, number), ""))
         for node, file, number, line, message in _scan_logs(nodes, skipped)
@@ -167,6 +194,21 @@ def _scan_logs(nodes: Path, skipped: Container[str]) -> Iterator[tuple[str, str,
                 line = raw.decode("utf-8", "replace").rstrip("\r\n")
                 message = _SECONDS.sub("", line, count=1).removeprefix(f"{node} ")
                 yield node, f"{node}/{path.name}", number, line, message
+
+
+def _parse_fields(line: str) -> dict[str, Any]:
+    """The fields of a JSON line; {} for any other."""
+    if not line.startswith("{"):
+        return {}
+    try:
+        return msgspec.json.decode(line, type=dict[str, Any])
+    except (msgspec.MsgspecError, RecursionError):
+        return {}
+
+
+def _find_message(line: str) -> str:
+    fields = _parse_fields(line)
+    return next((fields[name] for name in MESSAGE_FIELDS if isinstance(fields.get(name), str)), line)
 
 
 def _make_event(time_ns: int, node: str, kind: str, log: LogLine, groups: Mapping[str, str | None]) -> LogEvent:
@@ -194,6 +236,14 @@ def _parse_time_ns(line: str, origin: Origin) -> int | None:
         whole, _, fraction = seconds[1].partition(".")
         stamp_ns = int(whole) * 1_000_000_000 + int(fraction[:9].ljust(9, "0"))
         return stamp_ns - (origin.wall_ns if int(whole) > EPOCH_S else origin.clock_ns)
+    fields = _parse_fields(line)
+    stamp = next((fields[name] for name in TIME_FIELDS if name in fields), None)
+    if isinstance(stamp, int | float) and EPOCH_S < stamp < 1e20:
+        while stamp < EPOCH_S * 1e9:  # the unit may be seconds, milliseconds or microseconds
+            stamp *= 1000
+        return round(stamp) - origin.wall_ns
+    if isinstance(stamp, str):
+        line = stamp
     if (date := _DATE.search(line[:200])) is None:
         return None
     *parts, fraction, zone = date.groups()

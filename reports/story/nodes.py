@@ -60,7 +60,8 @@ def node_rows(
         marks = tuple(
             Mark(MARKS[event.kind], event.time_ns, event.count, event.log) for event in own if event.kind in MARKS
         )
-        spans = _split_replaced(_find_roles(own, troubles, end_ns), [event for event in events if event.node != name])
+        roles = _find_roles(_with_restarts(name, own, troubles), troubles, end_ns)
+        spans = _split_replaced(roles, [event for event in events if event.node != name])
         rows.append(NodeRow(name, tuple(spans), troubles, marks))
     return tuple(rows)
 
@@ -79,6 +80,15 @@ def trouble_at(row: NodeRow | None, time_ns: int) -> Trouble | None:
         if trouble.start_ns <= time_ns and (trouble.stop_ns is None or time_ns <= trouble.stop_ns):
             return trouble
     return None
+
+
+def _with_restarts(node: str, events: Sequence[LogEvent], troubles: Sequence[Trouble]) -> Sequence[LogEvent]:
+    """Add an event "up" for each restart, if the log has events but announces no start. Or the node would stay dead."""
+    if not events or any(event.kind == "up" for event in events):
+        return events
+    ends_ns = [trouble.stop_ns for trouble in troubles if trouble.condition == "off" and trouble.stop_ns is not None]
+    restarts = [LogEvent(time_ns, node, "up", None) for time_ns in ends_ns]
+    return sorted([*events, *restarts], key=lambda event: event.time_ns)
 
 
 def _find_roles(events: Sequence[LogEvent], troubles: Sequence[Trouble], end_ns: int) -> Iterator[Span]:

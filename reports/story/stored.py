@@ -19,7 +19,7 @@ from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.plan import Setting
-from splitbrain.reports.story.logs import Line, Origin, read_events, read_lines, read_origin
+from splitbrain.reports.story.logs import COMMON_EVENTS, Line, Origin, read_events, read_lines, read_origin
 from splitbrain.reports.story.tell import Known
 from splitbrain.reports.summary import findings
 
@@ -94,7 +94,7 @@ def read_stored(
         for node in fault.nodes
     }
     origin = None if environment.is_remote else read_origin(run.path / "log.jsonl")
-    events = read_events(nodes, patterns, origin, errors, wrong)
+    events = read_events(nodes, patterns or COMMON_EVENTS, origin, errors, wrong)
     history, trouble = _try_read_history(run.history_path)
     known = Known(history, events, promises, options, _read_lost_writes(run, result), fault_summaries)
     with suppress(msgspec.MsgspecError):

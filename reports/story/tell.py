@@ -24,8 +24,10 @@ from splitbrain.reports.story.links import links_of, transaction_names
 from splitbrain.reports.story.lists import missing_appends
 from splitbrain.reports.story.locks import double_holders
 from splitbrain.reports.story.logs import LogEvent
-from splitbrain.reports.story.moments import Narrator, deleted_changes, deletion_of
+from splitbrain.reports.story.losses import narrow_loss
+from splitbrain.reports.story.moments import Narrator, deleted_changes
 from splitbrain.reports.story.nodes import node_rows
+from splitbrain.reports.story.relations import Relations, deletion_of
 from splitbrain.reports.story.structure import Group, Link, Moment, NodeRow, Passed, Shown, Story, Why
 from splitbrain.reports.story.why import why_found
 from splitbrain.reports.summary import findings, summary_of
@@ -155,7 +157,7 @@ def _choose_example(
         elif group.name == "stale-read" and linearizable and ordered:
             further += missed_writes(history, keys, lambda _: 0)
         if (example := choose(history, group.name, anomalies, further)) is not None:
-            return example
+            return narrow_loss(history.operations, example) if ordered else example
     return None
 
 
@@ -234,8 +236,9 @@ class _Parts:
         assert known.history is not None
         operations = known.history.operations
         names = transaction_names(example)
-        narrator = Narrator(operations, example, result.faults, known.events, nodes, names, known.fault_summaries)
-        moments = narrator.moments()
+        proven = [fault for fault in result.faults if fault.proven]
+        relations = Relations(example, proven, known.events, nodes, known.needed_faults)
+        moments = Narrator(operations, relations, names, known.fault_summaries).moments()
         numbers = {moment.operation: moment.number for moment in moments if moment.operation is not None}
         shown = tuple(
             _describe_call(call, example, names.get(call.index, ""), numbers.get(call.index, 0))

@@ -86,6 +86,12 @@ class Facts:
     def _fault(self, moment: dict[str, Any]) -> bool:
         invoked, done = self._nemesis(moment, "start-")
         value, text = done["value"], moment["text"]
+        if (length := re.search(r", for ([\d.]+) (µs|ms|s)\.$", text)) is not None:
+            unit_ns = {"µs": 1e3, "ms": 1e6, "s": 1e9}[length[2]]
+            lasted_ns = self._nemesis(moment, "stop-")[0]["time"] - invoked["time"]
+            if abs(float(length[1]) * unit_ns - lasted_ns) > 0.06 * lasted_ns:
+                return False
+            text = f"{text[: length.start()]}."
         nodes, leader = value["nodes"], value.get("roles") == ["leader"]
         names = " and ".join(filter(None, [", ".join(nodes[:-1]), nodes[-1]]))
         who = f"{names}, the leader," if leader and len(nodes) == 1 else names
@@ -116,6 +122,9 @@ class Facts:
 
     def _election(self, moment: dict[str, Any]) -> bool:
         text = moment["text"]
+        if (twins := re.match(r"(\w+) is elected for the same generation as (\w+)\.", text)) is not None:
+            own, other = (dict(self.logged(node, r"leader of generation (\d+)")) for node in twins.groups())
+            return own[moment["time_ns"]][1] in {match[1] for match in other.values()}
         match = re.fullmatch(
             r"(?:The others elect (\w+)|(\w+) is elected)(?:, whose log lacks (.+?))?\."
             r"(?: (\w+) still (says \"done\" to|answers) ([\d,]+) (write|request|transaction|read)s?\.)?",
@@ -133,10 +142,16 @@ class Facts:
         return not match[4] or self._still(match[4], moment["time_ns"], match[5], int(match[6].replace(",", "")))
 
     def _lacks(self, value: str, end: tuple[int, int], time_ns: int) -> bool:
-        """Whether the write of the example was acknowledged before, with a version after the end of that log."""
-        done = self.ends[self.story["operations"][0]["index"]]
-        begun = self.events[self.story["operations"][0]["index"]]
-        return value in json.dumps(begun["value"]) and tuple(done["version"]) > end and done["time"] <= time_ns
+        """Whether the value was answered before, with a version after the end of that log."""
+        return any(tuple(done["version"]) > end for done in self._answers_with(value, time_ns))
+
+    def _answers_with(self, value: str, time_ns: int) -> Iterator[dict[str, Any]]:
+        """The answers up to a time to those operations of the example that wrote or read a value."""
+        for operation in self.story["operations"]:
+            done = self.ends.get(operation["index"], {})
+            values = [self.events[operation["index"]].get("value"), done.get("value")]
+            if "version" in done and done["time"] <= time_ns and value in json.dumps(values):
+                yield done
 
     def _still(self, node: str, since_ns: int, what: str, count: int) -> bool:
         """What a leader answered between the election of another one and the end of its own leadership."""
@@ -165,11 +180,10 @@ class Facts:
         for time_ns, dropped in self.logged(match[1], r"dropped (\d+) entries after (\d+)"):
             if time_ns == moment["time_ns"] and int(dropped[1]) == int(match[3].replace(",", "")):
                 following = [m[1] for t, m in self.logged(match[1], r"following (\w+)") if t <= time_ns]
-                begun = self.events[self.story["operations"][0]["index"]]
-                done = self.ends[begun["index"]]
-                inside = int(dropped[2]) < done["version"][1] <= int(dropped[2]) + int(dropped[1])
-                mine = done["node"] == match[1] and done["time"] <= time_ns and match[4] in json.dumps(begun["value"])
-                return inside and mine and match[2] in (None, *following[-1:])
+                answers = self._answers_with(match[4], time_ns)
+                indexes = [done["version"][1] for done in answers if done["node"] == match[1]]
+                inside = any(0 < index - int(dropped[2]) <= int(dropped[1]) for index in indexes)
+                return inside and match[2] in (None, *following[-1:])
         return False
 
     # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────
@@ -177,7 +191,9 @@ class Facts:
     def _operation(self, moment: dict[str, Any]) -> bool:
         begun, done = self.events[moment["operation"]], self.ends.get(moment["operation"])
         text, names = moment["text"], {op["index"]: op.get("name") or op["client"] for op in self.story["operations"]}
-        if begun["time"] != moment["time_ns"] or not text.startswith(f"{names[begun['index']]} "):
+        if moment["time_ns"] not in (begun["time"], (done or begun)["time"]):
+            return False
+        if not text.startswith(f"{names[begun['index']]} "):
             return False
         if 'says "done"' in text and not (done and done["type"] == "ok" and f"{done['node']} says" in text):
             return False
@@ -196,6 +212,8 @@ class Facts:
             if "is not there." in text:
                 missing = json.loads(text.rpartition(": ")[2].removesuffix(" is not there."))
                 return missing not in (answer or [])
+            if text.endswith(" is there."):
+                return json.loads(text.rpartition(": ")[2].removesuffix(" is there.")) in answer
             if text.endswith(": nothing there."):
                 return answer is None
             shown = text.rpartition(": ")[2].removesuffix(".").removesuffix(", an older value")
@@ -257,7 +275,8 @@ class Facts:
 
     def _both_hold(self, begun: dict[str, Any], text: str) -> bool:
         """Whether another client had the lock and did not ask to release it before this one got it."""
-        holder = next(op for op in self.story["operations"] if op["index"] != begun["index"])
+        grants = [op for op in self.story["operations"] if self.events[op["index"]]["f"] == "acquire"]
+        holder = next(op for op in grants if op["index"] != begun["index"])
         token = self.ends[holder["index"]]["value"]
         got = self.ends[begun["index"]]["index"]
         invoked = (

@@ -441,7 +441,8 @@ def test_a_killed_leader_is_no_second_leader_although_its_log_announces_no_resta
     kill = FaultProof(fault="kill-1", kind="kill", nodes=("n1",), start_ns=10 * MS, stop_ns=30 * MS, proven=True)
     [row] = node_rows(["n1"], [elected("n1", 0), elected("n2", 20), *later], [kill], 100 * MS)
     assert row.roles[0] == Span("leader", 0, 10 * MS, 0)
-    assert {role.state for role in row.roles} == {"leader"}
+    assert row.roles[1] == Span("follower", 30 * MS, (80 if later else 100) * MS, 0), "it lives again"
+    assert "replaced" not in {role.state for role in row.roles}
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,71 @@
+"""Narrows down when an element of a set or a queue was lost.
+
+A checker proves a loss by the last read. Between the two, a whole run of faults goes by that have no part in it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from splitbrain.harness.history import Operations
+from splitbrain.harness.history.operations import Interner
+from splitbrain.reports.story.calls import Call
+from splitbrain.reports.story.examples import Example, calls_by_key
+
+
+def narrow_loss(operations: Operations, example: Example) -> Example:
+    """Add the operations just before and after the loss to an example of a lost element; return any other as it is."""
+    missed = example.missed
+    if missed is None or missed.f not in ("add", "enqueue") or example.decisive.f not in ("read", "dequeue"):
+        return example
+    calls = [call for of_key in calls_by_key(operations, [missed.key]) for call in of_key if call.status == "ok"]
+    between = [call for call in calls if missed.response < call.index < example.decisive.index]
+    endings: dict[int, str] = {}
+    last_sight = None
+    if missed.f == "add":
+        last_sight, first_sign = _bracket_in_set(missed, between)
+        if last_sight is not None:
+            endings[last_sight.index] = f": {example.value} is there."
+        if first_sign is not None:
+            endings[first_sign.index] = f": {example.value} is not there."
+    else:
+        last_sight, first_sign = _bracket_in_queue(missed, calls, between)
+        if last_sight is not None:
+            endings[last_sight.index] = f", which was put in before {example.value}."
+        if first_sign is not None:
+            endings[first_sign.index] = f", which was put in after {example.value}."
+    added = [call for call in (last_sight, first_sign) if call is not None]
+    shown = tuple(sorted([*example.calls, *added], key=lambda call: call.index))
+    return replace(example, calls=shown, endings=endings, last_sight=last_sight, first_sign=first_sign)
+
+
+def _bracket_in_set(add: Call, calls: Sequence[Call]) -> tuple[Call | None, Call | None]:
+    """The last read that has the element, and the first read after that."""
+    last_sight = None
+    first_sign = None
+    for call in reversed(calls):
+        if call.f != "read" or not isinstance(call.result, list | tuple):
+            continue
+        if add.argument in call.result:
+            last_sight = call
+            break
+        first_sign = call
+    return last_sight, first_sign
+
+
+def _bracket_in_queue(lost: Call, calls: Sequence[Call], between: Sequence[Call]) -> tuple[Call | None, Call | None]:
+    """The last dequeue of an element that was enqueued before the lost one, and the first of one enqueued after it."""
+    enqueues = {Interner.token(call.argument): call for call in calls if call.f == lost.f}
+    last_sight = None
+    for call in between:
+        enqueue = enqueues.get(Interner.token(call.result)) if call.f == "dequeue" else None
+        if enqueue is None:
+            continue
+        if enqueue.response < lost.index:
+            last_sight = call
+        elif enqueue.index > lost.response:
+            # If a later entry of the same leader survived, no rollback took the element: it was lost at its turn.
+            has_survived = enqueue.version and lost.version and enqueue.version[0] == lost.version[0]
+            return (last_sight if has_survived else None), call
+    return None, None

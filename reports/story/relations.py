@@ -1,0 +1,272 @@
+"""Selects the elections, faults and deletions that have to do with the operations of an example.
+
+Nearness in time is no relation. These are:
+
+    an election     made the leader of an operation, if another operation had another one
+                    replaced a leader that still answered, or made a second leader of its generation
+                    was the first after the missing change whose winner lacked it
+    a fault         hit a node while it answered, or hit the leader while an operation waited
+                    ended the leadership before such an election
+                    kept the node that lacks the change away from it, or restarted a node that had it
+
+If experiments have repeated the failure with some of the faults, exactly those are selected.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final
+
+from splitbrain.harness.history.result import FaultProof
+from splitbrain.reports.story.calls import Call
+from splitbrain.reports.story.examples import Example
+from splitbrain.reports.story.logs import LogEvent
+from splitbrain.reports.story.nodes import OFF, role_at
+from splitbrain.reports.story.structure import NodeRow
+
+NOTICE_NS: Final = 500_000_000
+"""A fault that ended at most this long before a leadership did may still have ended it."""
+EXPLAINS: Final = 80
+"""The weight of what shows how the anomaly came about."""
+TOUCHES: Final = 70
+"""The weight of a fault that hit an operation, or led to what explains the anomaly."""
+POSSIBLE: Final = 60
+BACKGROUND: Final = 40
+
+
+@dataclass(frozen=True)
+class Relations:
+    """What relates to one example. Each result has a weight: a story that is too long drops the lightest.
+
+    Attributes:
+        faults: The proven faults, by time.
+        events: The log events, by time.
+        nodes: The rows of the nodes, by name.
+        needed_faults: As in `Known`.
+    """
+
+    example: Example
+    faults: Sequence[FaultProof]
+    events: Sequence[LogEvent]
+    nodes: Mapping[str, NodeRow]
+    needed_faults: Sequence[str] | None = None
+
+    @cached_property
+    def last(self) -> Call:
+        """The operation by whose end the damage was done."""
+        return self.example.first_sign or self.example.decisive
+
+    @cached_property
+    def end_ns(self) -> int:
+        return answer_ns(self.last)
+
+    @cached_property
+    def calls(self) -> list[Call]:
+        """The operations from the last sight of a lost element up to the last one. Others only prove something."""
+        first = self.example.last_sight or self.example.calls[0]
+        return [
+            call for call in self.example.calls if call.index >= first.index and (call.start_ns or 0) <= self.end_ns
+        ]
+
+    @cached_property
+    def origin(self) -> Call | None:
+        """The operation that made or showed the state which the last one contradicts."""
+        earlier = [call for call in self.calls if call.status == "ok" and call.response < self.last.response]
+        return self.example.missed or max(earlier, key=answer_ns, default=None)
+
+    @cached_property
+    def deletion(self) -> LogEvent | None:
+        """The rollback by which a node deleted what the origin made or showed."""
+        deletion = None if self.origin is None else deletion_of(self.origin, self.events)
+        return deletion if deletion is not None and deletion.time_ns <= self.end_ns else None
+
+    @cached_property
+    def rollback(self) -> LogEvent | None:
+        """The first rollback of the node that acknowledged a missed change, if its log does not say which entries."""
+        missed = self.example.missed
+        for event in self._between("dropped") if missed is not None else ():
+            if missed is not None and event.node == missed.node and (event.after is None or missed.version is None):
+                return event
+        return None
+
+    @cached_property
+    def restart(self) -> LogEvent | None:
+        """A start of the last operation's node between the operations, if no fault made it."""
+        stopped = [fault for fault in self.faults if fault.kind in OFF and self.last.node in fault.nodes]
+        if any(fault.start_ns <= self.end_ns for fault in stopped):
+            return None
+        return next((event for event in self._between("up") if event.node == self.last.node), None)
+
+    def _between(self, kind: str) -> list[LogEvent]:
+        """The events of a kind after the origin, and before the end."""
+        if self.origin is None:
+            return []
+        since_ns = answer_ns(self.example.last_sight or self.origin)
+        return [event for event in self.events if event.kind == kind and since_ns <= event.time_ns <= self.end_ns]
+
+    # ── elections ────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    @cached_property
+    def _all_elections(self) -> list[LogEvent]:
+        return [event for event in self.events if event.kind == "elected"]
+
+    @cached_property
+    def lacking(self) -> LogEvent | None:
+        """The first election after the origin whose winner's log ended before it."""
+        version = None if self.origin is None else self.origin.version
+        for event in self._between("elected"):
+            if version is not None and event.end is not None and event.end < version:
+                return event
+        return None
+
+    @cached_property
+    def elections(self) -> dict[LogEvent, int]:
+        """The related elections, with their weights."""
+        weights: dict[LogEvent, int] = {}
+        leaders = [leader for call in self.calls if (leader := self.find_leader(call)) is not None]
+        leaders = sorted(set(leaders), key=lambda event: event.time_ns)
+        if len(leaders) > 1 and self.lacking is None:
+            weights[leaders[-1]] = EXPLAINS
+        elif len(leaders) > 1 and self.deletion is None:
+            weights[leaders[-1]] = BACKGROUND
+        elif self.example.anomaly is not None and self.example.anomaly.other_cause and len(self.calls) == 1:
+            weights |= dict.fromkeys(leaders, POSSIBLE)  # clients retry when the leader changes
+        later = self._between("elected")
+        if later and self.example.missed is not None and (later[0].end is None or self.example.missed.version is None):
+            weights.setdefault(later[0], POSSIBLE)  # nothing says which winner lacked the change
+        for call in (self.origin, self.last):
+            leader = None if call is None else self.find_leader(call)
+            if leader is not None and (twin := self.find_twin(leader)) is not None:
+                weights |= {leader: EXPLAINS, twin: EXPLAINS}
+                break
+        weights |= dict.fromkeys(self._find_replacements(), EXPLAINS)
+        if self.lacking is not None:
+            weights[self.lacking] = EXPLAINS
+        return {event: weight for event, weight in weights.items() if event.time_ns >= 0}
+
+    def find_leader(self, call: Call) -> LogEvent | None:
+        """The election of the leader that served an operation: its own node, the one that this follows, or the last."""
+        time_ns = answer_ns(call)
+        earlier = [event for event in self._all_elections if event.time_ns <= time_ns]
+        role = role_at(self.nodes.get(call.node), time_ns)
+        leader = call.node
+        if role is None or role.state == "follower":
+            own = [event for event in self.events if event.node == call.node and event.time_ns <= time_ns]
+            leader = next((event.leader for event in reversed(own) if event.kind == "following"), "")
+        return next((event for event in reversed(earlier) if event.node == leader), earlier[-1] if earlier else None)
+
+    def find_twin(self, election: LogEvent) -> LogEvent | None:
+        """The election of another node for the same generation."""
+        for other in self._all_elections:
+            is_same = other.generation == election.generation != 0
+            if is_same and other.node != election.node and other.time_ns <= self.end_ns:
+                return other
+        return None
+
+    def _find_replacements(self) -> Iterator[LogEvent]:
+        """The elections that replaced a leader which answered all the same."""
+        for call in self.calls:
+            is_answerer_unknown = call.status == "ok" and not call.node  # Kafka's driver does not say who answered
+            for node in self.nodes if is_answerer_unknown else [call.node]:
+                role = role_at(self.nodes.get(node), call.start_ns or 0)
+                if role is not None and role.state == "replaced":
+                    yield from (event for event in self._all_elections if event.time_ns == role.start_ns)
+
+    # ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def weigh_faults(self) -> dict[FaultProof, int]:
+        """The related faults, with their weights."""
+        begun = [fault for fault in self.faults if fault.start_ns <= self.end_ns]
+        weights: dict[FaultProof, int] = {}
+
+        def relate(faults: Iterable[FaultProof], weight: int) -> None:
+            for fault in faults:
+                weights[fault] = max(weight, weights.get(fault, 0))
+
+        for call in self.calls:
+            relate((fault for fault in begun if _touches(fault, call)), TOUCHES)
+        for election, weight in self.elections.items():
+            relate(self._find_unseating(election), weight - (EXPLAINS - TOUCHES))
+        relate(self._find_losing(begun), POSSIBLE)
+        if self.needed_faults is None:
+            return weights
+        needed = [fault for fault in begun if fault.fault in self.needed_faults]
+        return {fault: max(TOUCHES, weights.get(fault, 0)) for fault in needed}
+
+    def _find_unseating(self, election: LogEvent) -> list[FaultProof]:
+        """The fault that ended the leadership before an election; none if no fault did."""
+        earlier = [event for event in self._all_elections if event.time_ns < election.time_ns]
+        faults = [fault for fault in self.faults if fault.start_ns <= election.time_ns]
+        if not earlier:
+            return [fault for fault in faults if "leader" in fault.roles][-1:]
+        former = earlier[-1]
+        ended_ns = election.time_ns
+        for event in self.events:
+            if event.kind == "deposed" and event.node == former.node and former.time_ns < event.time_ns < ended_ns:
+                ended_ns = event.time_ns
+        hits = [fault for fault in faults if former.node in fault.nodes and fault.start_ns <= ended_ns]
+        stops = [fault for fault in hits if fault.kind in OFF and fault.start_ns >= former.time_ns]
+        recent = [fault for fault in hits if _overlaps(fault, ended_ns - NOTICE_NS, ended_ns)]
+        # A partition may also leave the leader without a majority although it is aimed at other nodes.
+        cuts = [fault for fault in faults if fault.kind == "partition" and _overlaps(fault, ended_ns, ended_ns)]
+        return stops[:1] or recent[-1:] or cuts[-1:]
+
+    def _find_losing(self, faults: Sequence[FaultProof]) -> list[FaultProof]:
+        """The faults through which a node may have missed the origin's change, or lost it."""
+        origin = self.origin
+        if origin is None:
+            return []
+        victim = self.last.node if self.lacking is None else self.lacking.node
+        until_ns = self.end_ns if self.lacking is None else self.lacking.time_ns
+        since_ns, had_ns = _span_ns(self.example.last_sight or origin)
+        away = [fault for fault in faults if victim in fault.nodes and _overlaps(fault, since_ns, had_ns)]
+        later = [fault for fault in faults if since_ns <= fault.start_ns <= until_ns]
+        # A node that is only stopped keeps what it has written, unless it mistreats its files.
+        restarts = [fault for fault in later if fault.kind in OFF and victim in fault.nodes]
+        if self.lacking is not None:
+            return away or [fault for fault in restarts if fault.kind == "power"][:1] or restarts[-1:]
+        if self.deletion is not None:
+            return []
+        if self._all_elections:
+            return away + restarts[:1] + restarts[-1:]
+        # No log shows the elections. The first fault that hit the origin's node or a leader may have caused one.
+        unseating = [fault for fault in later if origin.node in fault.nodes or "leader" in fault.roles]
+        stops = [fault for fault in later if fault.kind in OFF and not origin.node]
+        return away + restarts[:1] + (unseating or stops)[:1]
+
+
+def answer_ns(call: Call) -> int:
+    """When an operation was answered; without an answer, when it was sent."""
+    return call.stop_ns or call.start_ns or 0
+
+
+def deletion_of(change: Call, events: Iterable[LogEvent]) -> LogEvent | None:
+    """The log event by which the node that acknowledged a change deleted it; None when no log shows that."""
+    if change.version is None or change.stop_ns is None:
+        return None
+    index = change.version[1]
+    for event in events:
+        covers = event.after is not None and event.after < index <= event.after + event.count
+        if event.kind == "dropped" and event.node == change.node and event.time_ns >= change.stop_ns and covers:
+            return event
+    return None
+
+
+def _span_ns(call: Call) -> tuple[int, int]:
+    return call.start_ns or 0, answer_ns(call)
+
+
+def _overlaps(fault: FaultProof, start_ns: int, stop_ns: int) -> bool:
+    return fault.start_ns <= stop_ns and (fault.stop_ns is None or fault.stop_ns >= start_ns)
+
+
+def _touches(fault: FaultProof, call: Call) -> bool:
+    """Whether a fault hit an operation's node while it ran, or hit the leader that it waited for."""
+    start_ns, stop_ns = _span_ns(call)
+    if not _overlaps(fault, start_ns, stop_ns):
+        return False
+    if call.node in fault.nodes or not call.node:
+        return True
+    return "leader" in fault.roles and (call.status != "ok" or fault.start_ns >= start_ns)
