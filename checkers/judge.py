@@ -205,6 +205,7 @@ def _proofs(windows: Sequence[FaultWindow], measures: Sequence[dict[str, Any]] =
             measured.get("dip"),
             window.sides,
             program=window.program,
+            crash_point=window.crash_point,
         )
         for window, measured in zip_longest(windows, measures, fillvalue=NOTHING)
         if isinstance(window, FaultWindow)

@@ -33,6 +33,7 @@ class FaultProof(msgspec.Struct, frozen=True, omit_defaults=True):
         dip: The share by which successes per second dropped during the fault, compared with before.
         sides: The groups of nodes that a complete partition separates; empty for any other fault or shape.
         program: The only program of its nodes that it hit; empty if it hit whole nodes.
+        crash_point: The file call that it waited for, as in "just after `dump` is renamed"; else empty.
     """
 
     fault: str
@@ -51,6 +52,7 @@ class FaultProof(msgspec.Struct, frozen=True, omit_defaults=True):
     dip: float | None = None
     sides: tuple[tuple[str, ...], ...] = ()
     program: str = ""
+    crash_point: str = ""
 
 
 class FaultHits(msgspec.Struct, frozen=True):

@@ -231,7 +231,7 @@ def describe_fault(fault: PlannedFault) -> str:
     else:
         text = f"{noun} {'of' if fault.kind in _NOUNS else 'on'} {target}"
     if fault.after is not None:
-        text += f" at the event {fault.after.event!r}"
+        text += f" {fault.after.describe()}"
     return text
 
 

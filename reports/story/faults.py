@@ -69,7 +69,8 @@ def begin_text(fault: FaultProof, summary: str) -> str:
     if fault.program:
         return _begin_text_of_program(fault)
     if fault.kind in _BEGINS:
-        return f"{_name_targets(fault)} {_BEGINS[fault.kind][not is_single]}."
+        moment = f" {inert(fault.crash_point, 120)}" if fault.crash_point else ""
+        return f"{_name_targets(fault)} {_BEGINS[fault.kind][not is_single]}{moment}."
     meaning = f": {inert(summary, 120)}" if summary else ""
     return f"The fault {inert(fault.kind, 24)} begins on {listed(fault.nodes)}{meaning}."
 

@@ -23,7 +23,7 @@ from splitbrain.harness.history.result import FaultProof
 from splitbrain.reports.story.calls import Call
 from splitbrain.reports.story.examples import Example
 from splitbrain.reports.story.logs import LogEvent
-from splitbrain.reports.story.nodes import OFF, role_at
+from splitbrain.reports.story.nodes import OFF, PAUSED, role_at
 from splitbrain.reports.story.structure import NodeRow
 
 NOTICE_NS: Final = 500_000_000
@@ -66,9 +66,8 @@ class Relations:
     def calls(self) -> list[Call]:
         """The operations from the last sight of a lost element up to the last one. Others only prove something."""
         first = self.example.last_sight or self.example.calls[0]
-        return [
-            call for call in self.example.calls if call.index >= first.index and (call.start_ns or 0) <= self.end_ns
-        ]
+        since = [call for call in self.example.calls if call.index >= first.index]
+        return [call for call in since if (call.start_ns or 0) <= self.end_ns]
 
     @cached_property
     def origin(self) -> Call | None:
@@ -206,12 +205,14 @@ class Relations:
         for event in self.events:
             if event.kind == "deposed" and event.node == former.node and former.time_ns < event.time_ns < ended_ns:
                 ended_ns = event.time_ns
-        hits = [fault for fault in faults if former.node in fault.nodes and fault.start_ns <= ended_ns]
+        during = [fault for fault in faults if _overlaps(fault, former.time_ns, ended_ns)]
+        hits = [fault for fault in during if former.node in fault.nodes]
         stops = [fault for fault in hits if fault.kind in OFF and fault.start_ns >= former.time_ns]
-        recent = [fault for fault in hits if _overlaps(fault, ended_ns - NOTICE_NS, ended_ns)]
-        # A partition may also leave the leader without a majority although it is aimed at other nodes.
-        cuts = [fault for fault in faults if fault.kind == "partition" and _overlaps(fault, ended_ns, ended_ns)]
-        return stops[:1] or recent[-1:] or cuts[-1:]
+        recent = [fault for fault in hits if fault.kind not in OFF and _overlaps(fault, ended_ns - NOTICE_NS, ended_ns)]
+        # A fault on other nodes ends it too, if it leaves the leader without a majority.
+        active = [fault for fault in during if _overlaps(fault, ended_ns, ended_ns) and former.node not in fault.nodes]
+        silencing = [fault for fault in active if fault.kind in {"partition", *OFF, *PAUSED}]
+        return stops[:1] or recent[-1:] or silencing[-1:]
 
     def _find_losing(self, faults: Sequence[FaultProof]) -> list[FaultProof]:
         """The faults through which a node may have missed the origin's change, or lost it."""

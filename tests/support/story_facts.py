@@ -116,7 +116,7 @@ class Facts:
     def _lifted(self, moment: dict[str, Any]) -> bool:
         invoked, done = self._nemesis(moment, "stop-")
         value, text = done["value"], moment["text"]
-        words = {"partition": "whole again", "kill": "again", "power": "again", "pause": "on", "clock": "again"}
+        words = {"partition": "whole again", "kill": "again", "power": "again", "pause": "resume", "clock": "again"}
         named = value["kind"] == "partition" or all(node in text for node in value["nodes"])
         return invoked["time"] == moment["time_ns"] and named and words.get(value["kind"], "ends") in text
 
