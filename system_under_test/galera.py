@@ -110,6 +110,7 @@ def choose_settings(node: sb.Node, cluster: sb.Members) -> dict[str, Any]:
         "wsrep_provider": PROVIDER,
         "wsrep_provider_options": f'"{provider_text}"',
         "wsrep_cluster_address": f"gcomm://{peers}",
+        "wsrep_cluster_name": cluster.password,  # whoever knows the name may join, and then runs any statement
         "wsrep_node_name": node.name,
         "wsrep_node_address": format_address(node, "peer"),
         "wsrep_sst_method": "rsync",  # how a node gets a full copy; the other methods need an account
@@ -217,7 +218,8 @@ class Galera(family.MysqlClients):
         ]
         if is_founder:
             arguments.append("--wsrep-new-cluster")
-        statements = ["SET wsrep_on = OFF", *family.ACCOUNTS]  # each node runs them for itself, without replication
+        # Each node runs them for itself, without replication.
+        statements = ["SET wsrep_on = OFF", *family.create_accounts(cluster.password)]
         return sb.Start(
             command=family.format_command(node, "mariadbd", *arguments),
             files=family.format_files(node, choose_settings(node, cluster), statements),

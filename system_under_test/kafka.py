@@ -245,6 +245,7 @@ class Kafka(sb.System):
             *JAVA,
             f"-XX:SharedArchiveFile={CLASS_ARCHIVE}",
             "-XX:-UsePerfData",  # no statistics file in /tmp
+            "-Dorg.apache.kafka.automatic.config.providers=none",  # a client's settings cannot quote files
             f"-Dlog4j2.configurationFile={node.files}/log4j2.properties",
         ]
         properties = f"{node.files}/server.properties"

@@ -107,7 +107,7 @@ class SemiSynchronous(family.MysqlClients):
         install: The command that creates its data folder.
         settings: Further settings of the server.
         semi_sync: The prefix of the primary's settings for semi-synchronous replication.
-        follow: The statement that points a replica at `{host}` and `{port}`.
+        follow: The statement that points a replica at `{host}` and `{port}`, with `{password}`.
         threads: The columns of SHOW REPLICA STATUS that say whether the replica receives and applies.
         received: The column of SHOW REPLICA STATUS with the GTID position that it has received.
         wait_for: The function that waits until a GTID position is applied, and returns 0 if it is.
@@ -217,9 +217,10 @@ class SemiSynchronous(family.MysqlClients):
             primary = await self.wait_for_primary(cluster.nodes)
         if primary is None:
             raise SetupError(f"{node.name} has no data, and there is no primary to copy it from.")
+        accounts = family.create_accounts(cluster.password)
         if primary is node:
-            return [*family.ACCOUNTS, CREATE_PROMOTION, self._record_promotion()]
-        return [*family.ACCOUNTS, CREATE_PROMOTION, *self._follow(primary)]
+            return [*accounts, CREATE_PROMOTION, self._record_promotion()]
+        return [*accounts, CREATE_PROMOTION, *self._follow(primary)]
 
     async def _drain(self, replica: sb.Node) -> int:
         """Let a replica apply all that it has acknowledged, and return how many commits it has then."""
@@ -248,7 +249,8 @@ class SemiSynchronous(family.MysqlClients):
 
     def _follow(self, primary: sb.Node) -> list[str]:
         """Return the statements that make a server replicate from `primary`."""
-        return [self.follow.format(host=primary.host, port=primary.ports["client"]), "START REPLICA"]
+        follow = self.follow.format(host=primary.host, port=primary.ports["client"], password=primary.members.password)
+        return [follow, "START REPLICA"]
 
     def _record_promotion(self) -> str:
         """Return the statement that marks a server as the primary, with a term above all earlier ones."""
@@ -291,6 +293,7 @@ class Mysql(SemiSynchronous):
     # A replica that loses its primary tries again every second, for a day.
     follow = (
         "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '{host}', SOURCE_PORT = {port}, SOURCE_USER = 'operator',"
+        " SOURCE_PASSWORD = '{password}', GET_SOURCE_PUBLIC_KEY = 1,"
         " SOURCE_AUTO_POSITION = 1, SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 86400"
     )
     threads = ("Replica_IO_Running", "Replica_SQL_Running")
@@ -325,7 +328,7 @@ class Mariadb(SemiSynchronous):
     # A replica that loses its primary tries again every second.
     follow = (
         "CHANGE MASTER TO MASTER_HOST = '{host}', MASTER_PORT = {port}, MASTER_USER = 'operator',"
-        " MASTER_USE_GTID = slave_pos, MASTER_CONNECT_RETRY = 1"
+        " MASTER_PASSWORD = '{password}', MASTER_USE_GTID = slave_pos, MASTER_CONNECT_RETRY = 1"
     )
     threads = ("Slave_IO_Running", "Slave_SQL_Running")
     received = "Gtid_IO_Pos"

@@ -42,12 +42,6 @@ MIXED_SNAPSHOTS = sb.Break(
     anomalies="non-monotonic-read",
     isolation=["repeatable-read"],
 )
-ACCOUNTS = (
-    "CREATE DATABASE IF NOT EXISTS splitbrain COLLATE utf8mb4_bin",  # keys compare by their bytes
-    "CREATE USER IF NOT EXISTS operator, client",
-    "GRANT ALL ON *.* TO operator",
-    "GRANT ALL ON splitbrain.* TO client",  # with global privileges, clients could write to read-only replicas
-)
 SETTINGS = {
     # These two paths are relative to the data. The defaults are shared by all servers of a machine.
     "socket": "server.sock",
@@ -83,12 +77,24 @@ class StatementError(Exception):
             self.sqlstate = REFUSALS.get(error_number, "")
 
 
+def create_accounts(password: str) -> list[str]:
+    """Return the statements that create the database and its two accounts, unless they exist."""
+    return [
+        "CREATE DATABASE IF NOT EXISTS splitbrain COLLATE utf8mb4_bin",  # keys compare by their bytes
+        f"CREATE USER IF NOT EXISTS operator IDENTIFIED BY '{password}'",
+        f"CREATE USER IF NOT EXISTS client IDENTIFIED BY '{password}'",
+        "GRANT ALL ON *.* TO operator",
+        "GRANT ALL ON splitbrain.* TO client",  # with global privileges, clients could write to read-only replicas
+    ]
+
+
 def log_in(node: sb.Node, user: str, timeout_s: float) -> Any:
     """Connect to a `node` as `user`. No call waits longer than `timeout_s`, and none is retried."""
     return pymysql.connect(
         host=node.host,
         port=node.ports["client"],
         user=user,
+        password=node.members.password,
         database="splitbrain",
         autocommit=True,
         ssl_disabled=True,  # a handshake would slow down every request for a status

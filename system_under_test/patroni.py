@@ -4,6 +4,9 @@
 
 Each node runs two programs, `etcd` and `patroni`. Patroni starts PostgreSQL itself, so that is part of the program
 `patroni`. A fault hits both programs, unless its target names one, as `--target leader:etcd` does.
+
+Whoever can change Patroni's settings can run programs. So its REST API demands the run's password for changes, and
+etcd, which stores the settings, demands the run's certificate.
 """
 
 from __future__ import annotations
@@ -23,6 +26,8 @@ from splitbrain.system_under_test.postgres import (
 )
 
 PACKAGES = ("patroni", "postgresql-15", "python3-psycopg2", "python3-etcd", "etcd-server")
+CERTIFICATE = "certificate.pem"
+KEY = "key.pem"
 ETCD_SECTIONS = {"v2": "etcd", "v3": "etcd3"}
 """The section of Patroni's configuration that selects each version of etcd's API."""
 
@@ -63,10 +68,10 @@ def format_address(node: sb.Node, port: str) -> str:
 
 def format_etcd_command(node: sb.Node, cluster: sb.Members) -> list[str]:
     """Build the command line of the node's member of etcd, in which Patroni keeps its leader lock."""
-    client_url = f"http://{format_address(node, 'etcd')}"
-    peer_url = f"http://{format_address(node, 'peer')}"
-    members = [f"{peer.name}=http://{format_address(peer, 'peer')}" for peer in cluster.nodes]
-    return [
+    client_url = f"https://{format_address(node, 'etcd')}"
+    peer_url = f"https://{format_address(node, 'peer')}"
+    members = [f"{peer.name}=https://{format_address(peer, 'peer')}" for peer in cluster.nodes]
+    command = [
         "etcd",
         f"--name={node.name}",
         f"--data-dir={node.data}/etcd",
@@ -79,6 +84,14 @@ def format_etcd_command(node: sb.Node, cluster: sb.Members) -> list[str]:
         "--initial-cluster-state=new",
         "--enable-v2",  # for --etcd-api v2; it is off by default
     ]
+    for prefix in ("", "peer-"):
+        command += [
+            f"--{prefix}cert-file={node.files}/{CERTIFICATE}",
+            f"--{prefix}key-file={node.files}/{KEY}",
+            f"--{prefix}trusted-ca-file={node.files}/{CERTIFICATE}",
+            f"--{prefix}client-cert-auth",
+        ]
+    return command
 
 
 def configure_cluster(options: Mapping[str, Any]) -> dict[str, Any]:
@@ -104,15 +117,22 @@ def configure_cluster(options: Mapping[str, Any]) -> dict[str, Any]:
 def configure_patroni(node: sb.Node, options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the contents of a node's patroni.yml."""
     etcd_section = ETCD_SECTIONS[options["etcd_api"]]
-    account = {"username": SUPERUSER}
+    account = {"username": SUPERUSER, "password": node.members.password}
     return {
         "scope": "splitbrain",  # the name of the cluster
         "name": node.name,
         "restapi": {
             "listen": format_address(node, "rest"),
             "connect_address": format_address(node, "rest"),
+            "authentication": account,
         },
-        etcd_section: {"host": format_address(node, "etcd")},
+        etcd_section: {
+            "host": format_address(node, "etcd"),
+            "protocol": "https",
+            "cacert": f"{node.files}/{CERTIFICATE}",
+            "cert": f"{node.files}/{CERTIFICATE}",
+            "key": f"{node.files}/{KEY}",
+        },
         "bootstrap": {
             "dcs": configure_cluster(options),
             "initdb": [{"encoding": "UTF8"}, {"locale": "C"}],  # keys sort by their bytes
@@ -158,7 +178,12 @@ class Patroni(PostgresClients):
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> dict[str, sb.Start]:
         """Start both programs at once. Patroni waits for etcd by itself."""
         user = "postgres"  # PostgreSQL refuses to run as root, and both programs share the data folder
-        etcd = sb.Start(command=format_etcd_command(node, cluster), user=user)
+        tls = sb.make_certificate(cluster)
+        etcd = sb.Start(
+            command=format_etcd_command(node, cluster),
+            files={CERTIFICATE: tls.certificate, KEY: tls.key},
+            user=user,
+        )
         patroni = sb.Start(
             command=["patroni", f"{node.files}/patroni.yml"],
             files={"patroni.yml": json.dumps(configure_patroni(node, options))},  # JSON is valid YAML

@@ -9,8 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
+import hmac
 import os
 import threading
+from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -22,11 +25,10 @@ from splitbrain.harness import products as sb
 
 SUPERUSER = "postgres"
 ACCESS_RULES = (
-    "local all all trust",
-    "host all all all trust",
-    "host replication all all trust",  # the database "all" does not include replication
+    "host all all all scram-sha-256",
+    "host replication all all scram-sha-256",  # the database "all" does not include replication
 )
-"""The lines of pg_hba.conf. Nobody needs a password: the cluster holds test data, and lives for one run."""
+"""The lines of pg_hba.conf. Everybody needs the run's password, since a superuser can run programs."""
 SETTINGS = {
     "unix_socket_directories": "",  # TCP only: the default folder is shared by all servers of a machine
     "max_connections": 200,  # a client has up to two, and those of a client that gave up linger
@@ -156,7 +158,7 @@ def format_target(nodes: Sequence[sb.Node], **settings: Any) -> str:
     """
     is_started_by_us = bool(nodes[0].data)
     if is_started_by_us:  # it has no other account and no other database, whatever the variables say
-        login = {"user": SUPERUSER, "dbname": "postgres"}
+        login = {"user": SUPERUSER, "password": nodes[0].members.password, "dbname": "postgres"}
     elif "PGUSER" in os.environ:
         login = {}
     else:
@@ -171,7 +173,7 @@ def format_target(nodes: Sequence[sb.Node], **settings: Any) -> str:
 
 
 def format_source(primary: sb.Node, standby: sb.Node) -> str:
-    """Build the connection string by which a standby copies and follows the primary."""
+    """Build the connection string by which a standby copies and follows the primary. The password is in PGPASSWORD."""
     return make_conninfo(
         host=primary.host,
         port=primary.ports["client"],
@@ -262,13 +264,28 @@ def choose_settings(node: sb.Node, cluster: sb.Members, options: Mapping[str, An
     return settings
 
 
-def create_database(folder: str) -> list[str]:
+def hash_password(password: str) -> str:
+    """Hash a password as PostgreSQL stores it (RFC 5802), but with one round instead of 4096.
+
+    A client repeats the rounds at every login, and every request for a status logs in. A random password needs none.
+    """
+    salt = b"splitbrain"
+    salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, iterations=1)
+    stored_key = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
+    server_key = hmac.digest(salted, b"Server Key", "sha256")
+    return (
+        f"SCRAM-SHA-256$1:{b64encode(salt).decode()}${b64encode(stored_key).decode()}:{b64encode(server_key).decode()}"
+    )
+
+
+def create_database(folder: str, password_file: str) -> list[str]:
     """Return the command that creates the data of a new cluster."""
     return [
         "initdb",
         f"--pgdata={folder}",
         f"--username={SUPERUSER}",  # by default it is named after the account that runs the server
-        "--auth=trust",
+        f"--pwfile={password_file}",
+        "--auth=scram-sha-256",
         "--encoding=UTF8",
         "--locale=C",  # keys sort by their bytes, as the workload ranges expects
     ]
@@ -322,15 +339,19 @@ class Postgres(PostgresClients):
             before.append(["rm", "-rf", folder])
             before.append(copy_database(folder, source=format_source(primary, standby=node)))
         elif not node.has_data:
-            before.append(create_database(folder))
+            before.append(create_database(folder, password_file=f"{node.files}/password"))
 
         command = ["postgres", "-D", folder]
         for name, value in choose_settings(node, cluster, options).items():
             command += ["-c", f"{name}={value}"]
         return sb.Start(
             command=command,
-            files={"pg_hba.conf": "\n".join(ACCESS_RULES) + "\n"},
+            files={
+                "pg_hba.conf": "\n".join(ACCESS_RULES) + "\n",
+                "password": hash_password(cluster.password) + "\n",
+            },
             before=before,
+            environment={"PGPASSWORD": cluster.password},  # for a standby's connections to the primary
             user="postgres",  # the server refuses to run as root
             shared_memory_mib=SHARED_MEMORY_MIB,
         )

@@ -62,6 +62,7 @@ def dial(node: sb.Node, port: str, timeout_s: float) -> Any:
     return redis.Redis(
         host=node.host,
         port=node.ports[port],
+        password=node.members.password or None,
         socket_timeout=timeout_s,
         socket_connect_timeout=timeout_s,
         retry=Retry(NoBackoff(), retries=0),  # a retry could write twice
@@ -153,7 +154,8 @@ def configure_server(node: sb.Node, cluster: sb.Members, fsync: str) -> str:
     lines = [
         f"bind {node.host}",
         f"port {node.ports['client']}",
-        "protected-mode no",  # else a server without a password takes connections from loopback only
+        f"requirepass {cluster.password}",  # a client can run scripts and write files
+        f"masterauth {cluster.password}",
         "appendonly yes",  # log every write; by default Redis only takes a snapshot now and then
         f"appendfsync {fsync}",
         "repl-diskless-sync-delay 0",  # by default a full copy waits 5 s for further replicas
@@ -171,7 +173,9 @@ def configure_sentinel(node: sb.Node, cluster: sb.Members) -> str:
     lines = [
         f"bind {node.host}",
         f"port {node.ports['sentinel']}",
+        f"requirepass {cluster.password}",  # the Sentinels also use it to log in to each other
         f"sentinel monitor {GROUP} {format_address(primary)} {majority}",  # so many must agree that it is down
+        f"sentinel auth-pass {GROUP} {cluster.password}",
         # With the defaults of 30 s and 3 min, no fault of a test would last long enough to cause a fail-over.
         f"sentinel down-after-milliseconds {GROUP} 2000",
         f"sentinel failover-timeout {GROUP} 3000",

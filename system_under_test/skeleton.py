@@ -37,6 +37,12 @@ class Connection:
     def __init__(self, node: sb.Node, timeout_s: float) -> None:
         self.socket = socket.create_connection((node.host, node.ports["client"]), timeout=timeout_s)
         self.answers = self.socket.makefile("rb")
+        if node.members.password:
+            try:
+                self.ask("AUTH", node.members.password)
+            except (OSError, sb.Refused):
+                self.close()
+                raise
 
     def ask(self, *words: str) -> str | None:
         """Send a command and return its answer.
@@ -154,19 +160,20 @@ class Skeleton(sb.KeyValue):
             "bind": node.host,
             "port": str(node.ports["client"]),
             "dir": node.data,
-            "protected-mode": "no",  # else a server without a password takes connections from loopback only
+            # Other users of this machine can reach the server, so it demands the random password of the run.
+            "requirepass": cluster.password,
+            "masterauth": cluster.password,
             # Log every write, and sync the log before the write is acknowledged.
             "appendonly": "yes",
             "appendfsync": "always",
             "repl-diskless-sync-delay": "0",  # by default a full copy waits 5 s for further replicas
         }
-        command = ["redis-server"]
-        for name, value in settings.items():
-            command += [f"--{name}", value]
         primary = cluster.nodes[0]
         if node is not primary:
-            command += ["--replicaof", primary.host, str(primary.ports["client"])]
-        return sb.Start(command=command)
+            settings["replicaof"] = f"{primary.host} {primary.ports['client']}"
+        # The settings go into a file, since every user can read a command line.
+        lines = [f"{name} {value}\n" for name, value in settings.items()]
+        return sb.Start(command=["redis-server", f"{node.files}/redis.conf"], files={"redis.conf": "".join(lines)})
 
     def status(self, node: sb.Node) -> sb.Status:
         """Say what a node reports about itself. An exception means that it does not answer."""

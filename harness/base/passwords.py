@@ -5,11 +5,14 @@ a run is under way, `hide` removes the passwords of its plan from any text.
 
     with hiding(find_passwords(command)):
         hide("login with hunter2 failed")       # "login with *** failed"
+
+The password that we make up for a cluster (`make_password`) has a shape of its own, by which `hide` always finds it.
 """
 
 from __future__ import annotations
 
 import re
+import secrets
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -48,7 +51,15 @@ _NO_PASSWORD: Final = re.compile(
 SHORTEST: Final = 4
 """A shorter password is masked only in its place. Elsewhere it would match ordinary text."""
 
+OUR_PREFIX: Final = "sbpw"
+OUR_PASSWORD: Final = re.compile(OUR_PREFIX + "[0-9a-f]{26}")
+
 _hidden: list[str] = []
+
+
+def make_password() -> str:
+    """A password of 104 random bits. Its 30 letters and digits need no quoting, and fit Galera's limit."""
+    return OUR_PREFIX + secrets.token_hex(13)
 
 
 def _find_spans(text: str) -> list[tuple[int, int]]:
@@ -98,6 +109,8 @@ def hiding(passwords: Iterable[str]) -> Iterator[None]:
 
 def hide(text: str) -> str:
     """Remove the passwords of the run that is under way. Without any, the text stays as it is."""
+    if OUR_PREFIX in text:
+        text = OUR_PASSWORD.sub(MASK, text)
     for password in _hidden:
         if password in text:
             text = mask(text)

@@ -21,6 +21,7 @@ from typing import Any, Final, Generic, Literal, Self, TypeVar
 
 from splitbrain.harness.base.calls import call
 from splitbrain.harness.base.errors import InfrastructureError, SetupError
+from splitbrain.harness.base.passwords import make_password
 from splitbrain.harness.interfaces.product_protocol import SERVER, Members, Start, is_listening
 from splitbrain.harness.interfaces.protocols import Cluster, Net, ProcessState
 from splitbrain.harness.interfaces.system import System
@@ -378,7 +379,7 @@ async def start_nodes(nodes: Sequence[SupervisedNode]) -> AsyncIterator[Members]
     Raises:
         SetupError: A node could not be started, or a program exited while other nodes were still starting.
     """
-    members = Members(tuple(nodes))
+    members = Members(tuple(nodes), password=make_password())
     for node in nodes:
         node.members = members
     starting = {node: asyncio.create_task(node.start()) for node in nodes}

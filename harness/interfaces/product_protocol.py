@@ -28,8 +28,8 @@ class Start:
             runs, and every program of the node sees them.
         before: Commands that run to completion first: initdb, pg_basebackup, format.
         environment: Variables of the program and of the commands before it.
-        user: Who runs all of these; "" means root. The data folder belongs to the user of the node's first program.
-            A harness that is not root runs local processes as its own user.
+        user: Who runs all of these; "" means root. The data folder and the files belong to the user of the node's
+            first program. A harness that is not root runs local processes as its own user.
         shared_memory_mib: Size of /dev/shm in a container.
         working_directory: "" means the image's own, and `Node.files` where there is no image.
         ready_port: The name of a port that must accept connections before the node's next program starts.
@@ -140,10 +140,13 @@ class Members:
 
     Attributes:
         formed: Whether the cluster has served before. A node without data then joins instead of founding a cluster.
+        password: Random, and new in every run; "" for a cluster that somebody else has started. A server that can run
+            code or read files for a client must demand it. Pass it in files or variables: any user sees a command line.
     """
 
     nodes: tuple[Node, ...]
     formed: bool = False
+    password: str = field(default="", repr=False)
 
     def __getitem__(self, name: str) -> Node:
         """The node of that name."""

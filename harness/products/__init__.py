@@ -5,6 +5,7 @@ from __future__ import annotations
 from splitbrain.harness.interfaces.product_protocol import Members, Node, Patience, Start, Status
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import Recipe, System
+from splitbrain.harness.products.certificate import make_certificate
 from splitbrain.harness.products.faults import fail_over_fault, product_fault
 from splitbrain.harness.products.http import Http
 from splitbrain.harness.products.key_value import KeyValue, Refused
@@ -32,6 +33,7 @@ __all__ = [
     "apt",
     "fail_over_fault",
     "go_module",
+    "make_certificate",
     "maven",
     "product_fault",
     "stale_reads",

@@ -160,7 +160,7 @@ def _build_watch(test: Test) -> Callable[[Op], str | None] | None:
 
 @contextmanager
 def _hiding_passwords(plan: Plan, run: Run) -> Iterator[None]:
-    """Keep the plan's passwords out of errors, and remove them from the logs before anything quotes these."""
+    """Keep passwords out of errors, and remove them from the logs before anything quotes these."""
     # A password such as "postgres" may also be the name of a user or a program. It is then no secret.
     public = " ".join(map(str, [plan.system, *plan.masked().options.values()]))
     found = [password for each in plan.find_passwords().values() for password in each]
@@ -169,9 +169,11 @@ def _hiding_passwords(plan: Plan, run: Run) -> Iterator[None]:
         try:
             yield
         finally:
-            for path in run.path.rglob("*.log") if hidden else ():
+            for path in run.path.rglob("*.log"):
                 name = str(path.relative_to(run.path))
                 text = run.read_optional(name).decode(errors="surrogateescape")
+                if not hidden and passwords.OUR_PREFIX not in text:
+                    continue
                 cleaned = "".join(passwords.hide(line) for line in text.splitlines(keepends=True))
                 if cleaned != text:
                     with suppress(StoreError):  # a full disk must not cost the verdict

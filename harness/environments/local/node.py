@@ -113,6 +113,7 @@ class LocalNode(SupervisedNode):
             if any(start.user for start in starts) and server.has_other_users():
                 self._let_other_users_in()
                 server.give_folder(self.data, starts[0].user)
+                server.give_folder(self.files, starts[0].user)
         except OSError as error:
             raise InfrastructureError(f"{self.name}: its files cannot be written: {error}.") from error
         self._written = files
@@ -202,8 +203,8 @@ class LocalNode(SupervisedNode):
         """Let a program that runs as another user reach its folders. The run's folder cannot be listed."""
         self._folder.parent.chmod(0o711)
         self._folder.chmod(0o711)
-        (self._folder / "files").chmod(0o755)
         self._data.chmod(0o700)
+        (self._folder / "files").chmod(0o700)  # they may hold the run's password
 
 
 def _end(keeper: subprocess.Popen[bytes]) -> None:

@@ -42,7 +42,8 @@ case $verb in
         fi
         rm -rf "$data" "$log" "$run"
         mkdir -p "$code/files" "$data" "$log" "$run/heard" "$run/programs"
-        chmod 755 "$code" "$code/files" # programs may run as other users
+        chmod 755 "$code"       # programs may run as other users
+        chmod 700 "$code/files" # they may hold the run's password
         unchain filter INPUT "$2"
         unchain raw PREROUTING "$2"
         chain filter INPUT "$2"

@@ -78,6 +78,7 @@ class SshNode(SupervisedNode):
             self._written = files
         if starts[0].user:
             await self._ask("own", self.data, starts[0].user)
+            await self._ask("own", self.files, starts[0].user)
 
     async def _run_to_end(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
         description = build_command(self.system, self, start, command).to_json()

@@ -1,0 +1,58 @@
+"""A TLS certificate for one run, for servers that admit clients and peers by certificate.
+
+All nodes and clients share it, and each trusts nothing else. Its key is derived from the run's password.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from ipaddress import ip_address
+from typing import Final
+
+from splitbrain.harness.interfaces.product_protocol import Members
+
+# A clock fault must not make the certificate expire.
+VALID_FROM: Final = datetime(1970, 1, 1, tzinfo=UTC)
+VALID_UNTIL: Final = datetime(2999, 1, 1, tzinfo=UTC)
+
+
+@dataclass(frozen=True)
+class Certificate:
+    """A self-signed certificate and its private key, both as PEM."""
+
+    certificate: bytes
+    key: bytes
+
+
+def make_certificate(cluster: Members) -> Certificate:
+    """Make the certificate for the hosts of a cluster. Ed25519 is deterministic, so all calls agree."""
+    # Here, since they would slow the start of every product.
+    from cryptography import x509
+    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+    hosts: list[x509.GeneralName] = []
+    for node in cluster.nodes:
+        try:
+            hosts.append(x509.IPAddress(ip_address(node.host)))
+        except ValueError:
+            hosts.append(x509.DNSName(node.host))
+
+    key = Ed25519PrivateKey.from_private_bytes(hashlib.sha256(cluster.password.encode()).digest())
+    name = x509.Name([x509.NameAttribute(x509.NameOID.ORGANIZATION_NAME, "splitbrain")])
+    builder = x509.CertificateBuilder(
+        issuer_name=name,
+        subject_name=name,
+        public_key=key.public_key(),
+        serial_number=1,
+        not_valid_before=VALID_FROM,
+        not_valid_after=VALID_UNTIL,
+    )
+    builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
+    builder = builder.add_extension(x509.SubjectAlternativeName(hosts), critical=False)
+    return Certificate(
+        certificate=builder.sign(key, algorithm=None).public_bytes(Encoding.PEM),
+        key=key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()),
+    )

@@ -1,0 +1,46 @@
+"""Products that can run code for a client demand the run's password, and nobody else gets to see it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+
+import pytest
+
+from splitbrain.harness.base import passwords
+from splitbrain.harness.base.calls import call
+from splitbrain.harness.interfaces.product_protocol import Members, Start, members_at
+from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.products import make_certificate
+from splitbrain.system_under_test import galera, mysql, patroni, postgres, redis, skeleton
+
+RUN_CODE = [postgres.SYSTEM, patroni.SYSTEM, mysql.MYSQL, mysql.MARIADB, galera.SYSTEM, redis.SYSTEM, skeleton.SYSTEM]
+
+
+def new_cluster(ports: Mapping[str, int]) -> Members:
+    cluster = members_at({"n1": ("10.0.0.1", 1)}, ports)
+    cluster.nodes[0].has_data = False
+    cluster.password = passwords.make_password()
+    return cluster
+
+
+@pytest.mark.parametrize("system", RUN_CODE, ids=lambda system: system.name)
+def test_the_password_reaches_the_server_but_no_command_line(system: System) -> None:
+    cluster = new_cluster(system.ports)
+    options = {option.name: option.default for option in system.options}
+    answer = asyncio.run(call(system.start, cluster.nodes[0], cluster, options))
+    starts = [answer] if isinstance(answer, Start) else list(answer.values())
+    assert cluster.password in str([(start.files, start.environment) for start in starts])
+    assert cluster.password not in str([(start.command, start.before) for start in starts])
+
+
+def test_a_password_of_ours_is_hidden_wherever_a_server_prints_it() -> None:
+    password = passwords.make_password()
+    assert passwords.hide(f"connecting to group '{password}'") == "connecting to group '***'"
+    assert password != passwords.make_password()
+
+
+def test_a_restarted_node_gets_the_same_certificate_and_another_run_another() -> None:
+    cluster = new_cluster({})
+    assert make_certificate(cluster) == make_certificate(cluster)
+    assert make_certificate(cluster).key != make_certificate(new_cluster({})).key
