@@ -84,7 +84,8 @@ def test_a_fail_over_promotes_the_most_advanced_replica(product, behind, ahead, 
     monkeypatch.setattr(mysql, "ask", ask)
     cluster = members()
     assert asyncio.run(product.fail_over(cluster, cluster["n1"])).startswith("n3 was promoted")
-    assert product.follow.format(host="n3", port=3306) in sent["n2"] and "RESET REPLICA ALL" in sent["n3"]
+    assert product.follow.format(host="n3", port=3306, password=cluster.password) in sent["n2"]
+    assert "RESET REPLICA ALL" in sent["n3"]
 
 
 class GaleraNode:
