@@ -14,6 +14,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.workloads.keys import RotatingKeys, reads_of
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import ask_every_node
+from splitbrain.workloads.roles import Roles, assign_roles
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +77,8 @@ class ObjectWorkload(Workload):
         change: The operation that changes an object.
         judges: Creates the checkers.
         read, value: As in `ObjectOps`.
+        has_impatient_clients: Only where a read shows whether an indeterminate change happened. On a counter, each such
+            change would make more values possible.
     """
 
     name: str
@@ -86,6 +89,7 @@ class ObjectWorkload(Workload):
     judges: Callable[[], Sequence[Checker]]
     read: str = "read"
     value: int | None = None
+    has_impatient_clients: bool = False
 
     @property
     def operations(self) -> frozenset[str]:  # type: ignore[override]  # nobody assigns it
@@ -97,6 +101,9 @@ class ObjectWorkload(Workload):
     def generator(self, plan: Plan) -> Generator:
         count, limit, reads = (plan.options[option.name] for option in self.options)
         return ObjectOps(RotatingKeys.of(int(count), int(limit)), self.change, self.read, float(reads), self.value)
+
+    def roles(self, plan: Plan) -> Roles:
+        return assign_roles(plan, with_readers=False) if self.has_impatient_clients else Roles()
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         return ask_every_node(plan, reads_of(events, (self.change,)))

@@ -167,6 +167,14 @@ def read_back(plan: Plan, questions: Iterable[Question]) -> Generator:
     return ReadBack(tuple(questions), plan.node_names())
 
 
+def ask_for_latest(events: Iterable[Op]) -> Question | None:
+    """The read of the last acknowledged write to a register among these events; None if there is none."""
+    acknowledged = [op for op in events if op.type == "ok" and op.f == "write"]
+    if not acknowledged:
+        return None
+    return Question(Op(f="read", key=acknowledged[-1].key), expected=acknowledged[-1].value)
+
+
 def ask_every_node(plan: Plan, reads: Iterable[Op]) -> Generator:
     """Send each of these reads to every node."""
     return read_back(plan, map(Question, reads))

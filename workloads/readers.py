@@ -10,6 +10,8 @@ snapshots would repair the damage:
     fault                ├──────────┤
     reader of each node             └ w4 w3 w2, a sample of w1 … w90, and a few older ones
 
+A write whose answer came late is read back at once: it has probably waited through a change of leader.
+
 A node that does not answer is asked at the usual pace. Its share of the read-back waits until it does answer: a
 follower that serves no reads shows what it has once it leads.
 """
@@ -33,6 +35,7 @@ LAST_WRITES: Final = 3
 """How many of the last writes before a fault are read back. If the end of a log is lost, these are."""
 RECENT_WRITES: Final = 12
 OLD_WRITES: Final = 5
+LATE_NS: Final = 200_000_000
 BACKLOG_MAX: Final = 60
 REMEMBERED_MAX: Final = 256
 
@@ -65,6 +68,7 @@ class WithReaders(msgspec.Struct, frozen=True):
         is_write_once: Whether a key is never written again.
         spread_ns: Twice the mean time between two operations.
         next_ns: When the next operation is due. The read-back does not wait for that.
+        begun_ns: By worker, when its latest write to a write-once key began.
         backlogs: By reader, the keys that it still has to read back, the most urgent first.
         hurrying: The readers that have a backlog, and whose node has answered since the last fault was lifted.
     """
@@ -76,6 +80,7 @@ class WithReaders(msgspec.Struct, frozen=True):
     spread_ns: int
     next_ns: int = 0
     written: Written = Written()
+    begun_ns: Mapping[int | str, int] = {}
     backlogs: Mapping[int, Keys] = {}
     hurrying: frozenset[int] = frozenset()
 
@@ -99,12 +104,8 @@ class WithReaders(msgspec.Struct, frozen=True):
         if isinstance(thread, int) and thread in self.nodes:
             return self if event.type == "invoke" else self._note_read(thread, event)
         work = tell(self.work, ctx.restrict(self.writers), event)
-        if event.type != "ok" or event.f == "read":
-            return self if work is self.work else replace(self, work=work)
-        written = replace(self.written, latest=event.key)
-        if self.is_write_once(event.key):
-            written = replace(written, recent=_thin((*written.recent, event.key)))
-        return replace(self, work=work, written=written)
+        after = self if work is self.work else replace(self, work=work)
+        return after if event.f == "read" else after._note_write(thread, event, ctx.time_ns)
 
     def _ask_work(self, ctx: Context) -> Next:
         step = ask(self.work, ctx.restrict(self.writers))
@@ -125,6 +126,28 @@ class WithReaders(msgspec.Struct, frozen=True):
         if candidates and ctx.random.random() < OLD_SHARE:
             return candidates[ctx.random.randrange(len(candidates))]
         return self.written.latest
+
+    def _note_write(self, worker: int | str, event: Op, now_ns: int) -> WithReaders:
+        is_write_once = self.is_write_once(event.key)
+        if event.type == "invoke" and is_write_once:
+            return replace(self, begun_ns={**self.begun_ns, worker: now_ns})
+        if event.type != "ok":
+            return self
+        written = replace(self.written, latest=event.key)
+        if not is_write_once:
+            return replace(self, written=written)
+        written = replace(written, recent=_thin((*written.recent, event.key)))
+        if now_ns - self.begun_ns[worker] < LATE_NS:
+            return replace(self, written=written)
+        return replace(self, written=written, backlogs=self._put_first((event.key,)))
+
+    def _put_first(self, keys: Keys) -> dict[int, Keys]:
+        """Return the backlogs with these keys in front."""
+        backlogs = {}
+        for reader in self.nodes:
+            without_repeats = dict.fromkeys((*keys, *self.backlogs.get(reader, ())))
+            backlogs[reader] = tuple(without_repeats)[:BACKLOG_MAX]
+        return backlogs
 
     def _note_read(self, reader: int, event: Op) -> WithReaders:
         backlog = self.backlogs.get(reader)
@@ -150,12 +173,8 @@ class WithReaders(msgspec.Struct, frozen=True):
             *_spread(written.recent, RECENT_WRITES),
             *(written.old[ctx.random.randrange(len(written.old))] for _ in written.old[:OLD_WRITES]),
         )
-        backlogs = {}
-        for reader in self.nodes:
-            without_repeats = dict.fromkeys((*keys, *self.backlogs.get(reader, ())))
-            backlogs[reader] = tuple(without_repeats)[:BACKLOG_MAX]
         afterwards = Written(latest=written.latest, old=_thin((*written.old, *written.recent)))
-        return replace(self, written=afterwards, backlogs=backlogs, hurrying=frozenset())
+        return replace(self, written=afterwards, backlogs=self._put_first(keys), hurrying=frozenset())
 
 
 def with_readers(

@@ -27,7 +27,7 @@ from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.workloads.keys import RotatingKeys, reads_of
 from splitbrain.workloads.protocol import Workload
-from splitbrain.workloads.read_back import Question, read_back
+from splitbrain.workloads.read_back import Question, ask_for_latest, read_back
 from splitbrain.workloads.readers import with_readers
 from splitbrain.workloads.roles import Roles, assign_roles
 
@@ -163,10 +163,8 @@ class RegisterWorkload(Workload):
         return with_readers(plan, self.generator(plan), readers, _is_write_once)
 
     def find_latest_write(self, events: Sequence[Op]) -> Question | None:
-        for op in reversed(events):
-            if op.type == "ok" and op.f == "write" and _is_write_once(op.key):
-                return Question(Op(f="read", key=op.key), expected=op.value)
-        return None
+        """Only a write-once key will do: a compare-and-set may have replaced any other value."""
+        return ask_for_latest(op for op in events if _is_write_once(op.key))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Read every hot key from every node, and every acknowledged write-once key until a node shows it."""

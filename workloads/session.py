@@ -31,7 +31,7 @@ from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.workloads.keys import RotatingKeys, reads_of
 from splitbrain.workloads.protocol import Workload
-from splitbrain.workloads.read_back import ask_every_node
+from splitbrain.workloads.read_back import Question, ask_every_node, ask_for_latest
 from splitbrain.workloads.roles import Roles, assign_roles
 
 GUARANTEES: Final = (RYW, MR)
@@ -144,6 +144,9 @@ class SessionWorkload(Workload):
     def roles(self, plan: Plan) -> Roles:
         """Patient sessions outlive a fault and remember what they saw. Impatient ones go on writing during it."""
         return assign_roles(plan, with_readers=False)
+
+    def find_latest_write(self, events: Sequence[Op]) -> Question | None:
+        return ask_for_latest(events)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Read every key that was written from every node."""

@@ -17,4 +17,5 @@ WORKLOAD = ObjectWorkload(
     change="add",
     options=object_options("key", 200, Option("reads", 0.4, "share of reads")),
     judges=lambda: (SetFull(),),
+    has_impatient_clients=True,
 )

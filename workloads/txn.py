@@ -27,6 +27,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.workloads.keys import RotatingKeys
 from splitbrain.workloads.protocol import Workload
 from splitbrain.workloads.read_back import ask_every_node
+from splitbrain.workloads.roles import Roles, assign_roles
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +104,11 @@ class TxnWorkload(Workload):
         reads, writes, updates = (float(options[name]) for name in ("reads", "writes", "updates"))
         values = int(options["values"])
         return TxnOps(keys, int(options["steps"]), reads, 1.0 if values else writes, updates, values)
+
+    def roles(self, plan: Plan) -> Roles:
+        """Registers need a search, which each indeterminate transaction makes slower. Lists don't."""
+        has_registers = plan.options["values"] or plan.options["writes"]
+        return Roles() if has_registers else assign_roles(plan, with_readers=False)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Read every key that was written from every node."""

@@ -72,6 +72,20 @@ def test_the_read_back_waits_for_a_node_that_comes_back_late_and_does_not_flood_
     assert sum(op.type == "fail" for op in events) < 30
 
 
+def test_a_write_whose_answer_came_late_is_read_from_every_node_at_once():
+    def complete(op):
+        is_late = op.process == 0 and op.f == "write"
+        return op.ok(), 300 * MS if is_late else MS
+
+    events = simulate(time_limit(6.0, REGISTER.paced(PLAN)), complete, concurrency=PLAN.concurrency)
+    writes = [op for op in events if (op.process, op.type, op.f) == (0, "ok", "write") and op.time < 5800 * MS]
+    late = [op for op in writes if op.key.startswith("w")]
+    assert late
+    for write in late:
+        for node in PLAN.node_names():
+            assert write.key in keys_read(events, node, write.time, write.time + 150 * MS)
+
+
 def test_few_workers_are_all_patient():
     roles = REGISTER.roles(Plan(nodes=3, concurrency=6, options=OPTIONS))
     assert not roles.impatient
