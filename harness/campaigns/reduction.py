@@ -141,6 +141,11 @@ def _read_exact_plan(run: Run, plan: Plan) -> Plan:
     return msgspec.structs.replace(read_plan(run.file("exact.json")), options=plan.options)
 
 
+def _tell_of(sentences: tuple[str, ...], faults: Sequence[str]) -> Tried:
+    """The story shows all `faults` that remain, unless they are too many to have been tried one by one."""
+    return Tried(sentences=sentences, faults=tuple(faults) if len(faults) <= SINGLES_MAX else None)
+
+
 def _annotate(run: Run, tried: Tried) -> Reduced:
     """Store what was tried with a run, and write its reports again."""
     run.write(TRIED, msgspec.json.encode(tried))
@@ -229,7 +234,7 @@ def _find_witness_s(run: Run, wanted: Wanted) -> tuple[float, float]:
     """When the witness began and ended. Without operations, such as a crash, it may lie anywhere in the run."""
     result = run.result()
     story = story_of(run, result)
-    if story.operations and any(name == story.groups[0].name for _, name in wanted):
+    if story.operations and wanted == choose_anomalies(result):
         # The story has searched for the shortest example.
         times_ns = [time_ns for shown in story.operations for time_ns in (shown.start_ns, shown.stop_ns)]
     else:
@@ -257,15 +262,13 @@ def _reduce_real(trials: _Trials, store: Path, limit_s: float, jobs: int | None,
             trials.trouble = str(ended.error)
         best = trials.experiments.best
         sentences = _describe_trials(trials)
-        needed = None if best is None else tuple(fault.window.id for fault in best.faults)
         if best is None or best not in trials.failing:
             reduced = _annotate(trials.finding, Tried(sentences=sentences))
         else:
             with suppress(StoreError):  # the finding may lie in somebody else's folder
-                _annotate(trials.finding, Tried(sentences=sentences, faults=needed))
+                _annotate(trials.finding, _tell_of(sentences, [fault.window.id for fault in best.faults]))
             small = _copy_run(trials.failing[best], store)
-            own_faults = tuple(fault.fault for fault in small.result().faults)
-            reduced = _annotate(small, Tried(sentences=sentences, faults=own_faults))
+            reduced = _annotate(small, _tell_of(sentences, [fault.fault for fault in small.result().faults]))
     return replace(reduced, is_interrupted=ended.is_interrupted)
 
 
@@ -290,7 +293,8 @@ def _describe_trials(trials: _Trials) -> tuple[str, ...]:
     repeats = f"again in {count.failures} of {counted(count.runs, 'run')}"
     if not best.faults:
         return (f"Needs no fault: without any, it fails {repeats}.", *trouble)
-    sentences = [f"With {len(best.faults)} of {counted(len(trials.suspects), 'fault')}, it fails {repeats}."]
+    share = "its" if len(best.faults) == len(trials.suspects) else f"{len(best.faults)} of"
+    sentences = [f"With {share} {counted(len(trials.suspects), 'fault')}, it fails {repeats}."]
     if len(best.faults) <= SINGLES_MAX:
         needed = experiments.find_needed()
         for fault, name in zip(best.faults, _name_faults(best.faults, trials.plan), strict=True):
@@ -334,7 +338,7 @@ def shrink_simulated(
         raise SplitbrainError(f"The shrunk plan failed a moment ago, but now its run is {small.result.outcome}.")
     run = small.run
     facts = {**shrunk.to_facts(remaining), "run": str(run.path)}
-    tried = Tried(sentences=_run_controls(small, wanted), faults=tuple(fault.fault for fault in small.result.faults))
+    tried = _tell_of(_run_controls(small, wanted), [fault.fault for fault in small.result.faults])
     run.write("story.txt", list_finished(small, remaining).encode())
     run.write(f"{name_test(remaining)}.py", render_test(small.plan, remaining).encode())
     run.write("shrunk.json", msgspec.json.format(msgspec.json.encode(facts), indent=1))  # the page shows it

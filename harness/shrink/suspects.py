@@ -8,14 +8,17 @@ Limits: a fault keeps its target if the roles of its nodes are unknown.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from msgspec.structs import replace
 
+from splitbrain.harness.faults.schedule.pacing import WAIT_SHARE
+from splitbrain.harness.faults.targets import FOLLOWER, VOTER
 from splitbrain.harness.history.circumstances import ELECTING, LEADER, OLD_LEADER
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
+from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import THERE, PlannedFault, split_target
@@ -26,9 +29,9 @@ TAIL_S: Final = 1.0
 """How long they work after the last one, at least."""
 TAIL_MAX_S: Final = 4.0
 EPISODE_GAP_S: Final = 0.25
-"""Faults belong to one episode if they overlap, or if one follows the other within this time."""
-_BY_ROLE: Final = (THERE, LEADER, "followers", "all", "lock-holder")
-"""Targets that mean the same whichever other faults remain."""
+"""Faults that name no episode are taken for one if they overlap, or if one follows the other within this time."""
+_BY_ROLE: Final = (THERE, LEADER, VOTER, LOCK_HOLDER, "followers", "all")
+"""Targets that need no other name."""
 
 
 @dataclass(frozen=True)
@@ -37,11 +40,13 @@ class Suspect:
 
     Attributes:
         planned: As the plan listed it, or as it was drawn.
+        position: Its index in that list.
         window: What it hit, and when.
         start_s, stop_s: When it was active, in seconds of the main phase.
     """
 
     planned: PlannedFault
+    position: int
     window: FaultWindow
     start_s: float
     stop_s: float
@@ -70,22 +75,22 @@ def find_suspects(plan: Plan, events: Sequence[Op]) -> list[Suspect]:
     """Return the faults that a run injected, by time.
 
     Args:
-        plan: Lists the run's faults: all that were planned, or only those that it tried to start.
+        plan: Lists the run's faults, as its exact plan does.
         events: The history, or its fault events.
     """
-    starts = [op for op in events if op.f.startswith("start-") and isinstance(op.value, dict) and "planned" in op.value]
-    tried = sorted({op.value["planned"] for op in starts})
     faults = plan.faults or ()
-    by_index = dict(zip(tried, faults, strict=True)) if len(tried) == len(faults) else dict(enumerate(faults))
-    by_id = {op.value.get("fault"): by_index.get(op.value["planned"]) for op in starts}
+    positions = {}
+    for op in events:
+        if op.f.startswith("start-") and isinstance(op.value, dict) and "planned" in op.value:
+            positions[op.value.get("fault")] = op.value["planned"]
     suspects = []
     for window in fault_windows(events):
-        planned = by_id.get(window.id)
-        if planned is None:
+        position = positions.get(window.id)
+        if position is None or position >= len(faults):
             continue
         start_s = window.start_ns / 1e9
         stop_s = plan.time_limit_s if window.stop_ns is None else min(window.stop_ns / 1e9, plan.time_limit_s)
-        suspects.append(Suspect(planned, window, start_s, max(start_s, stop_s)))
+        suspects.append(Suspect(faults[position], position, window, start_s, max(start_s, stop_s)))
     return suspects
 
 
@@ -122,7 +127,7 @@ def cut_around(faults: Sequence[Suspect], last_s: float) -> Excerpt:
     follows_soon = end_s < last_s < end_s + TAIL_MAX_S - TAIL_S
     stop_s = (last_s if follows_soon else end_s) + TAIL_S
     if any(fault.planned.after is not None for fault in faults):
-        stop_s += TAIL_S  # next time, the event may come later
+        stop_s += 2 * TAIL_S  # next time, the event may come later
     return Excerpt(tuple(faults), max(0.0, begins_s - LEAD_IN_S), stop_s)
 
 
@@ -133,11 +138,18 @@ def _end_s(faults: Sequence[Suspect]) -> float:
 def _group_episodes(faults: Sequence[Suspect]) -> list[list[Suspect]]:
     episodes: list[list[Suspect]] = []
     for fault in faults:
-        if episodes and fault.start_s <= _end_s(episodes[-1]) + EPISODE_GAP_S:
+        if episodes and _continues(episodes[-1], fault):
             episodes[-1].append(fault)
         else:
             episodes.append([fault])
     return episodes
+
+
+def _continues(episode: Sequence[Suspect], fault: Suspect) -> bool:
+    names = {other.planned.episode for other in episode} - {""}
+    if fault.planned.episode and names:
+        return fault.planned.episode in names
+    return fault.start_s <= _end_s(episode) + EPISODE_GAP_S
 
 
 # ── from an excerpt to a plan ────────────────────────────────────────────────────────────────────────────────────────
@@ -146,17 +158,39 @@ def _group_episodes(faults: Sequence[Suspect]) -> list[list[Suspect]]:
 def build_short_plan(plan: Plan, excerpt: Excerpt) -> Plan:
     """Return the failing run's `plan` with only the faults and the length of `excerpt`."""
     shift_s = excerpt.start_s if plan.operations is None else 0.0  # listed operations keep their times
+    length_s = excerpt.stop_s - shift_s
     faults = []
+    previous = None  # the last fault that belongs to an episode
     for suspect, fault in zip(excerpt.faults, aim_by_roles(excerpt.faults, plan.node_names()), strict=True):
-        # A fault may have waited for another one, which is now gone.
-        at_s = suspect.start_s if fault.after is None else fault.at_s
-        faults.append(replace(fault, at_s=round(max(0.0, at_s - shift_s), 3), hit=""))
+        if fault.episode:
+            placed = _place_in_episode(fault, suspect, previous, shift_s)
+            previous = suspect
+        else:
+            # A timed fault may have waited for another one, which is now gone.
+            at_s = suspect.start_s if fault.after is None else fault.at_s
+            placed = replace(fault, at_s=at_s - shift_s)
+        faults.append(replace(placed, at_s=round(max(0.0, placed.at_s), 3), hit=""))
+        if fault.until:
+            # The length of the run bounds the wait for a successor, and the next election may take longer.
+            waited_s = suspect.stop_s - suspect.start_s - (fault.duration_s or 0.0)
+            length_s = max(length_s, min(plan.time_limit_s, 1.5 * waited_s / WAIT_SHARE))
     return replace(
         plan,
         faults=tuple(faults),
-        time_limit_s=round(excerpt.stop_s - shift_s, 1),
+        time_limit_s=round(length_s, 1),
         stop_on_violation=False,  # a lesser anomaly must not end the run
     )
+
+
+def _place_in_episode(fault: PlannedFault, suspect: Suspect, previous: Suspect | None, shift_s: float) -> PlannedFault:
+    """In an episode, a fault counts from the one before it. If that is gone, it begins about when it began before."""
+    if previous is None:
+        return replace(fault, cue="started", at_s=suspect.start_s - shift_s)
+    if previous.position == suspect.position - 1:
+        return fault
+    if previous.planned.episode == fault.episode:
+        return replace(fault, cue="started", at_s=suspect.start_s - previous.start_s)
+    return replace(fault, cue="started", at_s=min(LEAD_IN_S, suspect.start_s - previous.stop_s))
 
 
 def aim_by_roles(suspects: Sequence[Suspect], nodes: Sequence[str]) -> list[PlannedFault]:
@@ -173,11 +207,12 @@ def aim_by_roles(suspects: Sequence[Suspect], nodes: Sequence[str]) -> list[Plan
             followers.append(node)
         return f"follower-{followers.index(node) % (len(nodes) - 1) + 1}"
 
+    positions = {suspect.position for suspect in suspects}
     faults = []
     for suspect in suspects:
         window = suspect.window
         roles = dict(zip(window.nodes, window.roles, strict=False))
-        if _can_be_aimed(suspect, nodes):
+        if _needs_aim(suspect, positions) and _knows_roles(suspect, nodes):
             faults.append(_aim(suspect, [name_role(node, role) for node, role in roles.items()], nodes))
         else:
             faults.append(suspect.planned)
@@ -185,11 +220,17 @@ def aim_by_roles(suspects: Sequence[Suspect], nodes: Sequence[str]) -> list[Plan
     return faults
 
 
-def _can_be_aimed(suspect: Suspect, nodes: Sequence[str]) -> bool:
+def _needs_aim(suspect: Suspect, positions: Container[int]) -> bool:
+    """Whether a fault's target would mean other nodes in a run that has only the faults at these `positions`."""
     fault = suspect.planned
+    target = split_target(fault.target)[0]
+    if target == THERE and fault.after is None:
+        return suspect.position - 1 not in positions
+    return fault.cuts is None and target not in _BY_ROLE and not FOLLOWER.fullmatch(target)
+
+
+def _knows_roles(suspect: Suspect, nodes: Sequence[str]) -> bool:
     window = suspect.window
-    if fault.cuts is not None or split_target(fault.target)[0] in _BY_ROLE:
-        return False
     # During an election, nobody is a follower of anybody.
     return len(nodes) > 1 and len(window.roles) == len(window.nodes) > 0 and window.phase != ELECTING
 
@@ -206,8 +247,21 @@ def _aim(suspect: Suspect, roles: Sequence[str], nodes: Sequence[str]) -> Planne
 
 # ── in words ─────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-_NOUNS: Final = {"kill": "a kill", "power": "a power failure", "pause": "a pause", "partition": "a partition"}
-_TARGETS: Final = {LEADER: "the leader", OLD_LEADER: "the old leader", "all": "all nodes", "followers": "the followers"}
+_NOUNS: Final = {
+    "kill": "a kill",
+    "power": "a power failure",
+    "pause": "a pause",
+    "partition": "a partition",
+    "clock": "a jump of the clock",
+}
+_TARGETS: Final = {
+    LEADER: "the leader",
+    OLD_LEADER: "the old leader",
+    VOTER: "a voter",
+    "all": "all nodes",
+    "followers": "the followers",
+    "one": "one node",
+}
 
 
 def describe_fault(fault: PlannedFault) -> str:
@@ -220,6 +274,8 @@ def describe_fault(fault: PlannedFault) -> str:
     """
     noun = _NOUNS.get(fault.kind, f"the fault {fault.kind}")
     target = _describe_target(split_target(fault.target)[0])
+    if fault.target == THERE and fault.episode:
+        target = "the same node"
     if fault.cuts is not None:
         text = f"{noun} of the links {', '.join(f'{source}→{destination}' for source, destination in fault.cuts)}"
     elif not target:

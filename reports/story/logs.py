@@ -36,7 +36,7 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history.op import Version
+from splitbrain.harness.history.op import LEADER_SEEN, Op, Version
 from splitbrain.reports.story.structure import LogLine
 from splitbrain.reports.text import inert
 
@@ -155,6 +155,18 @@ def read_events(
             events.append(LogEvent(time_ns, node, "error", log))
         events += (_make_event(time_ns, node, kind, log, match.groupdict()) for kind, match in matches)
     return sorted(events, key=lambda event: event.time_ns)
+
+
+def find_seen_leaders(fault_events: Iterable[Op]) -> list[LogEvent]:
+    """The changes of leader that the harness recorded in a history, as elections. The first leader was there before."""
+    elections: list[LogEvent] = []
+    for op in fault_events:
+        if op.f != LEADER_SEEN or not isinstance(op.value, dict) or not isinstance(op.value.get("node"), str):
+            continue
+        time_ns = (op.time or 0) if elections else -1
+        is_inferred = op.value.get("known_by") in ("traffic", "answers")
+        elections.append(LogEvent(time_ns, inert(op.value["node"], 40), "elected", None, is_inferred=is_inferred))
+    return elections
 
 
 def read_lines(

@@ -3,7 +3,7 @@
 A node leads from "elected" until it steps down, follows another node or restarts. Once another node leads a newer
 generation, it counts as "replaced": it still acts as leader, and both may answer clients.
 
-Limits: a system without log patterns has no roles.
+Limits: a node whose log names no election has only the leaderships that the harness saw, and is never "replaced".
 """
 
 from __future__ import annotations
@@ -61,7 +61,9 @@ def node_rows(
             Mark(MARKS[event.kind], event.time_ns, event.count, event.log) for event in own if event.kind in MARKS
         )
         roles = _find_roles(_with_restarts(name, own, troubles), troubles, end_ns)
-        spans = _split_replaced(roles, [event for event in events if event.node != name])
+        others = [event for event in events if event.node != name]
+        has_log = any(event.kind == "elected" and event.log is not None for event in own)
+        spans = _split_replaced(roles, others, has_log=has_log)
         rows.append(NodeRow(name, tuple(spans), troubles, marks))
     return tuple(rows)
 
@@ -137,7 +139,7 @@ def _end_of_process(troubles: Sequence[Trouble], since_ns: int, started_ns: int)
     return max(ended_ns, default=started_ns)
 
 
-def _split_replaced(spans: Iterable[Span], others: Sequence[LogEvent]) -> Iterator[Span]:
+def _split_replaced(spans: Iterable[Span], others: Sequence[LogEvent], *, has_log: bool) -> Iterator[Span]:
     """Split each leader's span at the election of a newer leader. The second part is "replaced"."""
     for span in spans:
         newer_ns = [
@@ -151,4 +153,5 @@ def _split_replaced(spans: Iterable[Span], others: Sequence[LogEvent]) -> Iterat
             yield span
             continue
         yield Span("leader", span.start_ns, newer_ns[0], span.generation)
-        yield Span("replaced", newer_ns[0], span.stop_ns, span.generation)
+        # Without a log, nothing says when a leader learned of its successor.
+        yield Span("replaced" if has_log else "follower", newer_ns[0], span.stop_ns, span.generation)

@@ -261,7 +261,7 @@ def _draw_node(row: NodeRow, axis: Axis, signs: Signs) -> _Line:
                 line.write(left + 1, trouble.condition, "off")
     for mark in row.marks:
         if mark.form == "deleted" and first <= mark.time_ns <= last:
-            text = f" {signs.minus}{mark.count} "
+            text = f" {signs.minus}{mark.count or '?'} "
             line.write(min(axis.column(mark.time_ns), line.width - len(text)), text, "deleted")
     return line
 

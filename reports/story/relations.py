@@ -85,8 +85,12 @@ class Relations:
     def rollback(self) -> LogEvent | None:
         """The first rollback of the node that acknowledged a missed change, if its log does not say which entries."""
         missed = self.example.missed
-        for event in self._between("dropped") if missed is not None else ():
-            if missed is not None and event.node == missed.node and (event.after is None or missed.version is None):
+        if missed is None:
+            return None
+        for event in self.events:
+            is_meanwhile = (missed.start_ns or 0) <= event.time_ns <= self.end_ns
+            is_unclear = event.after is None or missed.version is None
+            if event.kind == "dropped" and event.node == missed.node and is_meanwhile and is_unclear:
                 return event
         return None
 
@@ -172,6 +176,13 @@ class Relations:
                 role = role_at(self.nodes.get(node), call.start_ns or 0)
                 if role is not None and role.state == "replaced":
                     yield from (event for event in self._all_elections if event.time_ns == role.start_ns)
+            # A leader that was hit may have been replaced, although no log shows that it went on leading.
+            for fault in self.faults:
+                if call.node in fault.nodes and fault.roles == ("leader",) and _touches(fault, call):
+                    until_ns = min(self.end_ns, fault.stop_ns or self.end_ns)
+                    yield from [event for event in self._all_elections if fault.start_ns <= event.time_ns <= until_ns][
+                        :1
+                    ]
 
     # ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────
 

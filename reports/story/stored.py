@@ -19,7 +19,15 @@ from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.plan import Setting
-from splitbrain.reports.story.logs import COMMON_EVENTS, Line, Origin, read_events, read_lines, read_origin
+from splitbrain.reports.story.logs import (
+    COMMON_EVENTS,
+    Line,
+    Origin,
+    find_seen_leaders,
+    read_events,
+    read_lines,
+    read_origin,
+)
 from splitbrain.reports.story.tell import Known
 from splitbrain.reports.summary import findings
 
@@ -96,6 +104,8 @@ def read_stored(
     origin = None if environment.is_remote else read_origin(run.path / "log.jsonl")
     events = read_events(nodes, patterns or COMMON_EVENTS, origin, errors, wrong)
     history, trouble = _try_read_history(run.history_path)
+    if history is not None and not any(event.kind == "elected" for event in events):
+        events = sorted([*events, *find_seen_leaders(history.fault_events)], key=lambda event: event.time_ns)
     known = Known(history, events, promises, options, _read_lost_writes(run, result), fault_summaries)
     with suppress(msgspec.MsgspecError):
         tried = msgspec.json.decode(run.read_optional(TRIED), type=Tried)

@@ -12,6 +12,7 @@ checker's summary, fault coverage and staleness.
 
 from __future__ import annotations
 
+import re
 import shlex
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
@@ -54,6 +55,8 @@ PICTURE_MIN: Final = 3
 DURATIONS_MAX: Final = 8
 LABEL: Final = 7
 """The width of the labels before the last lines, in cells."""
+_DATE: Final = re.compile(r"^\[?\d{4}[-/]\d\d[-/]\d\d[T ][\d:.,+Z-]+\]? +")
+"""Begins a line of a log. The story gives the time already."""
 _FINDING: Final = "bold red"
 _STYLES: Final = {
     "valid": "bold green",
@@ -191,7 +194,7 @@ class _Block:
             return []
         text = f"{line.file}:{line.line}: {line.text}"
         if LABEL + 2 + len(text) > self.width:
-            text = f"{line.node} line {line.line}: {line.text}"
+            text = f"{line.node} line {line.line}: {_DATE.sub('', line.text)}"
         return self._wrap_labelled("log", text, most=1)
 
     def moments(self) -> list[Text]:

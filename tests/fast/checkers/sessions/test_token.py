@@ -126,3 +126,13 @@ def test_a_read_of_true_is_no_read_of_the_initial_value_1():
     verdict = Token().check(history, Budget(10))
     assert [anomaly.name for anomaly in verdict.anomalies] == ["token-dishonest"]
     assert verify(history, verdict) == []
+
+
+def test_a_node_is_not_accused_if_it_lacks_what_another_one_served_in_an_earlier_generation():
+    story = Story()
+    story.write(1, 5, (1, 4))
+    story.write(1, 6, (1, 7))
+    read(story, 5, (1, 4), (2, 6), token=(1, 7))
+    (anomaly,) = judge(story).anomalies
+    assert anomaly.name == "token-withdrawn"
+    assert anomaly.sentence.endswith("served 1.7. Either that version was rolled back, or n3 lacks it.")

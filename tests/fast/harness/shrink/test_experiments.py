@@ -1,0 +1,158 @@
+"""The reduction of real runs, on made-up clusters that fail by chance and only with certain faults."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from random import Random
+from typing import Any
+
+import pytest
+
+from splitbrain.harness.history.faults import FaultWindow
+from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.script import PlannedFault, Trigger
+from splitbrain.harness.shrink.experiments import Count, Experiments, Trial, describe_control
+from splitbrain.harness.shrink.suspects import (
+    Excerpt,
+    Suspect,
+    build_short_plan,
+    cut_around,
+    describe_fault,
+    find_suspects,
+    guess_excerpts,
+)
+
+PLAN = Plan(nodes=3, time_limit_s=60.0, stop_on_violation=True)
+
+
+def suspect(position: int, start_s: float, hit: dict[str, str] | None = None, **planned: Any) -> Suspect:
+    """A fault of one second. `hit` has the role of each of its nodes."""
+    fault = PlannedFault(**{"kind": "kill", "at_s": start_s, "duration_s": 1.0, **planned})
+    roles = hit or {}
+    window = FaultWindow(f"{fault.kind}-{position + 1}", fault.kind, nodes=tuple(roles), roles=tuple(roles.values()))
+    return Suspect(fault, position, window, start_s, start_s + 1.0)
+
+
+# Ten episodes of three faults each, five seconds apart.
+RUN = [suspect(number, 2.0 + 5 * (number // 3) + 0.5 * (number % 3)) for number in range(30)]
+
+
+def reduce(fails: Callable[[set[int]], Trial], first_s: float = 23.0, last_s: float = 24.0) -> Experiments:
+    experiments = Experiments(guess_excerpts(RUN, first_s, last_s, 60.0), last_s)
+    while (excerpt := experiments.begin_next()) is not None:
+        experiments.add(excerpt, fails({fault.position for fault in excerpt.faults}))
+    return experiments
+
+
+def by_chance(needed: set[int], share: float, seed: int) -> Callable[[set[int]], Trial]:
+    random = Random(seed)
+    return lambda faults: "same" if needed <= faults and random.random() < share else "none"
+
+
+def positions(faults: Sequence[Suspect]) -> set[int]:
+    return {fault.position for fault in faults}
+
+
+@pytest.mark.parametrize("needed", [set(), {13}, {12, 14}, {10, 13}, {1, 13}])
+def test_a_failure_that_always_repeats_keeps_exactly_the_faults_that_it_needs(needed: set[int]) -> None:
+    experiments = reduce(by_chance(needed, 1.0, 0))
+    assert experiments.best is not None
+    assert positions(experiments.best.faults) == positions(experiments.find_needed()) == needed
+
+
+def test_a_failure_of_every_other_run_is_mostly_reduced_and_no_needed_fault_is_ever_dropped() -> None:
+    exact = 0
+    for seed in range(20):
+        best = reduce(by_chance({12, 14}, 0.5, seed)).best
+        assert best is not None and positions(best.faults) >= {12, 14}
+        exact += len(best.faults) == 2
+    assert exact >= 16
+
+
+def test_the_first_guess_is_the_episode_of_the_witness_and_no_guess_has_a_later_fault() -> None:
+    guesses = guess_excerpts(RUN, 23.0, 24.0, 60.0)
+    assert positions(guesses[0].faults) == {12, 13, 14}
+    assert positions(guesses[-1].faults) == set(range(15)) and guesses[-1].start_s == 0
+    assert positions(guess_excerpts(RUN, 25.0, 25.5, 60.0)[0].faults) == {12, 13, 14}, "or else the one before it"
+
+
+@pytest.mark.parametrize("trial", ["none", "other", "unknown"])
+def test_the_experiments_end_if_nothing_repeats_and_another_anomaly_does_not_count(trial: Trial) -> None:
+    experiments = reduce(lambda _faults: trial)
+    assert experiments.best is None
+    assert any(count.runs for count in experiments.counts.values()) == (trial != "unknown")
+
+
+def test_a_smaller_plan_that_failed_only_once_gives_way_to_one_that_fails_often() -> None:
+    lucky: list[Trial] = ["same"]
+
+    def fails(faults: set[int]) -> Trial:
+        if faults == {12} and lucky:
+            return lucky.pop()
+        return "same" if faults >= {12, 14} else "none"
+
+    experiments = reduce(fails)
+    assert not lucky and experiments.best is not None
+    assert positions(experiments.best.faults) == {12, 14}
+    assert positions(experiments.find_needed()) == {12}, "one run failed without the other"
+
+
+@pytest.mark.parametrize(
+    ("control", "is_certain", "expected"),
+    [
+        (Count(runs=8), True, "Needs a kill; 0 of 8 runs fail without it."),
+        (Count(runs=2), False, "May need a kill; 0 of 2 runs fail without it."),
+        (Count(), False, "May need a kill; no run was made without it."),
+        (Count(runs=6, failures=1), False, "Is more frequent with a kill; 1 of 6 runs fail without it."),
+        (Count(runs=8, others=2), True, "Needs a kill; 0 of 8 runs show it without that, but 2 show another anomaly."),
+    ],
+)
+def test_a_sentence_claims_no_more_than_its_controls_show(control: Count, is_certain: bool, expected: str) -> None:
+    assert describe_control("a kill", control, is_certain=is_certain) == expected
+
+
+# ── plans ────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def test_a_short_plan_begins_just_before_its_faults_and_aims_them_by_roles() -> None:
+    faults = [
+        suspect(7, 20.0, {"n2": "leader"}, target="one"),
+        suspect(8, 21.5, {"n2": "follower", "n3": "leader"}, target="n2,n3"),
+        suspect(9, 22.0, {"n1": "follower"}, target="random"),
+    ]
+    plan = build_short_plan(PLAN, cut_around(faults, 23.5))
+    assert [(fault.at_s, fault.target) for fault in plan.faults or ()] == [
+        (1.5, "leader"),
+        (3.0, "old-leader,leader"),
+        (3.5, "follower-1"),
+    ]
+    assert plan.time_limit_s == 6.0 and not plan.stop_on_violation
+
+
+def test_a_fault_of_an_episode_keeps_its_cue_only_if_the_fault_before_it_stays() -> None:
+    cut = suspect(4, 20.0, {"n2": "leader"}, kind="partition", target="leader", episode="e", at_s=0.4)
+    kill = suspect(5, 21.2, {"n2": "leader"}, target="there", episode="e", cue="lifted", at_s=0.2)
+    both = cut_around([cut, kill], 22.0)
+
+    def list_faults(excerpt: Excerpt) -> list[tuple[float, str, str]]:
+        return [(fault.at_s, fault.cue, fault.target) for fault in build_short_plan(PLAN, excerpt).faults or ()]
+
+    assert list_faults(both) == [(1.5, "started", "leader"), (0.2, "lifted", "there")]
+    assert list_faults(both.without(cut)) == [(2.7, "started", "leader")]
+
+
+def test_a_crash_point_keeps_its_trigger_and_is_named_by_it() -> None:
+    trigger = Trigger("rename", file="dump", when="after")
+    crash = suspect(0, 12.0, target="all", after=trigger, at_s=10.0)
+    (fault,) = build_short_plan(PLAN, cut_around([crash], 13.0)).faults or ()
+    assert (fault.after, fault.at_s) == (trigger, 1.5)
+    assert describe_fault(fault) == "a kill of all nodes just after `dump` is renamed"
+
+
+def test_a_fault_that_was_refused_is_no_suspect() -> None:
+    plan = Plan(faults=(PlannedFault(kind="kill"), PlannedFault(kind="pause")))
+    refused = Op(0, 0, NEMESIS, "invoke", "start-kill", value={"planned": 0})
+    begun = Op(2, 10**9, NEMESIS, "invoke", "start-pause", value={"planned": 1})
+    events = [refused, refused.fail("no-target"), begun, begun.ok({"fault": "pause-2", "planned": 1})]
+    assert [(each.planned.kind, each.start_s) for each in find_suspects(plan, events)] == [("pause", 1.0)]

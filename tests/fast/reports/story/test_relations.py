@@ -1,0 +1,146 @@
+"""A story shows the faults and elections that relate to its operations, and no others."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from splitbrain.checkers.judge import judge_history
+from splitbrain.checkers.protocol import Budget
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
+from splitbrain.harness.history.result import FaultProof
+from splitbrain.harness.runs.suites import suite_of
+from splitbrain.reports.story import Known, tell
+from splitbrain.reports.story.logs import COMMON_EVENTS, LogEvent, Origin, find_seen_leaders, read_events
+from splitbrain.reports.story.structure import LogLine
+from tests.support.made_runs import MS, SECOND
+
+Operation = tuple[int, int, str, Any, Any, str]
+"""Start and end in milliseconds, function, argument, result, node. Each has its own client, and succeeds."""
+MISSED: list[Operation] = [(100, 110, "write", 1, 1, "n1"), (900, 910, "read", None, None, "n2")]
+WRITE = 'p0 writes 1 to x. n1 says "done".'
+READ = "p1 reads x from n2: nothing there."
+
+
+def record(operations: Sequence[Operation], model: str = "register") -> History:
+    events = []
+    for process, (start_ms, stop_ms, f, argument, result, node) in enumerate(operations):
+        events.append(Op(0, start_ms * MS, process, "invoke", f, "x", argument))
+        done = Op(0, stop_ms * MS, process, "ok", f, "x", result, node)
+        events.append(done if f == "read" else msgspec.structs.replace(done, version=(1, 5 + process)))
+    events.sort(key=lambda op: op.time or 0)
+    return History(Header(model=model), [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)])
+
+
+def steps(
+    history: History, faults: Sequence[FaultProof] = (), events: Sequence[LogEvent] = (), **known: Any
+) -> list[str]:
+    result = judge_history(history, suite_of(history.header), Budget(30.0), "made")
+    story = tell(msgspec.structs.replace(result, faults=tuple(faults)), Known(history, events, **known))
+    return [moment.text for moment in story.moments]
+
+
+def kill(node: str, start_ms: int, stop_ms: int) -> FaultProof:
+    return FaultProof(f"kill-{start_ms}", "kill", (node,), node, start_ms * MS, stop_ms * MS, proven=True)
+
+
+def logged(time_ms: int, node: str, kind: str = "elected", **groups: Any) -> LogEvent:
+    return LogEvent(time_ms * MS, node, kind, LogLine(node, "server.log", 1, kind), **groups)
+
+
+FIRST = logged(-1, "n1", generation=1, end=(0, 0))
+
+
+def test_a_kill_of_a_node_that_has_no_part_in_it_is_left_out() -> None:
+    assert steps(record(MISSED), [kill("n3", 50, 950)], [FIRST]) == [WRITE, READ]
+
+
+def test_the_election_of_the_first_leader_without_the_write_is_shown_with_its_cause() -> None:
+    events = [FIRST, logged(300, "n3", generation=2, end=(1, 9)), logged(600, "n2", generation=3, end=(1, 4))]
+    later = logged(950, "n3", generation=4, end=(3, 1))
+    assert steps(record(MISSED), [kill("n1", 200, 250), kill("n3", 500, 990)], [*events, later]) == [
+        WRITE,
+        "n3 is killed.",
+        "The others elect n2, whose log lacks 1.",
+        READ,
+    ]
+
+
+def test_a_read_that_waited_for_its_node_stands_after_the_restart() -> None:
+    waiting = [MISSED[0], (400, 910, "read", None, None, "n2")]
+    assert steps(record(waiting), [kill("n2", 300, 800)], [FIRST]) == [WRITE, "n2 is killed.", "n2 starts again.", READ]
+
+
+def test_a_fault_whose_end_does_not_fit_says_how_long_it_lasts() -> None:
+    kills = [kill("n2", start_ms, start_ms + 50) for start_ms in (200, 400, 600)]
+    shown = steps(record(MISSED), kills, [FIRST], needed_faults=[fault.fault for fault in kills])
+    assert shown == [WRITE, *["n2 is killed.", "n2 starts again."] * 2, "n2 is killed, for 50 ms.", READ]
+
+
+def test_experiments_overrule_relations() -> None:
+    faults = [kill("n2", 200, 250), kill("n3", 400, 950)]
+    assert "n2 is killed." in steps(record(MISSED), faults, [FIRST])
+    assert steps(record(MISSED), faults, [FIRST], needed_faults=["kill-400"]) == [WRITE, "n3 is killed.", READ]
+
+
+def test_two_leaders_of_one_generation_are_named() -> None:
+    events = [logged(10, "n1", generation=2), logged(11, "n2", generation=2)]
+    assert steps(record(MISSED), events=events)[:2] == [
+        "n1 is elected.",
+        "n2 is elected for the same generation as n1.",
+    ]
+
+
+def test_the_release_by_another_client_stands_between_two_holders() -> None:
+    operations = [(0, 1, "acquire", "a", 7, "n1"), (2, 3, "release", 4, 4, "n1"), (4, 5, "acquire", "b", 9, "n1")]
+    assert "p1 releases lock x with token 4, although p0 holds it, and succeeds." in steps(record(operations, "lock"))
+
+
+def test_a_restart_before_the_last_sight_of_an_element_is_left_out() -> None:
+    operations = [(0, 1, "add", 5, 5, "n1"), (400, 401, "read", None, [5], "n1"), (900, 901, "read", None, [], "n1")]
+    assert steps(record(operations, "set-full"), [kill("n1", 100, 200), kill("n1", 500, 600)], [FIRST])[1:] == [
+        "p1 reads x from n1: 5 is there.",
+        "n1 is killed.",
+        "n1 starts again.",
+        "p2 reads x from n1: 5 is not there.",
+    ]
+
+
+def test_a_later_read_of_the_newer_value_is_not_blamed_for_a_stale_one() -> None:
+    writes = [(0, 1, "write", 1, 1, "n1"), (2, 3, "write", 2, 2, "n2")]
+    history = record([*writes, (4, 5, "read", None, 1, "n1"), (6, 7, "read", None, 2, "n2")])
+    result = judge_history(history, suite_of(history.header), Budget(30.0), "made")
+    assert result.verdicts[0].anomalies[0].sentence.startswith("p2 read 1 ")
+
+
+# ── servers that we do not know ──────────────────────────────────────────────────────────────────────────────────────
+
+
+def test_a_foreign_server_shows_its_election_its_rollback_and_its_restart() -> None:
+    events = [logged(-1, "n1"), logged(300, "n2"), logged(500, "n1", "dropped"), logged(600, "n2", "up")]
+    shown = steps(record(MISSED), events=events)
+    assert shown == [WRITE, "n2 is elected.", "n1 rolls its log back.", "n2 starts again.", READ]
+
+
+def test_a_leader_that_was_only_inferred_is_called_probable() -> None:
+    seen = [
+        Op(0, time_ms * MS, NEMESIS, "info", LEADER_SEEN, value={"node": node, "known_by": "traffic"})
+        for time_ms, node in ((20, "n1"), (300, "n2"))
+    ]
+    assert steps(record(MISSED), events=find_seen_leaders(seen)) == [WRITE, "n2 probably leads now.", READ]
+
+
+@pytest.mark.parametrize("stamp", [1_700_000_001.5, 1_700_000_001_500, "2023-11-14T22:13:21.500Z"])
+def test_a_json_line_gives_its_time_and_its_message(stamp: object, tmp_path: Path) -> None:
+    lines = [{"ts": stamp, "msg": "a1 elected leader b2"}, {"level": "info", "ts": stamp, "msg": "a1 became leader"}]
+    (tmp_path / "n1").mkdir()
+    (tmp_path / "n1" / "server.log").write_text("".join(f"{json.dumps(line)}\n" for line in lines))
+    [event] = read_events(tmp_path, COMMON_EVENTS, Origin(clock_ns=0, wall_ns=1_700_000_000 * SECOND))
+    assert event.log is not None
+    assert (event.kind, round(event.time_ns / MS), event.log.text) == ("elected", 1500, "a1 became leader")
