@@ -24,7 +24,7 @@ import msgspec
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.interfaces.environment_kind import Environment, all_environments, find_environment
-from splitbrain.harness.interfaces.protocols import Tunable
+from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Tunable
 
 if TYPE_CHECKING:
     from docker import DockerClient
@@ -195,13 +195,14 @@ def _check_faults(environment: Environment, options: Mapping[str, Any]) -> Itera
     always = environment.lacking({}) if isinstance(environment, Tunable) else {}
     is_simulated = find_environment(environment.name).is_simulated
     on_docker = find_environment("docker")(0, None).faults
-    for kind, fault in general_faults().items():
-        docker_has_it = environment.name != "docker" and fault.needs <= on_docker
+    needs_by_kind = {kind: fault.needs for kind, fault in general_faults().items()} | {CRASH_POINTS: {CRASH_POINTS}}
+    for kind, needs in needs_by_kind.items():
+        docker_has_it = environment.name != "docker" and needs <= on_docker
         otherwise = "use --on docker" if is_simulated or docker_has_it else "use --on sim, where it is simulated"
         if kind in lacking:
             why, _, remedy = lacking[kind].partition("; ")
             yield Diagnosis(environment.name, kind, False, why, remedy or otherwise, "fault")
-        elif not fault.needs - {"membership"} <= environment.faults:
+        elif not needs - {"membership"} <= environment.faults:
             yield Diagnosis(environment.name, kind, False, f"not possible on {environment.name}", otherwise, "fault")
         else:
             switch = f"with {always[kind].rpartition('use ')[2]}" if kind in always else ""

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any, Final, Generic, Literal, Self, TypeVar
 
 from splitbrain.harness.base.calls import call
+from splitbrain.harness.base.clock import wall_ns
 from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.base.passwords import make_password
 from splitbrain.harness.interfaces.product_protocol import SERVER, Members, Start, is_listening
@@ -36,6 +37,8 @@ STARTING_POLL_S: Final = 1.0
 QUICK_EXIT_S: Final = 5.0
 QUICK_EXITS_MAX: Final = 10
 """After this many exits in a row, each within QUICK_EXIT_S of its start, a program is not started again."""
+KILLED: Final = 137
+"""The exit status after SIGKILL."""
 LINES: Final = 4
 """The number of log lines in a message."""
 LOG: Final = logging.getLogger("servers")
@@ -101,6 +104,7 @@ class SupervisedNode(ABC):
     Attributes:
         members: The cluster that the node belongs to; set by `start_nodes`.
         programs: By name, in the order in which they start.
+        first_launch_ns: The wall clock when a program was first started; 0 before that.
         watch_s: How often to poll for programs that have exited, in seconds.
     """
 
@@ -123,6 +127,7 @@ class SupervisedNode(ABC):
         self.data = data
         self.files = files
         self.has_data = False
+        self.first_launch_ns = 0
         self.members = Members(())
         self.programs = {program: Program(program) for program in system.programs}
         self.system = system
@@ -160,9 +165,16 @@ class SupervisedNode(ABC):
         """Kill every process of the programs."""
         await self._end(program, "kill")
 
-    async def stop(self, program: str = "") -> None:
-        """Ask the programs to exit, and kill them after a few seconds."""
+    async def stop(self, program: str = "") -> bool:
+        """Ask the programs to exit, and kill them after a few seconds. Returns whether one had to be killed."""
+        asked = [each.name for each in self.select(program) if await self._read_state(each.name) != "stopped"]
         await self._end(program, "stop")
+        for name in asked:
+            await self._read_state(name)  # returns once the exit status is known
+            ending = await self._find_exit(name)
+            if ending is not None and ending.code == KILLED:
+                return True
+        return False
 
     async def pause(self, program: str = "") -> None:
         async with self._lock:
@@ -258,6 +270,7 @@ class SupervisedNode(ABC):
         for program in programs:
             start = starts[program.name]
             await self._run_before(program, start)
+            self.first_launch_ns = self.first_launch_ns or wall_ns()
             await self._launch(program.name, start)
             program.start = start
             program.phase = ExpectedState.RUNNING
@@ -431,8 +444,8 @@ class NodeProcesses:
     async def start(self, node: str) -> None:
         await self._nodes[node].start(self._program)
 
-    async def stop(self, node: str) -> None:
-        await self._nodes[node].stop(self._program)
+    async def stop(self, node: str) -> bool:
+        return await self._nodes[node].stop(self._program)
 
     async def pause(self, node: str) -> None:
         await self._nodes[node].pause(self._program)

@@ -1,6 +1,7 @@
 """Disks that fail: full, read-only, slow, hung, with errors, with an fsync that does nothing; and damaged files.
 
-Evidence is what the environment measured. It raises if the fault did not take effect or is not lifted.
+Evidence is what the environment measured. It raises if the fault did not take effect or is not lifted. A fault is not
+proven on a disk where the server uses no file.
 
 Damage cannot be lifted. So all damage of a run hits the same nodes, a minority, and every piece of data stays intact on
 a majority (`nodes_to_damage`).
@@ -8,17 +9,25 @@ a majority (`nodes_to_damage`).
 
 from __future__ import annotations
 
+import glob
 import math
 from collections.abc import Sequence
 from typing import Final
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, describe_nodes, each
-from splitbrain.harness.interfaces.protocols import BreaksDisks, Processes
+from splitbrain.harness.interfaces.protocols import BreaksDisks, Disks, FindsUsedFiles, Processes
 from splitbrain.harness.randomness.streams import Streams
 
 DAMAGES: Final = {"truncate": 4096, "bitflip": 8}
 """How files are damaged, and how many bytes of them at most."""
 NEEDS: Final = frozenset({"processes", "disks", "breakages"})
+UNUSED: Final = "no server uses a file in its data folder"
+
+
+async def is_unused(disks: Disks, nodes: Nodes) -> bool:
+    """Whether it is known that none of these servers keeps anything on its disk."""
+    return isinstance(disks, FindsUsedFiles) and not any(await each(nodes, disks.used_files))
 
 
 class BrokenDisk:
@@ -29,6 +38,8 @@ class BrokenDisk:
         self._disks, self._processes = context.interface(BreaksDisks), context.interface(Processes)
 
     async def inject(self, nodes: Nodes) -> Evidence:
+        if await is_unused(self._disks, nodes):
+            return Evidence(UNUSED, proven=False)
         results = await each(nodes, lambda node: self._disks.break_disk(node, self._breakage))
         return Evidence(describe_nodes(nodes, results), proven=True)
 
@@ -50,8 +61,10 @@ class Corruption:
         self.may_hit = frozenset(nodes_to_damage(context.cluster.nodes, context.plan.seed))
 
     async def inject(self, nodes: Nodes) -> Evidence:
+        used = await each(nodes, self._find_used)  # before the kill, which closes the files
         await each(nodes, self._processes.kill)
-        damage = describe_nodes(nodes, [await self._damage(node) for node in nodes])
+        damages = [await self._damage(node, files) for node, files in zip(nodes, used, strict=True)]
+        damage = describe_nodes(nodes, damages)
         return Evidence(damage, proven=True, detail=damage)
 
     async def lift(self, nodes: Nodes) -> Evidence:
@@ -61,10 +74,18 @@ class Corruption:
         text = f"started, now {describe_nodes(nodes, states)}; the damage stays"
         return Evidence(text, proven=set(states) <= {"running", "stopped"})
 
-    async def _damage(self, node: str) -> str:
+    async def _find_used(self, node: str) -> Sequence[str]:
+        return await self._disks.used_files(node) if isinstance(self._disks, FindsUsedFiles) else ()
+
+    async def _damage(self, node: str, used: Sequence[str]) -> str:
+        path = "*"  # a simulated disk holds only what its server wrote
+        if isinstance(self._disks, FindsUsedFiles):
+            if not used:
+                raise InfrastructureError(f"{node}: its server uses no file in its data folder, so none was damaged.")
+            path = glob.escape(self._random.choice(used))
         kind = self._random.choice(tuple(DAMAGES))
         amount = max(1, int(math.exp(self._random.uniform(0, math.log(DAMAGES[kind])))))
-        return await self._disks.corrupt(node, "*", kind, amount, self._random.getrandbits(31))
+        return await self._disks.corrupt(node, path, kind, amount, self._random.getrandbits(31))
 
 
 def nodes_to_damage(nodes: Sequence[str], seed: int) -> tuple[str, ...]:

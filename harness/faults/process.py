@@ -6,10 +6,11 @@ Evidence is the state that the operating system reports.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Any, Final
 
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.faults.disk import UNUSED, is_unused
 from splitbrain.harness.faults.fault import (
     Evidence,
     Fault,
@@ -32,7 +33,6 @@ class Silenced:
     Args:
         silence, resume: Functions that silence a node's server and undo that.
         state: The expected state of a silenced server.
-        lost: If `silence` returns an amount, its label in the evidence: "bytes lost".
     """
 
     def __init__(
@@ -41,20 +41,53 @@ class Silenced:
         silence: Callable[[str], Awaitable[Any]],
         resume: Callable[[str], Awaitable[None]],
         state: ProcessState,
-        lost: str = "",
     ) -> None:
-        self._processes, self._silence, self._resume, self._state, self._lost = processes, silence, resume, state, lost
+        self._processes = processes
+        self._silence = silence
+        self._resume = resume
+        self._state = state
 
     async def inject(self, nodes: Nodes) -> Evidence:
         results = await each(nodes, self._silence)
         evidence = await prove_state(self._processes, nodes, self._state)
-        if self._lost:
-            return Evidence(f"{evidence.text}; {self._lost}: {', '.join(map(str, results))}", evidence.proven)
-        return evidence
+        return await self._add_results(evidence, nodes, results)
 
     async def lift(self, nodes: Nodes) -> Evidence:
         await each(nodes, self._resume)
         return await prove_state(self._processes, nodes, "running")
+
+    async def _add_results(self, evidence: Evidence, nodes: Nodes, results: Sequence[Any]) -> Evidence:
+        """Add what `silence` returned for each node to the evidence."""
+        return evidence
+
+
+class Stop(Silenced):
+    """Asks servers to exit. One that does not is killed, and the evidence says so."""
+
+    def __init__(self, context: FaultContext) -> None:
+        processes = context.interface(StopsProcesses)
+        super().__init__(processes, processes.stop, processes.start, "stopped")
+
+    async def _add_results(self, evidence: Evidence, nodes: Nodes, results: Sequence[bool]) -> Evidence:
+        if not any(results) or not evidence.proven:
+            return evidence
+        endings = ["did not exit when asked, and was killed" if was_killed else "stopped" for was_killed in results]
+        text = describe_nodes(nodes, endings)
+        return Evidence(text, proven=True, detail=text)
+
+
+class PowerFailure(Silenced):
+    """Kills servers, and drops what they have not synced."""
+
+    def __init__(self, context: FaultContext) -> None:
+        processes = context.interface(Processes)
+        self._disks = context.interface(Disks)
+        super().__init__(processes, self._disks.power_off, processes.start, "stopped")
+
+    async def _add_results(self, evidence: Evidence, nodes: Nodes, results: Sequence[int]) -> Evidence:
+        if not any(results) and await is_unused(self._disks, nodes):
+            return Evidence(f"{evidence.text}; {UNUSED}, so this was only a kill", proven=False)
+        return Evidence(f"{evidence.text}; bytes lost: {', '.join(map(str, results))}", evidence.proven)
 
 
 class Restart:
@@ -155,26 +188,16 @@ def _pause(context: FaultContext) -> Silenced:
     return Silenced(processes, processes.pause, processes.resume, "paused")
 
 
-def _stop(context: FaultContext) -> Silenced:
-    processes = context.interface(StopsProcesses)
-    return Silenced(processes, processes.stop, processes.start, "stopped")
-
-
-def _power(context: FaultContext) -> Silenced:
-    processes = context.interface(Processes)
-    return Silenced(processes, context.interface(Disks).power_off, processes.start, "stopped", "bytes lost")
-
-
 def _process_fault(summary: str, make: Callable[[FaultContext], Fault], *capabilities: str) -> FaultKind:
     return FaultKind(summary, {"processes", *capabilities}, make, holds=True, hits_programs=True)
 
 
 KILL: Final = _process_fault("kill servers, then start them", _kill)
 PAUSE: Final = _process_fault("pause servers (SIGSTOP), then let them continue", _pause)
-STOP: Final = _process_fault("ask servers to end (SIGTERM), then start them", _stop, "stops")
+STOP: Final = _process_fault("ask servers to end (SIGTERM), then start them", Stop, "stops")
 RESTART: Final = _process_fault("kill servers and start them at once", Restart)
 ROLLING_RESTART: Final = _process_fault("restart servers one after another", RepeatedRestart)
 CRASH_LOOP: Final = _process_fault("restart servers again and again", RepeatedRestart)
 POWER: Final = FaultKind(
-    "cut the power: data that was never fsynced is lost", {"processes", "disks"}, _power, holds=True
+    "cut the power: data that was never fsynced is lost", {"processes", "disks"}, PowerFailure, holds=True
 )

@@ -212,8 +212,8 @@ class ReadsFilters(Protocol):
 class StopsProcesses(Processes, Protocol):
     """On `processes`: graceful shutdown."""
 
-    async def stop(self, node: str) -> None:
-        """Send SIGTERM, then SIGKILL after a few seconds. Returns when the process is gone; idempotent."""
+    async def stop(self, node: str) -> bool:
+        """Send SIGTERM, then SIGKILL after a few seconds. Returns, when the process is gone, whether it was killed."""
 
 
 @runtime_checkable
@@ -272,6 +272,14 @@ class BreaksDisks(Disks, Protocol):
 
         `kind` is "truncate" or "bitflip". `path` is a glob in the data folder; `seed` picks the file and the offset.
         """
+
+
+@runtime_checkable
+class FindsUsedFiles(Protocol):
+    """On `disks`: evidence that a disk fault touches what the server uses."""
+
+    async def used_files(self, node: str) -> Sequence[str]:
+        """The non-empty files that the server has open or has written, relative to its data folder."""
 
 
 @runtime_checkable

@@ -18,7 +18,7 @@ import msgspec
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import passwords, registry
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SplitbrainError, nearest
-from splitbrain.harness.faults.catalogue import find_needs, system_faults, validate_faults, validate_names
+from splitbrain.harness.faults.catalogue import find_fault, find_needs, system_faults, validate_faults, validate_names
 from splitbrain.harness.faults.schedule.checking import check_lists, check_programs, check_targets
 from splitbrain.harness.interfaces.arguments import flag
 from splitbrain.harness.interfaces.environment_kind import (
@@ -47,6 +47,7 @@ from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.products.placeholders import refuse_in_client
 from splitbrain.harness.runs import promises, suites
 from splitbrain.harness.runs.scenario.language import Scenario, read_stored_scenario
+from splitbrain.harness.runs.scenario.play import KINDS
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Checker
@@ -87,6 +88,9 @@ class Test:
         """Return a new environment with the plan's seed and world. It has not started anything."""
         environment = self.environment(self.plan.seed, self.base_image)
         environment.needs = find_needs(self.plan)
+        for step in self.scenario.steps if self.scenario else ():
+            if step.kind in KINDS:
+                environment.needs |= find_fault(KINDS[step.kind][0]).needs
         if isinstance(environment, ConfiguresWorld):
             environment.configure(self.plan.world)
         return environment

@@ -103,8 +103,9 @@ class FakeMachines(Cluster):
         if self.obeys("kill"):
             self.states[node] = "stopped"
 
-    async def stop(self, node: str) -> None:
+    async def stop(self, node: str) -> bool:
         await self.kill(node)
+        return False
 
     async def start(self, node: str) -> None:
         if self.obeys("start"):

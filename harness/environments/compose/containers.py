@@ -30,6 +30,7 @@ from splitbrain.harness.environments.docker.node_image import CHAIN, HEARD_FOLDE
 from splitbrain.harness.environments.docker.paths import ThreadedRemote, enter, execute
 from splitbrain.harness.environments.docker.rules import Faults
 from splitbrain.harness.environments.docker.threads import Threads
+from splitbrain.harness.environments.supervised import KILLED
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
 from splitbrain.harness.interfaces.protocols import Cluster, Net, Processes, ProcessState
 
@@ -186,10 +187,13 @@ class UserProcesses:
         await self._ask(node, "kill")
         self.stopped.add(node)
 
-    async def stop(self, node: str) -> None:
+    async def stop(self, node: str) -> bool:
         """Send SIGTERM, and SIGKILL after STOP_S."""
+        was_up = await self.state(node) != "stopped"
         await self._ask(node, "stop", timeout=STOP_S)
         self.stopped.add(node)
+        state = (await self._threads.run(self._containers[node].inspect))["State"]
+        return was_up and state["ExitCode"] == KILLED
 
     async def start(self, node: str) -> None:
         """Start the same container again, and restore its cuts."""

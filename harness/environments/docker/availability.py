@@ -23,6 +23,7 @@ from typing import Any, Final
 from splitbrain.harness.environments.docker import node_image
 from splitbrain.harness.environments.docker.host import IN_CONTAINER, why_not
 from splitbrain.harness.environments.docker.netem import no_netem
+from splitbrain.harness.environments.docker.volume import why_no_loop_device
 from splitbrain.harness.interfaces.protocols import Option
 
 OPTIONS: Final = (
@@ -48,7 +49,6 @@ ON_QUEUE: Final = (
     *("clog", "swizzle"),
 )
 CLOCKS: Final = ("clock", "clock-drift", "clock-strobe", "clock-freeze")
-PROGRAMS: Final = ("nsenter", "losetup", "mkfs.ext4")
 QUEUE_TRIAL: Final = "import sys; sys.path.insert(0, sys.argv[1]); import link_queue; link_queue.bind(7)"
 """Tries to bind a packet queue. Runs in a temporary network namespace."""
 
@@ -82,11 +82,10 @@ def no_loop(options: Mapping[str, Any]) -> str | None:
     """Why loop disks are unavailable; None if they work."""
     if (reason := why_not()) is not None:
         return reason
-    missing = [program for program in PROGRAMS if shutil.which(program) is None]
-    if missing:
-        return f"{missing[0]} is not on this machine; install util-linux and e2fsprogs"
-    if not Path("/dev/loop-control").exists():
-        return "this machine has no loop devices; load the kernel's module loop"
+    if shutil.which("nsenter") is None:
+        return "nsenter is not on this machine; install util-linux"
+    if reason := why_no_loop_device():
+        return reason
     if options.get("disk") != "loop":
         return "each node needs its own disk; use --disk loop"
     return None

@@ -38,7 +38,7 @@ KILLED: Final = -9
 
 
 class DockerDisks:
-    """Implements `Disks` and `BreaksDisks` of `harness.interfaces.protocols`.
+    """Implements `Disks`, `BreaksDisks` and `FindsUsedFiles` of `harness.interfaces.protocols`.
 
     Args:
         control: Runs commands on the nodes.
@@ -109,6 +109,12 @@ class DockerDisks:
             return None
         queries = (self._control.check(node, [*SYNC_FAULTS, "count"], repeatable=True) for node in nodes)
         return sum(map(int, await asyncio.gather(*queries)))
+
+    async def used_files(self, node: str) -> list[str]:
+        server = self._nodes[node]
+        processes = map(str, await server.processes())
+        command = [*DISK_TOOL, "used", server.folder, str(server.first_launch_ns), *processes]
+        return list(json.loads(await self._control.check(node, command, repeatable=True))["files"])
 
     async def corrupt(self, node: str, path: str, kind: str, amount: int, seed: int) -> str:
         assert kind in ("truncate", "bitflip"), kind

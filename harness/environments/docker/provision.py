@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack
 from functools import partial
-from pathlib import Path
 from typing import IO, Any, Final
 
 from docker import DockerClient
@@ -34,7 +32,7 @@ from splitbrain.harness.environments.docker.owner import this_process
 from splitbrain.harness.environments.docker.paths import ThreadedRemote, enter, execute
 from splitbrain.harness.environments.docker.processes import DockerProcesses
 from splitbrain.harness.environments.docker.threads import Threads
-from splitbrain.harness.environments.docker.volume import Volume, release
+from splitbrain.harness.environments.docker.volume import Volume, plan_volumes, release
 from splitbrain.harness.environments.ledger import Ledger
 from splitbrain.harness.environments.ssh import connection as ssh
 from splitbrain.harness.environments.supervised import start_nodes
@@ -121,8 +119,7 @@ class Provision:
     async def _make_disks(self, nodes: Sequence[str]) -> dict[str, Volume]:
         """A disk for each node, mounted on this machine."""
         ledger = self._disks.enter_context(Ledger(self._run_id))
-        folder = ledger.make_folder(Path(os.environ.get("SPLITBRAIN_VOLUMES") or "/var/tmp"))  # noqa: S108 (ours alone)
-        disks = {node: Volume(node, folder) for node in nodes}
+        disks = plan_volumes(ledger, nodes)
         await asyncio.gather(*(self._threads.run(disk.make) for disk in disks.values()))
         return disks
 

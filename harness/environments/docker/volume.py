@@ -10,6 +10,9 @@ unmounts what a killed harness leaves.
 Power loss uses ext4's shutdown ioctl without flushing the journal: nothing more reaches the disk, and unsynced data is
 lost. The next mount replays the journal, as after a real power loss.
 
+Another mount namespace may hold a copy of the mount. The dead file system then lives on, and would be mounted again in
+place of a new one. So it keeps the old image file, and the node goes on with a copy.
+
 Limits: needs Linux, ext4, and root on the engine's machine. A file that is open for writing prevents a read-only
 remount. In that case we trigger a file system error, which makes the disk read-only until its next mount.
 """
@@ -21,14 +24,16 @@ import errno
 import fcntl
 import os
 import struct
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from splitbrain.harness.base import commands
 from splitbrain.harness.base.clock import sleep_s
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.host import CGROUPS, Host, command
-from splitbrain.harness.environments.ledger import mounted_below
+from splitbrain.harness.environments.docker.node_image.disk_tool import find_written_size
+from splitbrain.harness.environments.ledger import Ledger, mounted_below
 
 SIZE_BYTES: Final = 256 << 20
 DISK: Final = "disk"
@@ -43,6 +48,24 @@ FREEZE: Final = 0xC0045877
 THAW: Final = 0xC0045878
 BUSY_S: Final = (0.0, 0.02, 0.05, 0.1, 0.2, 0.4, 0.8)
 COMPARED_BYTES_MAX: Final = 64 << 20
+OPTIONS: Final = "loop,errors=remount-ro,noauto_da_alloc,nobarrier"
+"""Without noauto_da_alloc, ext4 makes up for a missing fsync before a rename. Barriers would sync the image file."""
+
+
+def why_no_loop_device() -> str:
+    """Why root cannot make a volume on this machine, as "problem; remedy"; "" if it can."""
+    for program in ("losetup", "mkfs.ext4"):
+        if commands.found(program) is None:
+            return f"{program} is not on this machine; install util-linux and e2fsprogs"
+    if not Path("/dev/loop-control").exists():
+        return "this machine has no loop devices; load the kernel's module loop"
+    return ""
+
+
+def plan_volumes(ledger: Ledger, nodes: Sequence[str], size_bytes: int = SIZE_BYTES) -> dict[str, Volume]:
+    """A volume for each node, not yet made, in a new folder that the ledger removes."""
+    folder = ledger.make_folder(Path(os.environ.get("SPLITBRAIN_VOLUMES") or "/var/tmp"))  # noqa: S108 (ours alone)
+    return {node: Volume(node, folder, size_bytes) for node in nodes}
 
 
 class Volume:
@@ -66,7 +89,7 @@ class Volume:
             self.folder.mkdir()
         except OSError as error:
             raise InfrastructureError(f"{self.node}: {self.image} cannot be made: {error.strerror}.") from error
-        self._run("mkfs.ext4", "-q", "-F", "-m", "0", str(self.image))
+        self._run("mkfs.ext4", "-q", "-F", "-m", "0", "-E", "lazy_journal_init=1", str(self.image))
         self._run("mount", "--bind", str(self.folder), str(self.folder))
         self._run("mount", "--make-shared", str(self.folder))
         self._top.mkdir()
@@ -76,7 +99,11 @@ class Volume:
 
     def mount(self) -> None:
         """Mount the file system. Unmounting it frees the loop device automatically."""
-        self._run("mount", "-t", "ext4", "-o", "loop,errors=remount-ro", str(self.image), str(self._top))
+        if self._find_device() is not None:  # another mount namespace holds it
+            copy = self.image.with_suffix(".copy")
+            self._run("cp", "--sparse=always", str(self.image), str(copy))
+            copy.replace(self.image)
+        self._run("mount", "-t", "ext4", "-o", OPTIONS, str(self.image), str(self._top))
 
     def unmount(self) -> None:
         """Unmount the file system, retrying briefly while it is busy."""
@@ -155,11 +182,17 @@ class Volume:
 
     def device(self) -> str:
         """The name of the loop device, such as "loop3"."""
+        device = self._find_device()
+        if device is None:
+            raise InfrastructureError(f"{self.node}: no loop device holds its disk {self.image}.")
+        return device
+
+    def _find_device(self) -> str | None:
         for loop in Path("/sys/block").glob("loop*"):
             with contextlib.suppress(OSError):
                 if (loop / "loop/backing_file").read_text().strip() == str(self.image):
                     return loop.name
-        raise InfrastructureError(f"{self.node}: no loop device holds its disk {self.image}.")
+        return None
 
     def _run(self, *arguments: str) -> None:
         command(self.node, arguments)
@@ -172,12 +205,12 @@ class Volume:
             os.close(descriptor)
 
     def _read_files(self) -> dict[str, bytes]:
-        """Read all data files, up to COMPARED_BYTES_MAX in total."""
+        """Read all data files, up to COMPARED_BYTES_MAX in total, without the zeros that are only reserved."""
         top, left, files = self.folder / DATA, COMPARED_BYTES_MAX, {}
         for path in sorted(top.rglob("*")):
             if path.is_file() and not path.is_symlink():
                 with path.open("rb") as file:
-                    files[path.relative_to(top).as_posix()] = content = file.read(left)
+                    files[path.relative_to(top).as_posix()] = content = file.read(min(left, find_written_size(path)))
                 left -= len(content)
         return files
 
@@ -201,6 +234,9 @@ def lost_bytes(before: Mapping[str, bytes], after: Mapping[str, bytes]) -> int:
 
 def same_bytes(first: bytes, second: bytes) -> int:
     """The length of the common prefix."""
-    if second.startswith(first[: len(second)]):
-        return min(len(first), len(second))
-    return next(index for index, (a, b) in enumerate(zip(first, second, strict=False)) if a != b)
+    size = min(len(first), len(second))
+    for start in range(0, size, BLOCK_BYTES):
+        block = slice(start, min(start + BLOCK_BYTES, size))
+        if first[block] != second[block]:
+            return next(index for index in range(start, size) if first[index] != second[index])
+    return size

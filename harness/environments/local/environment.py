@@ -20,9 +20,12 @@ from typing import Any
 from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.environments.docker.availability import ON_QUEUE, no_queue
+from splitbrain.harness.environments.docker.availability import CLOCKS, ON_QUEUE, no_queue
 from splitbrain.harness.environments.docker.network import IptablesNet
+from splitbrain.harness.environments.docker.volume import Volume, plan_volumes
 from splitbrain.harness.environments.ledger import Ledger
+from splitbrain.harness.environments.local.clocks import LocalClocks, compile_clock_functions, why_no_clocks
+from splitbrain.harness.environments.local.disks import SIZE_BYTES, LocalDisks, why_no_disks
 from splitbrain.harness.environments.local.namespaces import Hosts, control_of, enter_user_namespace, missing
 from splitbrain.harness.environments.local.node import LocalNode, require_installed
 from splitbrain.harness.environments.server import read_tail
@@ -47,8 +50,8 @@ class LocalEnvironment(Environment):
 
     @property
     def faults(self) -> frozenset[str]:
-        """Process faults, and network faults if namespaces are available."""
-        faults = frozenset({"processes", CRASH_POINTS}) | capabilities(NodeProcesses)
+        """Network faults need namespaces. `lacking` says which of the others this machine does not allow."""
+        faults = frozenset({"processes", "clocks", "disks", CRASH_POINTS}) | capabilities(NodeProcesses, LocalClocks)
         return faults if self.no_net else faults | {"net"} | capabilities(IptablesNet)
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
@@ -58,6 +61,10 @@ class LocalEnvironment(Environment):
         reasons = dict(self._lacking_links())
         if reason := why_no_tracing():
             reasons[CRASH_POINTS] = reason
+        if reason := why_no_clocks():
+            reasons |= dict.fromkeys(CLOCKS, reason)
+        if reason := why_no_disks():
+            reasons["power"] = reason
         return reasons
 
     def _lacking_links(self) -> Mapping[str, str]:
@@ -100,13 +107,25 @@ class LocalEnvironment(Environment):
                 hosts.listen()
                 threads = stack.enter_context(ThreadPoolExecutor(thread_name_prefix="namespaces"))
                 net = IptablesNet(control_of(hosts, threads), tuple(system.ports.values()))
-            local_nodes = _build_nodes(system, nodes, options, folder, hosts, is_traced=CRASH_POINTS in self.needs)
+            volumes = plan_volumes(ledger, nodes, SIZE_BYTES) if "disks" in self.needs else {}
+            for volume in volumes.values():
+                volume.make()  # not on a thread, which could mount the disk after the clean-up
+            local_nodes = _build_nodes(
+                system, nodes, options, folder, hosts, volumes, is_traced=CRASH_POINTS in self.needs
+            )
             for node in local_nodes.values():
                 stack.callback(node.end_all)
             members = await stack.enter_async_context(start_nodes(list(local_nodes.values())))
             cluster = LocalCluster(local_nodes, members, net, system.find_faulty_port())
             if CRASH_POINTS in self.needs:
                 cluster.files = TracedFiles(cluster.ask_tracer)
+            if volumes:
+                cluster.disks = LocalDisks(local_nodes, volumes)
+            if "clocks" in self.needs:
+                cluster.clocks = clocks = LocalClocks(
+                    local_nodes, await asyncio.to_thread(compile_clock_functions, folder)
+                )
+                stack.callback(asyncio.create_task(clocks.follow_new_processes()).cancel)
             yield cluster
 
 
@@ -138,6 +157,7 @@ def _build_nodes(
     options: Mapping[str, Any],
     folder: Path,
     hosts: Hosts | None,
+    volumes: Mapping[str, Volume],
     *,
     is_traced: bool,
 ) -> dict[str, LocalNode]:
@@ -161,7 +181,7 @@ def _build_nodes(
             ports=ports,
             folder=folder / name,
             prefix=prefix,
-            data=folder / name / "data",
+            volume=volumes.get(name),
             is_traced=is_traced,
         )
     return nodes

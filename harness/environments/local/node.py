@@ -25,6 +25,7 @@ from splitbrain.harness.base.errors import InfrastructureError, RemoteError, Set
 from splitbrain.harness.environments import server
 from splitbrain.harness.environments.archive import write_files
 from splitbrain.harness.environments.docker.node_image import file_calls
+from splitbrain.harness.environments.docker.volume import DATA, Volume
 from splitbrain.harness.environments.installed import build_command, describe_missing, list_executables, search_path_of
 from splitbrain.harness.environments.supervised import Action, Exit, Files, SupervisedNode
 from splitbrain.harness.interfaces.product_protocol import Start
@@ -45,13 +46,14 @@ class LocalNode(SupervisedNode):
     Args:
         folder: Where the node keeps everything; it is created.
         prefix: The words that run a command in the node's network namespace; empty if it has none.
-        data: The data folder, which may be on a disk of its own; it is created.
+        volume: The disk of its own that holds the data folder; None if it has none.
         is_traced: Whether to follow the file calls of the programs.
 
     Attributes:
         logs: Each program's log file.
         keepers: The parent process of each program that was started.
         paused: The programs that the harness has paused.
+        pausing: Held while processes are stopped or continued.
     """
 
     def __init__(
@@ -64,18 +66,21 @@ class LocalNode(SupervisedNode):
         ports: Mapping[str, int],
         folder: Path,
         prefix: Sequence[str],
-        data: Path,
+        volume: Volume | None = None,
         is_traced: bool = False,
     ) -> None:
+        data = folder / "data" if volume is None else volume.folder / DATA
         files = folder / "files"
         super().__init__(system, options, name=name, host=host, ports=ports, data=str(data), files=str(files))
         self.logs = {program: folder / f"{program}.log" for program in system.programs}
         self.keepers: dict[str, subprocess.Popen[bytes]] = {}
         self.paused: set[str] = set()
+        self.pausing = asyncio.Lock()
         self._folder = folder
         self._is_traced = is_traced
         self._tracer_state = str(folder / "file_calls.json")
         self._data = data
+        self._disk_folders = () if volume is None else (volume.folder.parent, volume.folder)
         self._prefix = prefix
         self._written: Files = {}
         files.mkdir(parents=True)
@@ -87,6 +92,14 @@ class LocalNode(SupervisedNode):
         """Kill every program and reap its keeper."""
         for keeper in self.keepers.values():
             _end(keeper)
+
+    def list_processes(self, program: str = "") -> list[int]:
+        """The pids of a program's processes; of all programs for ""."""
+        pids: list[int] = []
+        for name, keeper in list(self.keepers.items()):
+            if program in ("", name) and keeper.returncode is None:
+                pids += server.descendants(keeper.pid)
+        return pids
 
     def ask_tracer(self, verb: str, question: bytes) -> str:
         """Carry out a verb of `file_calls.py`, without waiting."""
@@ -149,10 +162,16 @@ class LocalNode(SupervisedNode):
             return
         if action == "kill":  # without waiting for a thread, so that the nodes of one fault die together
             server.send(server.descendants(self.keepers[program].pid), signal.SIGKILL)
-        elif action == "pause":
-            self.paused.add(program)
-        elif action == "resume":
+        if action in ("kill", "stop"):
+            await self._act(program, action)
+            return
+        async with self.pausing:
             self.paused.discard(program)
+            if action == "pause":
+                self.paused.add(program)
+            await self._act(program, action)
+
+    async def _act(self, program: str, action: Action) -> None:
         try:
             await asyncio.to_thread(server.act, self.keepers[program].pid, action)
         except TimeoutError as error:
@@ -201,8 +220,8 @@ class LocalNode(SupervisedNode):
 
     def _let_other_users_in(self) -> None:
         """Let a program that runs as another user reach its folders. The run's folder cannot be listed."""
-        self._folder.parent.chmod(0o711)
-        self._folder.chmod(0o711)
+        for folder in (self._folder.parent, self._folder, *self._disk_folders):
+            folder.chmod(0o711)
         self._data.chmod(0o700)
         (self._folder / "files").chmod(0o700)  # they may hold the run's password
 

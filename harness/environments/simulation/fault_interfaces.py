@@ -90,8 +90,10 @@ class SimProcesses:
     async def kill(self, node: str) -> None:
         await self._nodes[node].kill()
 
-    async def stop(self, node: str) -> None:
+    async def stop(self, node: str) -> bool:
+        """A simulated server has no handler for SIGTERM, so that ends it at once."""
         self._nodes[node].strike(power=False)
+        return False
 
     async def start(self, node: str) -> None:
         """Power on and start the server. If the world crashes recoveries, wait until one succeeds."""
@@ -165,7 +167,7 @@ class SimDisks:
         host = self._nodes[node]
         damage = host.disk.damage(path, kind, amount, Streams(seed).stream(f"corrupt/{node}"))
         if damage is None:
-            return f"{node} has no file with anything in it that fits {path!r}"
+            raise InfrastructureError(f"{node} has no file with anything in it that fits {path!r}.")
         host.loop.note("disk", node, damage)
         return damage
 

@@ -3,11 +3,9 @@
 # than vdso.c knows, there is no vdso.bin, and clock faults are refused.
 ARG BASE
 FROM ${BASE} AS compiler
-COPY vdso.c vdso.ld /vdso/
+COPY vdso.c vdso.flags vdso.ld /vdso/
 RUN { command -v gcc >/dev/null || { apt-get update && apt-get install --yes --no-install-recommends gcc; }; \
-        cd /vdso && gcc -Os -fPIC -ffreestanding -nostdlib -static -mgeneral-regs-only -fno-stack-protector \
-            -fno-tree-vectorize -fno-asynchronous-unwind-tables -fcf-protection=none \
-            -Wl,-T,vdso.ld,--build-id=none -o vdso.bin vdso.c; } \
+        cd /vdso && gcc @vdso.flags -o vdso.bin vdso.c; } \
     || echo "vdso.bin could not be made; clock faults will be missing"
 
 FROM ${BASE}

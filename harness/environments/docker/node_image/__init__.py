@@ -5,10 +5,10 @@
     probe_listener.py   notes which probes reached the node
     connect.py          tries connections to the product's ports
     link_queue.py       holds, delays, drops, duplicates and corrupts packets from peers
-    process_clocks.py, vdso.c, vdso.ld    give the server's processes their own clocks
+    process_clocks.py, vdso.*    give the server's processes their own clocks
     sync_faults.py      an fsync that fails or lies
     file_calls.py       counts the server's file calls, and holds it at a crash point
-    disk_tool.py        tests the disk, and damages files
+    disk_tool.py        tests the disk, finds the files that the server uses, and damages them
     capture.py          writes packets into a file
     sshd.conf           SSH with one key and nothing else
 
@@ -34,6 +34,7 @@ FILES: Final = (
     "sshd.conf",
     "sync_faults.py",
     "vdso.c",
+    "vdso.flags",
     "vdso.ld",
 )
 ENTRYPOINT: Final = "/opt/splitbrain/node/entrypoint.sh"

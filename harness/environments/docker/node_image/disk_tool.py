@@ -1,8 +1,9 @@
-"""Runs on a node: tests whether its disk accepts writes, and damages files.
+"""Runs on a node: tests whether its disk accepts writes, finds the files that the server uses, and damages them.
 
     python3 disk_tool.py probe /var/lib/splitbrain 400            write and sync one block; wait up to 400 ms
     python3 disk_tool.py truncate /var/lib/splitbrain '*.log' 100 7    cut 100 bytes off one file that matches
     python3 disk_tool.py bitflip /var/lib/splitbrain '*.log' 3 7       flip one bit in each of 3 bytes of one file
+    python3 disk_tool.py used /var/lib/splitbrain NS 14 15        list the files that these processes use
 
 Prints one JSON object: {"answer": "written", "ms": 0.7}, or {"file": "log-1", "size": 900, "places": [17, 24, 801]}.
 The last number is a seed, which decides which file and where.
@@ -18,11 +19,14 @@ import os
 import random  # noqa: TID251 - runs on a node, where there is no harness
 import sys
 import time  # noqa: TID251 - as above
+from collections.abc import Sequence
 from pathlib import Path
+from stat import S_ISREG
 from typing import Any
 
 PROBE = ".splitbrain-probe"
 PROBE_BYTES = 4096
+BLOCK_BYTES = 1 << 20
 
 
 def probe(folder: Path, wait_ms: int) -> dict[str, Any]:
@@ -61,22 +65,67 @@ def write(path: Path) -> str:
     return "written"
 
 
+def find_used(folder: Path, since_ns: int, processes: Sequence[int]) -> list[str]:
+    """The non-empty files that one of the processes has open or mapped, or that were written since a wall-clock time.
+
+    What an image or an installer has left in the folder is neither. The names are relative to the folder.
+    """
+    in_use: set[tuple[int, int]] = set()
+    for pid in processes:
+        with contextlib.suppress(OSError):  # it ended meanwhile
+            in_use |= _find_inodes(Path("/proc", str(pid)))
+    used = []
+    for path in sorted(folder.rglob("*")):
+        with contextlib.suppress(OSError):  # it was deleted meanwhile
+            status = path.lstat()
+            is_used = (status.st_dev, status.st_ino) in in_use or status.st_mtime_ns >= since_ns
+            if is_used and S_ISREG(status.st_mode) and status.st_size > 0 and path.name != PROBE:
+                used.append(path.relative_to(folder).as_posix())
+    return used
+
+
+def _find_inodes(process: Path) -> set[tuple[int, int]]:
+    """The device and the inode of each file that a process has open or mapped."""
+    inodes = set()
+    for descriptor in (process / "fd").iterdir():
+        with contextlib.suppress(OSError):  # it was closed meanwhile
+            status = descriptor.stat()
+            inodes.add((status.st_dev, status.st_ino))
+    # 7f3a10000000-7f3a10021000 r--s 00000000 07:02 13    /data/db
+    for line in (process / "maps").read_text(errors="replace").splitlines():
+        device, inode = line.split()[3:5]
+        major, minor = device.split(":")
+        inodes.add((os.makedev(int(major, 16), int(minor, 16)), int(inode)))
+    return inodes
+
+
+def find_written_size(path: Path) -> int:
+    """The size of a file without the zeros at its end, which a server has only reserved."""
+    with path.open("rb") as file:
+        for start in reversed(range(0, path.stat().st_size, BLOCK_BYTES)):
+            file.seek(start)
+            block = file.read(BLOCK_BYTES)
+            if block != bytes(len(block)):
+                return start + len(block.rstrip(b"\0"))
+    return 0
+
+
 def damage(folder: Path, pattern: str, kind: str, amount: int, seed: int) -> dict[str, Any]:
     """Damage one non-empty file, and report where; {} if no file qualifies.
 
     Args:
-        folder: Searched recursively.
-        pattern: A glob for the file name.
+        folder: The data folder.
+        pattern: A glob for the file's path in it.
         kind: "truncate" or "bitflip".
         amount: The number of bytes to cut off, or to flip one bit in.
         seed: Chooses the file and the bits.
     """
     generator = random.Random(seed)  # noqa: S311 - it is not for secrets
-    files = [path for path in sorted(folder.rglob(pattern)) if path.is_file() and path.stat().st_size > 0]
+    files = [path for path in sorted(folder.glob(pattern)) if path.is_file() and path.stat().st_size > 0]
     if not files:
         return {}
     path = generator.choice(files)
-    size = path.stat().st_size
+    size = find_written_size(path) or path.stat().st_size
     report: dict[str, Any] = {"file": path.relative_to(folder).as_posix(), "size": size}
     if kind == "truncate":
         os.truncate(path, max(0, size - amount))
@@ -96,6 +145,8 @@ if __name__ == "__main__":
     verb, where, *rest = sys.argv[1:]
     if verb == "probe":
         result = probe(Path(where), int(rest[0]))
+    elif verb == "used":
+        result = {"files": find_used(Path(where), int(rest[0]), [int(pid) for pid in rest[1:]])}
     else:
         result = damage(Path(where), rest[0], verb, int(rest[1]), int(rest[2]))
     sys.stdout.write(json.dumps(result) + "\n")

@@ -17,7 +17,8 @@ background looks for new processes and puts it into them, too.
 A change keeps the current reading unless it sets the offset: time gained at a wrong rate remains when the rate returns
 to zero.
 
-Limits: x86-64. The server's processes are those in another control group than ours.
+Limits: x86-64. The server's processes are those in another control group than ours. The `local` environment imports
+this module, and names the processes itself.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ import struct
 import subprocess
 import sys
 import time  # noqa: TID251 - runs on a node, where there is no harness
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -55,6 +56,7 @@ LOOK_EVERY_S = 0.05
 WAIT_S = 2.0
 CLOSE_NS = 10_000_000
 Settings = dict[str, int]
+ListProcesses = Callable[[], list[int]]
 SHOW = """
 import ctypes, mmap, sys
 image, entry = sys.stdin.buffer.read(), int(sys.argv[1])
@@ -132,8 +134,8 @@ class Vdso:
             raise ClockError(f"process {pid} has no vDSO")
         self._start, self._end = int(match[1], 16), int(match[2], 16)
 
-    def put(self, code: bytes) -> None:
-        """Redirect the clock functions to our code, unless they are redirected already.
+    def put(self, code: bytes, *, is_paused: bool = False) -> None:
+        """Redirect the clock functions to our code, unless they are redirected already. For `is_paused`, see `stopped`.
 
         Raises:
             ClockError: The vDSO has an unexpected layout, or the process cannot be stopped.
@@ -143,7 +145,7 @@ class Vdso:
             return
         offset, entries = room_for(image, code), functions(image)
         for _ in range(TRIES):
-            with stopped(self._pid):
+            with stopped(self._pid, is_paused=is_paused):
                 if any(self._is_within(thread, list(entries.values())) for thread in _threads(self._pid)):
                     continue
                 self._write(offset, code)
@@ -202,12 +204,13 @@ def offset_in(image: bytes, number: int) -> int:
 
 
 @contextmanager
-def stopped(pid: int) -> Iterator[None]:
+def stopped(pid: int, *, is_paused: bool) -> Iterator[None]:
     """Stop all threads of a process for the duration of the block. A process that was stopped stays stopped.
 
     State "D" (a slow disk or a frozen container) counts as stopped: the thread gets the signal before it runs again.
+    A traced process is in state "t" both when it is paused and during a call, so the caller says which (`is_paused`).
     """
-    was_running = not _all_threads_in(pid, "Tt")
+    was_running = not is_paused and not _all_threads_in(pid, "T")
     try:
         os.kill(pid, signal.SIGSTOP)
         for _ in range(TRIES):
@@ -301,27 +304,31 @@ def server_processes() -> list[int]:
     return sorted(pids)
 
 
-def apply(settings: Settings, *, to_new: bool = False) -> None:
+def apply(
+    settings: Settings, code: bytes, processes: ListProcesses, *, to_new: bool = False, is_paused: bool = False
+) -> None:
     """Apply the settings to every process of the server, ignoring those that exit meanwhile.
 
     Args:
         settings: The clock settings.
+        code: The content of vdso.bin.
+        processes: Returns the server's pids.
+        is_paused: Whether the processes are stopped, and must stay so.
         to_new: Skip processes that have our code. The pid cannot tell, because exec keeps it but drops the code.
     """
-    code = CODE.read_bytes()
-    for pid in server_processes():
+    for pid in processes():
         try:
             vdso = Vdso(pid)
             if to_new and place_of(vdso.image()) is not None:
                 continue
-            vdso.put(code)
+            vdso.put(code, is_paused=is_paused)
             vdso.write(settings)
         except (ClockError, OSError):
-            if not to_new and pid in server_processes():
+            if not to_new and pid in processes():
                 raise
 
 
-def offset_ns(settings: Settings, clock: str) -> int:
+def offset_ns(settings: Settings, clock: str, processes: ListProcesses) -> int:
     """The offset of the servers' clocks; of several, the one that is farthest from what was set.
 
     A process that has just started may still have the right time; it is asked again for up to WAIT_S.
@@ -331,7 +338,7 @@ def offset_ns(settings: Settings, clock: str) -> int:
         wall_ns = time.time_ns()
         wanted = shown_ns(settings, wall_ns) - wall_ns if clock == "wall" or settings["monotonic"] else 0
         images = set()
-        for pid in server_processes():
+        for pid in processes():
             with suppress(ClockError, OSError):
                 images.add(Vdso(pid).image())
         offsets = [offset_in(image, CLOCKS[clock]) for image in images]
@@ -358,7 +365,7 @@ def keep() -> None:
             with locked() as settings:
                 if not is_wrong(settings):
                     os._exit(0)
-                apply(settings, to_new=True)
+                apply(settings, CODE.read_bytes(), server_processes, to_new=True)
 
 
 @contextmanager
@@ -378,11 +385,11 @@ def main(verb: str, argument: str) -> None:
     if verb == "show":
         with locked() as settings:
             now = dict(settings)
-        sys.stdout.write(f"{offset_ns(now, argument)}\n")  # unlocked, for the keeper
+        sys.stdout.write(f"{offset_ns(now, argument, server_processes)}\n")  # unlocked, for the keeper
         return
     with locked() as settings:
         settings |= changed(settings, verb, int(argument), time.time_ns(), time.monotonic_ns())
-        apply(settings)
+        apply(settings, CODE.read_bytes(), server_processes)
         wrong = is_wrong(settings)
     if wrong:
         keep()

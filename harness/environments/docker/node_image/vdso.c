@@ -3,7 +3,7 @@
  * included. The vDSO is where the kernel keeps, in every process, the functions by which programs read the clock; the
  * first bytes of these are made to jump here.
  *
- *     gcc -Os -ffreestanding -nostdlib -static ... -Wl,-T,vdso.ld -o vdso.bin vdso.c
+ *     gcc @vdso.flags -o vdso.bin vdso.c
  *
  * The result is plain bytes that run wherever they are put. They begin with a jump for each function, eight bytes apart,
  * then a mark, then the settings, which are written from outside.

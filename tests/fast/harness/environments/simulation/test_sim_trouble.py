@@ -210,14 +210,14 @@ def test_files_are_damaged_for_good():
         await asyncio.sleep(1)
         await cluster.processes.kill("n1")
         evidence = await cluster.disks.corrupt("n1", "lo?", "bitflip", 3, 7)
-        nothing = await cluster.disks.corrupt("n1", "nothing*", "truncate", 3, 7)
+        with pytest.raises(InfrastructureError, match=r"n1 has no file with anything in it that fits 'nothing\*'"):
+            await cluster.disks.corrupt("n1", "nothing*", "truncate", 3, 7)
         await cluster.processes.start("n1")
         await asyncio.sleep(0.01)
-        return evidence, nothing
+        return evidence
 
-    evidence, nothing = simulate(syncing_server(notes), test)
+    evidence = simulate(syncing_server(notes), test)
     assert evidence.startswith("log: flipped a bit in byte ")
-    assert nothing == "n1 has no file with anything in it that fits 'nothing*'"
     data = [content for name, what, _, content in notes if (name, what) == ("n1", "found")][-1]
     assert 1 <= sum((byte ^ ord("x")).bit_count() for byte in data) <= 3
 

@@ -115,7 +115,7 @@ def test_network_faults_need_namespaces(up: Up) -> None:
     assert up.cluster.net is None
     environment = LocalEnvironment()
     environment.no_net = "not asked for"
-    assert environment.faults == {"processes", "stops"}
+    assert environment.faults == {"processes", "stops", "clocks", "rates", "disks", "crash-points"}
 
 
 @pytest.mark.namespaces

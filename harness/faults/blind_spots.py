@@ -1,0 +1,36 @@
+"""The classes of bugs that an environment cannot show, because it lacks the faults that they need."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from splitbrain.harness.faults.catalogue import available_faults
+from splitbrain.harness.interfaces.environment_kind import Environment
+from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Tunable
+
+BUGS: Final = {
+    "partition": "Bugs that need a partition, such as two leaders,",
+    "kill": "Bugs in recovery after a crash",
+    "power": "A missing fsync",
+    "clock": "Bugs that need a wrong clock, such as leases that last too long,",
+    CRASH_POINTS: "Bugs that need a crash between two file operations",
+}
+"""By the fault that they need."""
+
+
+def describe_blind_spots(environment: Environment, options: Mapping[str, Any]) -> list[str]:
+    """One sentence for each class of bugs that cannot show here: why not, and how to get it.
+
+    Args:
+        environment: Where the nodes run. It need not have started anything.
+        options: The options of the plan.
+    """
+    available = available_faults(environment, options)
+    lacking = environment.lacking(options) if isinstance(environment, Tunable) else {}
+    sentences = []
+    for fault, bugs in BUGS.items():
+        if fault not in available:
+            reason = lacking.get(fault, f"{environment.name} has no such fault; use --on local as root, or --on docker")
+            sentences.append(f"{bugs} cannot show here: {reason}.")
+    return sentences
