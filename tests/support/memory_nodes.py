@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import json
 import shlex
+from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
@@ -15,6 +16,7 @@ from splitbrain.harness.base.errors import RemoteError
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.network import SHOW_ADDRESSES
 from splitbrain.harness.environments.docker.node_image import CHAIN, CONNECT, HEARD_FOLDER, TELL_LINKS
+from splitbrain.harness.environments.docker.rules import SAVE
 from splitbrain.harness.environments.ssh.connection import Completed
 from splitbrain.harness.environments.ssh.node import SERVER
 
@@ -27,6 +29,7 @@ class MemoryNodes:
         rules: by node, its whole chain; queues: by node, what its queue was told.
         states: by node; started: every command line that was started; dead: nodes whose containers ended.
         silent: nodes that do not answer over SSH.
+        passed: by source address and node, how many packets have arrived.
     """
 
     def __init__(self, names: Sequence[str]) -> None:
@@ -40,6 +43,7 @@ class MemoryNodes:
         self.dead: dict[str, str] = {}
         self.silent: set[str] = set()
         self.hiccups: set[str] = set()
+        self.passed: Counter[tuple[str, str]] = Counter()
         self.asked_engine = 0
 
     def control(self) -> Control:
@@ -57,6 +61,14 @@ class MemoryNodes:
             assert all(rule.startswith(f"-A {CHAIN} -s ") for rule in found)
             self.rules[node] += [rule.removeprefix(f"-A {CHAIN} -s ") for rule in found]
         self.dropped[node] = {rule.split()[0] for rule in self.rules[node] if rule.split()[1:] == ["-j", "DROP"]}
+
+    def save_rules(self, node: str) -> str:
+        lines = [f"[0:0] -A INPUT -j {CHAIN}"]
+        for rule in self.rules[node]:
+            address, _, rest = rule.partition(" ")
+            packets = self.passed[address, node] if rest == "-j RETURN" else 0
+            lines.append(f"[{packets}:{100 * packets}] -A {CHAIN} -s {address}/32 {rest}")
+        return "\n".join(lines) + "\n"
 
     def send_probe(self, source: str, probe: str, address: str) -> None:
         destination = next(name for name, known in self.addresses.items() if known == address)
@@ -116,6 +128,8 @@ class MemoryRemote:
     def _do(self, words: list[Any], stdin: bytes) -> Completed:
         if words[0] == "iptables-restore":
             self.nodes.take_rules(self.name, stdin.decode())
+        elif tuple(words) == SAVE:
+            return Completed(0, self.nodes.save_rules(self.name), "")
         elif tuple(words) == TELL_LINKS:
             self.nodes.queues[self.name] = json.loads(stdin)["links"]
         elif words[0] == "bash":

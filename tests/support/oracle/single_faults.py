@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 from splitbrain.harness.faults.nemesis import FaultNemesis
+from splitbrain.harness.faults.partition import Partition
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
@@ -32,4 +34,9 @@ class SingleFaults(FaultNemesis):
                 kind=kind, target=self._plan.target, partition=self._plan.partition, draw=len(self.planned) + 1
             )
             self.planned.append(fault)
-        return await self.invoke(Op(process=NEMESIS, f=f, value={"planned": places[-1] if places else -1}))
+        completion = await self.invoke(Op(process=NEMESIS, f=f, value={"planned": places[-1] if places else -1}))
+        # A test may not run the loop between two calls, so probes in the background must end now.
+        for runner in self._runners.values():
+            if isinstance(runner.fault, Partition) and runner.fault.probing is not None:
+                await asyncio.wait([runner.fault.probing])
+        return completion

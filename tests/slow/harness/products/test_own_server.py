@@ -41,7 +41,6 @@ def test_shell_variables_and_other_braces_stay():
 @pytest.mark.parametrize(
     ("words", "advice"),
     [
-        ("--server s --target leader", "needs --leader-command"),
         ("--server s --on docker", "--image IMAGE"),
         ("--server s --server-port 70000", "at most 65,535"),
         ("--server s --on running --addresses a:1", "leave out --server"),

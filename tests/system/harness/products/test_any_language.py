@@ -65,7 +65,7 @@ def test_a_user_without_root_and_without_sbin_on_the_path_can_cut_links(tmp_path
     words += ["--seed", "1", "--store", str(tmp_path)]
     done = subprocess.run([*as_user, *SPLITBRAIN, *words], cwd=EXAMPLES, capture_output=True, text=True, timeout=300)
     assert done.returncode in (0, 1, 2), done.stdout + done.stderr
-    assert b"cut links probed, nothing passes" in gzip.decompress((tmp_path / "latest/history.jsonl.gz").read_bytes())
+    assert b"the packet filters block" in gzip.decompress((tmp_path / "latest/history.jsonl.gz").read_bytes())
 
 
 def judge(folder: Path, server: str, client: str, *options: str, fixed: str = "") -> str:

@@ -105,3 +105,41 @@ def test_kinds_that_may_overlap_keep_their_own_time():
     kills = [f.at_s for f in draw_faults(Plan(nemesis=("kill",), combine=True), Streams(3))]
     both = draw_faults(Plan(nemesis=("kill", "pause"), combine=True), Streams(3))
     assert [fault.at_s for fault in both if fault.kind == "kill"] == kills
+
+
+def play(script, slow_s, refusals=None):
+    """The (seconds, f) of each invocation. `slow_s` says how long an operation takes, `refusals` which ones fail."""
+    refusals = list(refusals or ())
+
+    def answer(op):
+        if refusals and refusals[0] == op.value["planned"] and op.f.startswith("start-"):
+            refusals.pop(0)
+            return op.fail("no-target: the cluster has no leader"), 0
+        return op.ok(), round(slow_s.get(op.f, 0) * 1e9)
+
+    return [(op.time / 1e9, op.f) for op in simulate(nemesis(script), answer) if op.type == "invoke"]
+
+
+def test_an_overdue_start_waits_for_a_stop_that_is_due():
+    faults = [
+        PlannedFault(kind="pause", at_s=0.0, duration_s=1.0),
+        PlannedFault(kind="kill", at_s=0.1),
+        PlannedFault(kind="clock", at_s=0.2),
+    ]
+    order = [f for _, f in play(FaultScript.of(faults, overlap=True), {"start-kill": 2.0})]
+    assert order == ["start-pause", "start-kill", "stop-pause", "start-clock"]
+
+
+KILLS = [PlannedFault(kind="kill", at_s=at_s, duration_s=1.0) for at_s in (1.0, 3.0, 5.0)]
+
+
+def test_a_slow_fault_does_not_eat_the_pause_after_it():
+    starts = play(FaultScript.of(KILLS, overlap=False, keeps_pauses=True), {"start-kill": 4.0})[::2]
+    assert starts == [(1.0, "start-kill"), (7.0, "start-kill"), (13.0, "start-kill")]
+
+
+@pytest.mark.parametrize(("refusals", "stops"), [(2, 2), (3, 1)])
+def test_a_fault_without_a_target_waits_as_long_as_an_election_may_take(refusals, stops):
+    events = play(FaultScript.of(KILLS[:2], overlap=False, elect_s=1.0), {}, [1] * refusals)
+    assert [at_s for at_s, f in events if f == "start-kill"] == [1.0, 3.0, 3.5, 4.0]
+    assert sum(f == "stop-kill" for _, f in events) == stops

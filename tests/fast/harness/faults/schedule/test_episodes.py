@@ -1,0 +1,145 @@
+"""Episodes: what is drawn, and how the script keeps the pace of a model cluster."""
+
+from dataclasses import dataclass, field
+
+import pytest
+from msgspec.structs import replace
+
+from splitbrain.harness.faults.schedule.checking import check_lists
+from splitbrain.harness.faults.schedule.episodes import EPISODES, draw_episodes, feasible
+from splitbrain.harness.faults.schedule.pacing import EpisodeScript
+from splitbrain.harness.faults.schedule.profile import Profile, learn_profile
+from splitbrain.harness.faults.schedule.recording import exact_plan
+from splitbrain.harness.generator.context import ThreadContext
+from splitbrain.harness.history.faults import fault_windows
+from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
+from splitbrain.harness.interfaces.product_protocol import Patience
+from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.script import PlannedFault, Trigger
+from splitbrain.harness.randomness.streams import Streams
+
+TICK_NS = 100_000_000
+ALL_KINDS = sorted({kind for episode in EPISODES.values() for kind in episode.kinds})
+
+
+def draw(names, length_s=30.0):
+    return draw_episodes(names, Profile(), length_s, Streams(1).stream("schedule"))
+
+
+@dataclass
+class Model:
+    """A cluster that elects `election_s` after its leader is hit, and is down for `recovery_s` after each fault."""
+
+    election_s: float
+    recovery_s: float = 0.0
+    events: list[Op] = field(default_factory=list)
+
+    def run(self, faults, length_s):
+        script = EpisodeScript.of(faults, Patience(), length_s)
+        ctx = ThreadContext.start(1, Streams(0).stream("generator"), nemesis=True)
+        generation = 0
+        elected_s = 0.0
+        serves_s = 0.0
+
+        def record(op):
+            nonlocal script
+            self.events.append(replace(op, index=len(self.events), time=ctx.time_ns))
+            script = script.update(ctx, self.events[-1])
+
+        for now_ns in range(0, round(length_s * 1e9), TICK_NS):
+            ctx = ctx.at(now_ns)
+            now_s = now_ns / 1e9
+            if elected_s is not None and now_s >= elected_s:
+                elected_s = None
+                generation += 1
+                value = {"node": f"n{generation}", "known_by": "status"}
+                record(Op(process=NEMESIS, type="info", f=LEADER_SEEN, value=value))
+            if elected_s is None and now_s >= serves_s:
+                record(Op(process=0, f="write"))
+                record(Op(process=0, f="write").ok())
+            step = script.op(ctx)
+            if step is None or not isinstance(step[0], Op) or step[0].time > now_ns:
+                continue
+            op, script = step
+            record(op)
+            if "missed" in op.value:
+                record(op.fail("no-target"))
+                continue
+            value = {**op.value, "fault": f"f{op.value['planned']}", "nodes": [f"n{generation}"], "roles": ["leader"]}
+            record(op.ok(value))
+            if op.f.startswith("start-"):
+                elected_s = now_s + self.election_s
+            else:
+                serves_s = now_s + self.recovery_s
+                elected_s = elected_s and now_s  # the old leader is back
+        return fault_windows(self.events)
+
+    def served_share(self, length_s):
+        return sum(op.f == "write" and op.type == "ok" for op in self.events) * TICK_NS / 1e9 / length_s
+
+
+@pytest.mark.parametrize("name", EPISODES)
+def test_an_episode_is_a_valid_plan_of_the_kinds_that_it_declares(name):
+    faults = draw([name], 3.0)
+    check_lists(Plan(nodes=3, faults=faults), System(), observed=False)
+    assert {fault.kind for fault in faults} == EPISODES[name].kinds
+
+
+def test_every_episode_is_drawn_before_one_is_repeated():
+    names = list(EPISODES)
+    drawn = list(dict.fromkeys(fault.episode for fault in draw(names, 60.0)))
+    assert [episode.partition("#")[0] for episode in drawn[: len(names)]] == names
+
+
+def test_a_store_without_a_disk_loses_only_a_leader_that_can_be_replaced():
+    names = feasible([*ALL_KINDS, "restart", "crash-loop", "corrupt"], nodes=3, keeps_data=False)
+    harmless = ("partition", "pause", "clock", "latency")
+    kills = [fault for fault in draw(names) if fault.kind not in harmless]
+    assert {(fault.kind, fault.target, fault.cue, fault.until) for fault in kills} == {
+        ("kill", "leader", "replaced", "served")
+    }
+    assert feasible(["partition", "kill"], nodes=1, keeps_data=False) == []
+
+
+def test_a_fast_system_gets_thirty_faults_a_minute():
+    assert len(Model(election_s=0.3).run(draw(["cut-leader"], 60.0), 60.0)) >= 30
+
+
+def test_a_cut_outlasts_an_election_that_is_far_slower_than_expected():
+    model = Model(election_s=30.0)
+    windows = model.run(draw(["cut-leader"], 200.0), 200.0)
+    lengths_s = [(window.stop_ns - window.start_ns) / 1e9 for window in windows if window.stop_ns]
+    assert lengths_s[0] < 10 and 30 < lengths_s[-1] < 32
+    assert learn_profile(model.events).election_s == pytest.approx(30.0, abs=0.2)
+
+
+def test_a_system_that_recovers_slowly_gets_time_to_serve():
+    model = Model(election_s=0.5, recovery_s=5.0)
+    model.run(draw(["cut-leader"], 60.0), 60.0)
+    assert model.served_share(60.0) > 0.4
+    assert learn_profile(model.events).recovery_s == pytest.approx(5.0, abs=0.2)
+
+
+def test_a_kill_is_given_up_where_no_cut_replaces_the_leader():
+    model = Model(election_s=float("inf"))
+    faults = draw(["cut-then-kill"])
+    windows = model.run(faults[:2], 30.0)
+    assert [window.kind for window in windows] == ["partition"]
+    assert [op.f for op in model.events if op.type == "fail"] == ["start-kill"]
+
+
+@pytest.mark.parametrize("length_s", [5.0, 5.5, 6.0, 6.5, 7.0, 7.5, 8.0])
+def test_the_end_of_a_run_does_not_restart_a_forgetful_leader_before_the_election(length_s):
+    windows = Model(election_s=0.5).run(draw(["cut-then-kill"]), length_s)
+    kills = [window for window in windows if window.kind == "kill"]
+    assert kills and all(window.start_ns / 1e9 + 0.5 < length_s for window in kills)
+
+
+def test_the_recorded_plan_keeps_what_the_run_waited_for():
+    model = Model(election_s=0.5)
+    faults = draw(["cut-leader"])
+    started = len(model.run(faults, 5.0))
+    assert len(exact_plan(Plan(), faults, model.events, 0).faults) == started + 1
+    waiting = PlannedFault(kind="kill", after=Trigger("elected", count=99))
+    assert exact_plan(Plan(), [waiting], [], 0).faults == (waiting,)

@@ -1,0 +1,110 @@
+"""Finding the leader of servers that do not name it, and proving cuts by packet filters."""
+
+import asyncio
+
+import pytest
+
+from splitbrain.harness.environments.docker.network import IptablesNet
+from splitbrain.harness.faults.leaders import Leaders, choose_hub
+from splitbrain.harness.faults.nemesis import FaultNemesis
+from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.faults import fault_windows
+from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.interfaces.protocols import Cluster, Traffic
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.script import PlannedFault
+from tests.support import idle_time
+from tests.support.memory_nodes import MemoryNodes
+
+NODES = ("n1", "n2", "n3")
+MESH = [("n1", "n2"), ("n1", "n3"), ("n2", "n3")]
+
+
+def build_cluster(nodes):
+    cluster = Cluster()
+    cluster.nodes = NODES
+    cluster.net = IptablesNet(nodes.control())
+    return cluster
+
+
+async def nobody_knows():
+    return Situation(None, is_known=False)
+
+
+def follow(*phases, writer=None):
+    """The leaders that are announced while, phase by phase, these pairs talk for 1.5 s."""
+    nodes = MemoryNodes(NODES)
+    leaders = Leaders(build_cluster(nodes), nobody_knows)
+    seen = []
+
+    async def talk():
+        async with leaders.follow(lambda op: seen.append((op.value["node"], op.value["known_by"]))):
+            for pairs in phases:
+                for _ in range(15):
+                    for one, other in pairs:
+                        nodes.passed[nodes.addresses[one], other] += 10
+                        nodes.passed[nodes.addresses[other], one] += 10
+                    leaders.event(Op(process=0, f="write", node=writer).ok())
+                    await asyncio.sleep(0.1)
+
+    idle_time.run(talk())
+    return seen
+
+
+def test_the_node_that_talks_to_everybody_leads():
+    assert follow([MESH[0], MESH[2]], [MESH[1], MESH[2]]) == [("n2", "traffic"), ("n3", "traffic")]
+
+
+def test_where_all_talk_to_all_the_node_that_acknowledges_leads():
+    assert follow(MESH, writer="n3") == [("n3", "answers")]
+
+
+def test_where_no_node_stands_out_faults_take_turns_for_good():
+    assert follow(MESH, MESH, [MESH[0]]) == [(None, "turns")]
+
+
+@pytest.mark.parametrize(
+    ("leader", "only_writer", "expected"), [("n1", None, "n3"), ("n1", "n2", "n2"), ("n2", None, "n2")]
+)
+def test_of_a_pair_the_one_that_led_or_acknowledges_or_sends_more_leads(leader, only_writer, expected):
+    links = {("n2", "n3"): Traffic(20, 2_000), ("n3", "n2"): Traffic(20, 6_000)}
+    assert choose_hub(links, leader, only_writer) == expected
+
+
+def cut_in_turn(nodes, count, length_s):
+    """Cut off "the leader" several times. Returns the windows, and the longest time that an injection took."""
+    faults = [PlannedFault(kind="partition", target="leader")] * count
+    nemesis = FaultNemesis(Plan(nodes=3), faults, build_cluster(nodes), nobody_knows)
+    events = []
+    times_ns = []
+
+    async def play():
+        for index in range(count):
+            began_ns = idle_time.now_ns()
+            events.append(await nemesis.invoke(Op(process=NEMESIS, f="start-partition", value={"planned": index})))
+            times_ns.append(idle_time.now_ns() - began_ns)
+            await asyncio.sleep(length_s)
+            events.append(await nemesis.invoke(Op(process=NEMESIS, f="stop-partition", value={"planned": index})))
+
+    idle_time.run(play())
+    return fault_windows(events), max(times_ns) / 1e9
+
+
+def test_cuts_take_every_node_in_turn_and_do_not_wait_for_a_probe():
+    windows, longest_s = cut_in_turn(MemoryNodes(NODES), 3, 0.2)
+    assert [(window.nodes, window.proven) for window in windows] == [((node,), True) for node in NODES]
+    assert longest_s < 0.05
+
+
+def test_a_cut_that_the_kernel_does_not_report_is_not_proven():
+    nodes = MemoryNodes(NODES)
+    nodes.take_rules = lambda node, text: None
+    (window,), _ = cut_in_turn(nodes, 1, 0.2)
+    assert not window.injected_proven
+
+
+def test_a_probe_that_passes_the_rules_refutes_the_cut():
+    nodes = MemoryNodes(NODES)
+    nodes.send_probe = lambda source, probe, address: nodes.heard[f"n{address[-1]}"].add(probe)
+    windows, _ = cut_in_turn(nodes, 2, 0.2)
+    assert all(window.refutation.startswith("Probes passed the cut") and not window.had_effect for window in windows)

@@ -1,0 +1,37 @@
+"""The faults of a plan that says nothing about them."""
+
+import pytest
+
+from splitbrain.harness.faults.schedule.drawing import draw_faults
+from splitbrain.harness.plan.plan import merge_fields
+from splitbrain.harness.randomness.streams import Streams
+from splitbrain.harness.runs.command import repeat_command
+from splitbrain.harness.runs.resolve import resolve
+
+
+def list_aims(fields):
+    return {(fault.kind, fault.target) for fault in draw_faults(resolve(fields).plan, Streams(1))}
+
+
+def test_the_default_cuts_off_and_kills_the_leader_and_sets_its_clock():
+    assert {("partition", "leader"), ("kill", "leader"), ("clock", "there"), ("kill", "all")} <= list_aims({})
+
+
+def test_only_a_system_that_promises_durability_loses_all_nodes():
+    aims = list_aims({"promises": ("linearizability",)})
+    assert {aim for aim in aims if aim[0] in ("kill", "power")} == {("kill", "leader")}
+
+
+def test_a_system_that_does_not_sync_keeps_its_power():
+    assert "power" in resolve({}).plan.nemesis
+    assert "power" not in resolve({"options": {"fsync": "never"}}).plan.nemesis
+
+
+@pytest.mark.parametrize("named", [{"nemesis": ("kill",)}, {"target": "one"}, {"interval_s": 1.0}, {"faults": ()}])
+def test_naming_faults_replaces_the_default_even_in_a_stored_plan(named):
+    assert resolve(named).plan.episodes == ()
+    assert resolve(merge_fields({"episodes": ("cut-leader",)}, named)).plan.episodes == ()
+
+
+def test_the_command_that_repeats_a_default_run_names_no_faults():
+    assert repeat_command(resolve({"seed": 3}).plan) == "splitbrain run --on sim --seed 3"
