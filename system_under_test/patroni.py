@@ -167,6 +167,7 @@ class Patroni(PostgresClients):
     ports = {"client": 5432, "rest": 8008, "etcd": 2379, "peer": 2380}
     # A fail-over begins only when the leader lock has expired, after up to 20 s.
     patience = sb.Patience(start_s=240, elect_s=40, recover_s=60)
+    defaults = {"time_limit_s": 120.0}  # a fault waits a third of the run for a fail-over
     events = {
         "elected": "promoted self to leader",
         "deposed": "demoted self",

@@ -23,6 +23,7 @@ from splitbrain.harness.plan.flags import THRESHOLDS
 from splitbrain.harness.products.client_programs import CLIENT
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.runs.command import format_value
+from splitbrain.harness.runs.default_faults import names_faults
 from splitbrain.harness.runs.resolve import Selection, find_environments_with
 
 if TYPE_CHECKING:
@@ -63,7 +64,7 @@ def build_parser(selection: Selection, defaults: Plan) -> Parser:
     parser.add_argument("--help-all", action="store_true", help="show all options")
     _add_subject(parser, defaults)
     _add_load(parser, defaults)
-    _add_faults(parser, defaults)
+    _add_faults(parser, defaults, has_episodes=not names_faults(selection.system.defaults))
     _add_guarantees(parser, defaults)
     _add_runs(parser)
     for owner, options in (
@@ -116,7 +117,8 @@ def _add_load(parser: Parser, defaults: Plan) -> None:
     add("--stop-on-violation", action="store_true", default=None, help="end the main phase at the first violation")
 
 
-def _add_faults(parser: Parser, defaults: Plan) -> None:
+def _add_faults(parser: Parser, defaults: Plan, *, has_episodes: bool) -> None:
+    kinds = "aimed episodes" if has_episodes else format_value(defaults.nemesis)
     group = parser.add_argument_group("faults")
     add = group.add_argument
     add(
@@ -124,7 +126,7 @@ def _add_faults(parser: Parser, defaults: Plan) -> None:
         "--faults",
         type=arguments.names,
         metavar="KINDS",
-        help=f"what to inject (default: {format_value(defaults.nemesis)}), or none; see `splitbrain list faults`",
+        help=f"what to inject (default: {kinds}), or none; see `splitbrain list faults`",
     )
     add("--target", metavar="NODES", help=f"such as leader, n1,n2 or leader:PROGRAM (default: {defaults.target})")
     _add_time(group, "--interval", "interval_s", "average pause between faults", defaults)

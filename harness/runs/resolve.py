@@ -46,7 +46,7 @@ from splitbrain.harness.products.client_programs import CLIENT, with_client_prog
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.products.placeholders import refuse_in_client
 from splitbrain.harness.runs import promises, suites
-from splitbrain.harness.runs.default_faults import names_faults, with_default_faults
+from splitbrain.harness.runs.default_faults import NEEDED, names_faults, with_default_faults
 from splitbrain.harness.runs.scenario.language import Scenario, read_stored_scenario
 from splitbrain.harness.runs.scenario.play import KINDS
 
@@ -439,7 +439,7 @@ def _preflight(test: Test) -> None:
 def _suggest_options(test: Test) -> str:
     """A sentence with the options that would let this test run on this machine; "" if there are none."""
     current = test.plan.on
-    kinds = test.plan.nemesis
+    kinds = NEEDED if test.plan.episodes else test.plan.nemesis  # the other default faults are left out where they lack
     others = [on for on, kind in all_environments().items() if on != current and not kind.attaches]
     suggestions = []
     elsewhere = next((on for on in others if _works(test, on, kinds)), None)

@@ -232,7 +232,9 @@ def test_the_help_is_short_and_states_the_defaults_that_a_dry_run_prints(system:
         "--check-budget": "check_budget_s", "--partition": "partition",
     }  # fmt: skip
     true = {option: format_value(plan[field]) for option, field in fields.items()}
-    true["--nemesis"] = "partition,kill" if system == "own" else format_value(tuple(plan["nemesis"]))
+    true["--nemesis"] = (
+        "aimed episodes" if system == "own" or plan["episodes"] else format_value(tuple(plan["nemesis"]))
+    )
     for name, value in plan["options"].items():
         if value != "" and name not in ("server", "client"):
             true[f"--{name.replace('_', '-')}"] = str(value).lower() if isinstance(value, bool) else str(value)

@@ -22,7 +22,8 @@ def parts_of(*argv):
 
 @pytest.mark.parametrize("argv", [[], ["--seed", "3"], ["--on", "docker"], ["--time-limit", "300"], ["--json"]])
 def test_only_the_nemesis_changes_the_default_faults(argv):
-    assert plan_of(*argv).nemesis == ("partition", "kill")
+    assert plan_of(*argv).nemesis[:4] == ("partition", "kill", "pause", "clock")
+    assert plan_of(*argv, "--target", "one").nemesis == ("partition", "kill")
     assert plan_of(*argv, "--nemesis", "none").nemesis == ()
     assert plan_of(*argv, "--nemesis", "pause").nemesis == ("pause",)
 
@@ -30,7 +31,7 @@ def test_only_the_nemesis_changes_the_default_faults(argv):
 @pytest.mark.parametrize(
     ("toml", "nemesis"),
     [
-        ("nodes = 3", ("partition", "kill")),
+        ("nodes = 3", ("partition", "kill", "pause", "clock", "power")),
         ("nemesis = []", ()),
         ("nemesis = ['clock']", ("clock",)),
         ("faults = []", ()),
