@@ -20,6 +20,12 @@ READ = sb.Option(
     # A linearizable read asks a majority. A serializable one returns what the member has, which may be stale.
     choices=("linearizable", "serializable"),
 )
+SNAPSHOT_COUNT = sb.Option(
+    name="snapshot_count",
+    default=0,
+    help="log entries between two snapshots; 0: etcd's default",
+    least=0,
+)
 GO_PROGRAMS = {
     "etcd": "etcdmain.Main(os.Args)",
     "etcdctl": "go.etcd.io/etcd/etcdctl/v3/ctlv3.MustStart()",
@@ -174,7 +180,9 @@ class Etcd(sb.KeyValue, sb.Elastic):
     # A member of version 3.5 panics when it is removed from the cluster. That is not a crash.
     healthy_log = r"failed to find local ID in cluster members|\.Panic\("
 
-    options = (READ,)
+    options = (READ, SNAPSHOT_COUNT)
+    # By default, a short run ends before the first snapshot. So a hunt also tries a small interval.
+    varies = {"snapshot_count": (50, 0)}
     operations = sb.KeyValue.operations | {"txn"}  # because `Store` has `commit`
     reads_ranges = True  # because `Store` has `scan`
     promises = sb.PromiseTable(
@@ -197,6 +205,8 @@ class Etcd(sb.KeyValue, sb.Elastic):
             "initial-cluster": ",".join(peers),
             "initial-cluster-state": "existing" if is_joining else "new",
         }
+        if options.get("snapshot_count"):
+            flags["snapshot-count"] = str(options["snapshot_count"])
         arguments = [f"--{flag}={value}" for flag, value in flags.items()]
         return sb.Start(command=["etcd", *arguments])
 

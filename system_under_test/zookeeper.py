@@ -36,6 +36,12 @@ SMALL_JVM = (
 ANY_VERSION = -1
 """As the expected version of a znode, this matches every one."""
 
+SNAPSHOT_COUNT = sb.Option(
+    name="snapshot_count",
+    default=100_000,
+    help="transactions between two snapshots, at most",
+    least=2,
+)
 READ = sb.Option(
     name="read",
     default="local",
@@ -141,7 +147,7 @@ def parse_status(answer: str) -> sb.Status:
     )
 
 
-def configure(node: sb.Node, cluster: sb.Members) -> str:
+def configure(node: sb.Node, cluster: sb.Members, snapshot_count: int) -> str:
     """Write zoo.cfg. The servers are numbered from 1, in the order of the nodes."""
     settings = {
         "dataDir": node.data,
@@ -152,6 +158,7 @@ def configure(node: sb.Node, cluster: sb.Members) -> str:
         "syncLimit": 6,  # ticks of silence after which leader and follower give each other up
         "maxClientCnxns": 0,  # no limit per address: all clients come from one
         "preAllocSize": 1024,  # KiB by which the log grows; the default of 64 MiB would fill a small disk
+        "snapCount": snapshot_count,
         "admin.enableServer": "false",  # it would listen on port 8080 of every interface
     }
     for number, peer in enumerate(cluster.nodes, start=1):
@@ -180,14 +187,15 @@ class ZooKeeper(sb.KeyValue):
     # A follower logs this if its leader dies while it forwards a write. It then takes part in the election as usual.
     healthy_log = "Severe unrecoverable error, from thread : FollowerRequestProcessor"
 
-    options = (READ,)
+    options = (READ, SNAPSHOT_COUNT)
+    varies = {"snapshot_count": (100, 100_000)}
     has_versions = False  # each znode counts its own versions, so they do not order writes to different keys
     promises = PROMISES
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
         number = cluster.nodes.index(node) + 1
         files = {
-            "zoo.cfg": configure(node, cluster),
+            "zoo.cfg": configure(node, cluster, options["snapshot_count"]),
             "myid": f"{number}\n",
             # ZooKeeper looks up the name of every address. With this file, Java does not wait for a name server.
             "hosts": "".join(f"{peer.host} {peer.name}\n" for peer in cluster.nodes),

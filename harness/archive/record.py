@@ -71,7 +71,7 @@ class Configuration(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """One run, or a batch of equal ones that `explore`, `matrix` or `bugs` made.
+    """One run, or a batch of equal ones that `hunt`, `matrix` or `bugs` made.
 
     Attributes:
         run: The run directory, relative to the store.
@@ -98,7 +98,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     seed: int | None = None
     runs: int = 1
     decided: int = 1
-    kind: Literal["run", "explore", "matrix", "bugs"] = "run"
+    kind: Literal["run", "hunt", "matrix", "bugs"] = "run"
     night: str = ""
     page: str = "report.html"
     versions: dict[str, str] = {}

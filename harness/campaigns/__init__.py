@@ -4,5 +4,5 @@
 - `runner`, `tally`, `storing`: which case starts when, what they come to, and how their runs get into the store
 - `executors`, `supervisor`, `worker`: this machine or a Dask cluster, the thread that waits, and the process that runs
 - `options`: --jobs, --executor and --shard
-- `nightly`, `matrix`, `planted_bugs`, `known_anomalies`, `explore`, `scenarios`: the campaigns
+- `nightly`, `matrix`, `planted_bugs`, `known_anomalies`, `hunt`, `scenarios`: the campaigns
 """

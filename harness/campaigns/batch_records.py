@@ -2,51 +2,57 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
+
+import msgspec
 
 from splitbrain.harness.archive.record import DECIDED, Configuration, Found, Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import find_versions
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.promises import is_promised
 from splitbrain.harness.runs.records import configuration_of
 
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.matrix.table import Table
+    from splitbrain.reports.hunt import HuntReport
     from splitbrain.reports.terminal.bugs import BugsReport
 
 
-def exploration_record(folder: Run, plan: Plan, report: Mapping[str, Any]) -> Record:
-    """The record of `splitbrain hunt`.
+def hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "") -> Record:
+    """The record of `splitbrain hunt`. What its rounds drew makes no finding of its own.
 
     Args:
         folder: Its directory in the store.
-        plan: What was explored.
-        report: The content of `explore.json`.
+        plan: What the user described.
+        report: Its result.
+        night: The night that it belongs to; "" for none.
     """
-    findings = [
-        Found(
-            group["anomaly"],
-            group["headline"],
-            group["sentence"],
-            is_promised(plan, plan.nemesis, group["anomaly"], (group["guarantee"],)),
-            group["runs"],
-        )
-        for group in report["groups"]
-    ]
+    findings = []
+    for finding in report.findings:  # each breaks a promise, unless the system declares none
+        findings.append(Found(finding.anomaly, finding.headline, finding.sentence, failed=finding.rounds))
     return _record(
         folder,
         plan.system,
-        kind="explore",
-        configuration=configuration_of(plan),
+        kind="hunt",
+        configuration=hunted_configuration(plan),
         faults=tuple(sorted(plan.nemesis)),
-        findings=tuple(findings),
-        runs=report["runs"],
-        decided=report["decided"],
-        page="explore.json",
+        findings=findings,
+        reason=report.problems[0].reason if report.problems and not report.decided else "",
+        seed=plan.seed,
+        runs=report.rounds,
+        decided=report.decided,
+        night=night,
+        page="hunt.html",
     )
+
+
+def hunted_configuration(plan: Plan) -> Configuration:
+    """The configuration of a hunt. It differs from that of a run, which would otherwise resolve the hunt's findings."""
+    configuration = configuration_of(plan)
+    settings = dict(sorted({**configuration.settings, "search": "hunt"}.items()))
+    return msgspec.structs.replace(configuration, settings=settings)
 
 
 def matrix_records(folder: Run, table: Table) -> Iterator[Record]:

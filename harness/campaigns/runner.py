@@ -33,7 +33,7 @@ from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanEr
 from splitbrain.harness.campaigns.executors import Workers
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.storing import index_run, store_run
-from splitbrain.harness.campaigns.tally import CampaignResult
+from splitbrain.harness.campaigns.tally import CampaignResult, Tally
 from splitbrain.harness.history.verdict import FAILED
 from splitbrain.harness.runs import overview
 from splitbrain.harness.runs.progress import StatusLine
@@ -61,12 +61,11 @@ class Campaign:
         provisional_codes: The exit codes of a shard that say nothing about the whole. If shards share the runs of a
             configuration, 2 is one: another shard may have the decided run.
         planned: For a night: the name and the seed of each case, which its receipt records before the first begins.
-        leaves_receipt: False if it writes nothing into the store.
         summary_folder: Set it if the index sums the campaign up in a few records. The campaign then gets a directory
             in this folder of the store, with its kept runs in `runs/`. Without it, each run has its own record.
         is_in_order: Whether `add` gets results in the order of the cases, and not as they arrive.
-        draws_progress: Whether it shows its progress itself.
         is_over: Set it to drop the cases that are under way.
+        receipt_folder: Where its receipt lies, once it is announced.
     """
 
     size: int | None = None
@@ -76,11 +75,10 @@ class Campaign:
     series: str = ""
     provisional_codes: tuple[int, ...] = ()
     planned: tuple[tuple[str, int], ...] = ()
-    leaves_receipt: bool = True
     summary_folder: str = ""
     is_in_order: bool = False
-    draws_progress: bool = False
     is_over: bool = False
+    receipt_folder: Run | None = None
 
     def next_case(self) -> Case[Any] | None:
         """Return the next case, or None if there is none for now. If none is under way either, the campaign ends."""
@@ -93,6 +91,16 @@ class Campaign:
     def add(self, case: Any, result: CaseResult[Any]) -> None:
         """Take the result of a case. It may print."""
 
+    def is_late(self) -> bool:
+        """Whether its time is up. The cases that are under way are then ended, and only their violations count."""
+        return False
+
+    def describe_progress(self, total: Tally) -> str:
+        """One line that says how far it is."""
+        size = "" if self.size is None else f" of {self.size}"
+        outcomes = f": {total.format_outcomes()}" if total.runs else ""
+        return f"{total.runs}{size} runs are done{outcomes}"
+
     def conclude(self, folder: Run, result: CampaignResult) -> Sequence[Record]:
         """With a `summary_folder`: write the campaign's own files, and return its records. Also after Ctrl-C."""
         return ()
@@ -103,13 +111,15 @@ def identify(*parts: object) -> str:
     return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()[:12]
 
 
-def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignResult:
-    """Run all cases of a campaign. Print the result, and call its `finish`, which raises if it ended early.
+def announce(campaign: Campaign, store: Path, folder: Run | None = None) -> receipts.Receipt:
+    """Write the receipt of a campaign, so that a summary misses it unless it ends. `run_campaign` does this too.
+
+    Args:
+        folder: The campaign's own directory, once it has one.
 
     Raises:
-        StoreError: The campaign's own files cannot be written.
+        StoreError: The receipt cannot be written.
     """
-    folder = create_folder(store, campaign.summary_folder) if campaign.summary_folder else None
     receipt = receipts.Receipt(
         campaign=campaign.identity,
         series=campaign.series or campaign.identity,
@@ -121,13 +131,24 @@ def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignR
         folder="" if folder is None else folder.name_in_store,
         provisional_codes=campaign.provisional_codes,
     )
-    receipt_folder = None
-    if campaign.leaves_receipt:
-        try:
-            receipt_folder = create_folder(store, receipts.FAMILY)
-            receipts.write_receipt(receipt_folder, receipt)
-        except StoreError as error:
-            return CampaignResult(folder=folder, error=error)
+    campaign.receipt_folder = campaign.receipt_folder or create_folder(store, receipts.FAMILY)
+    receipts.write_receipt(campaign.receipt_folder, receipt)
+    return receipt
+
+
+def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignResult:
+    """Run all cases of a campaign. Print the result, and call its `finish`, which raises if it ended early.
+
+    Raises:
+        StoreError: The campaign's own files cannot be written.
+    """
+    folder = create_folder(store, campaign.summary_folder) if campaign.summary_folder else None
+    try:
+        receipt = announce(campaign, store, folder)
+    except StoreError as error:
+        return CampaignResult(folder=folder, error=error)
+    receipt_folder = campaign.receipt_folder
+    assert receipt_folder is not None, "it is announced"
     if campaign.size == 0:
         sys.stderr.write(f"The shard {campaign.shard} has nothing to run: there are more shards than cases.\n")
     runner = _Runner(campaign, workers, store if folder is None else folder.path / "runs")
@@ -142,15 +163,14 @@ def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignR
                 result.unindexed += len(records)
             if result.total.runs:
                 result.made.append(folder.name_in_store)
-        if receipt_folder is not None:
-            receipt = msgspec.structs.replace(
-                receipt,
-                made=tuple(result.made),
-                failed_runs=sum(result.total.outcomes[outcome] for outcome in FAILED),
-                is_complete=result.is_complete and not result.unindexed,
-                exit_code=result.exit_code,
-            )
-            receipts.write_receipt(receipt_folder, receipt)
+        receipt = msgspec.structs.replace(
+            receipt,
+            made=tuple(result.made),
+            failed_runs=sum(result.total.outcomes[outcome] for outcome in FAILED),
+            is_complete=result.is_complete and not result.unindexed,
+            exit_code=result.exit_code,
+        )
+        receipts.write_receipt(receipt_folder, receipt)
     if result.total.runs and not campaign.night:  # a night's summary writes this page, with its own marks
         overview.refresh(store, after_batch=True)
     return result
@@ -199,7 +219,7 @@ class _Runner:
     def run(self) -> None:
         try:
             self._make_cases()
-            if self.result.is_interrupted:
+            if self.result.is_interrupted or self._campaign.is_late():
                 self._keep_what_has_finished()
         except SplitbrainError as error:
             self.result.error = error
@@ -210,11 +230,11 @@ class _Runner:
                 future.cancel()
 
     def _make_cases(self) -> None:
-        while not (self.result.is_interrupted or self._campaign.is_over):
+        while not (self.result.is_interrupted or self._campaign.is_over or self._campaign.is_late()):
             self._start_cases()
             if not self._running:
                 return
-            self._show_progress()
+            self._status.show(self._campaign.describe_progress(self.result.total))
             wait(self._running, POLL_S, FIRST_COMPLETED)
             if self.result.is_interrupted:
                 return
@@ -307,14 +327,6 @@ class _Runner:
             result = replace(result, run=store_run(self._store, case, result))
         self.result.add(case, result)
         self._campaign.add(case, replace(result, files={}))
-
-    def _show_progress(self) -> None:
-        if self._campaign.draws_progress:
-            return
-        total = self.result.total
-        size = "" if self._campaign.size is None else f" of {self._campaign.size}"
-        outcomes = f": {total.format_outcomes()}" if total.runs else ""
-        self._status.show(f"{total.runs}{size} runs are done{outcomes}")
 
 
 def _result_of(future: Future[CaseResult[Any]]) -> CaseResult[Any]:

@@ -92,6 +92,7 @@ class LeaderFollower(System):
     follows_node = True
     reads_ranges = True
     options = OPTIONS
+    varies = MappingProxyType({"snapshot_entries": (20, 0)})
     ports = PORTS
     data = DATA_FOLDER
     executables = ("python3",)

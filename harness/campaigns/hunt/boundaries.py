@@ -15,22 +15,23 @@ Limits: the first fault changes the run, so the second fault of a pair may trigg
 
 from __future__ import annotations
 
+import asyncio
 import math
+import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.campaigns.explore.states import now_ns
+from splitbrain.harness.base.errors import InfrastructureError, UsageError
 from splitbrain.harness.history.verdict import FAILED
 from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import DISK_EVENTS, SEND, SENT, THERE, PlannedFault, Trigger
-from splitbrain.harness.randomness.streams import Random
+from splitbrain.harness.randomness.streams import Random, Streams
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.resolve import resolve
-from splitbrain.harness.shrink.edits import replace, with_faults
+from splitbrain.harness.runs.resolve import Test, resolve
+from splitbrain.harness.shrink.edits import replace, unit_s, with_faults
 
 STRIKES: Final = ("kill", "power")
 CUT: Final = "partition"
@@ -76,7 +77,8 @@ class Counter(Observer):
             if self._counting and (event in DISK_EVENTS or event in (SEND, SENT)):
                 count = self._counts[event, node] = self._counts.get((event, node), 0) + 1
                 link = (node, text) if event not in DISK_EVENTS and text in nodes else None
-                self._seen.append((now_ns(), event, node, count, link))
+                now_ns = round(asyncio.get_running_loop().time() * 1e9)
+                self._seen.append((now_ns, event, node, count, link))
 
         cluster.listen(count_event)
 
@@ -92,6 +94,43 @@ class Counter(Observer):
             boundaries.append(Boundary(event, node, count, link, next_ns.get(node) != at_ns))
             next_ns[node] = at_ns
         return boundaries[::-1]
+
+
+def list_rounds(test: Test, most: int | None) -> list[tuple[PlannedFault, ...]]:
+    """The faults of each round: one at every boundary of a run without faults.
+
+    Args:
+        test: Names the kinds of faults.
+        most: The number of rounds; None for one at each boundary. With fewer rounds than that, the faults are thinned
+            out evenly. With more, random pairs follow.
+
+    Raises:
+        UsageError: The test is not simulated, it has other kinds of faults than `KINDS`, or it has no boundary.
+    """
+    plan = test.plan
+    if not test.environment.is_simulated:
+        raise UsageError(f"--single-faults repeats one run exactly, which is impossible on {plan.on}: leave it out.")
+    if plan.target != Plan().target or plan.partition != Plan().partition:
+        raise UsageError("--single-faults hits every node and every link: leave out --target and --partition.")
+    kinds = [kind for kind in KINDS if kind in plan.nemesis]
+    others = [kind for kind in plan.nemesis if kind not in kinds]
+    if others or not kinds:
+        asked = ", ".join(others) or "none"
+        raise UsageError(f"--single-faults needs --nemesis with some of {', '.join(KINDS)}, not {asked}.")
+    points = find_boundaries(plan)
+    all_faults = single_faults(points, kinds, 2 * unit_s(plan))
+    if not all_faults:
+        raise UsageError(f"--single-faults found no place for a fault of the kinds {', '.join(kinds)} in this run.")
+    most = most or len(all_faults)
+    singles = [(fault,) for fault in evenly(all_faults, most)]
+    doubles = pairs(all_faults, most - len(singles), Streams(plan.seed).stream("pairs"))
+    disk = sum(boundary.event in DISK_EVENTS for boundary in points)
+    messages = sum(boundary.event == SEND for boundary in points)
+    sys.stderr.write(
+        f"{disk} uses of disks, {messages} messages, {' and '.join(kinds)}: "
+        f"{len(singles)} of {len(all_faults)} single faults, {len(doubles)} pairs\n"
+    )
+    return [*singles, *doubles]
 
 
 def find_boundaries(plan: Plan) -> list[Boundary]:

@@ -1,1 +1,0 @@
-"""Runs one plan many times in the simulation, with other faults each time."""

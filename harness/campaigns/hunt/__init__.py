@@ -1,0 +1,7 @@
+"""`splitbrain hunt`: one search for every environment (docs/hunting.md).
+
+- `campaign`: when rounds begin, when the hunt ends, and what it found
+- `swarm`: what each round draws; `dealer` keeps the draws even, and `crash_points` ranks the file operations
+- `rounds`: one round in a worker, and what it tells the hunt
+- `boundaries`: the faults of --single-faults
+"""

@@ -1,0 +1,397 @@
+"""A hunt: rounds until the time is up or something is found, and the sum of what they showed.
+
+Only findings and the first few failed rounds are kept, and everything else is counted. So neither memory nor disk use
+grows with the rounds that find nothing.
+
+A real round profits from every round that has ended. A simulated one learns from the first round, and from those that
+began at least `LAG` rounds before it. So the same seed gives the same rounds, however many are made at the same time.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections import Counter, deque
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Final, Literal
+
+import msgspec
+
+from splitbrain.harness.archive.record import Record
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.base import clock
+from splitbrain.harness.base.system_files import short_name
+from splitbrain.harness.campaigns.batch_records import hunt_record
+from splitbrain.harness.campaigns.cases import CaseResult
+from splitbrain.harness.campaigns.hunt import boundaries
+from splitbrain.harness.campaigns.hunt.rounds import Draw, Round, RoundFacts
+from splitbrain.harness.campaigns.hunt.swarm import NO_FAULTS, Swarm
+from splitbrain.harness.campaigns.options import WHOLE, Shard
+from splitbrain.harness.campaigns.runner import Campaign, identify
+from splitbrain.harness.campaigns.tally import CampaignResult, Tally
+from splitbrain.harness.faults.blind_spots import describe_blind_spots
+from splitbrain.harness.history.verdict import FAILED
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.plan import Fields
+from splitbrain.harness.runs.records import read_story
+from splitbrain.reports.hunt import Cell, Column, Finding, HuntReport, Problem, Row
+from splitbrain.reports.text import counted
+
+DEFAULT_LIMIT_S: Final = 300.0
+LAG: Final = 256
+TWICE_EVERY: Final = 20
+"""Every nth simulated round is repeated, to check that the simulation is deterministic."""
+GRACE_S: Final = 3.0
+"""How long after the time limit a round may still end by itself."""
+OVERHEAD_GUESS_S: Final = 6.0
+"""What a real round takes besides its main phase, until one has ended."""
+SHORTEST_ROUND_S: Final = 4.0
+FAILURES_AT_FIRST: Final = 3
+FAILURES_IN_A_ROW: Final = 20
+"""After so many failed rounds the hunt gives up: something is wrong with the commands, or with the machine."""
+PROBLEMS_MAX: Final = 10
+NOT_PROMISED: Final = "not promised"
+PAGE: Final = "hunt.html"
+
+
+class HuntOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """When a hunt ends. A night's file sets these as `hunt = { time_limit_s = 600 }`.
+
+    Attributes:
+        time_limit_s: The length of the search. Without it and without `rounds`, five minutes.
+        rounds: The most rounds, over all shards.
+        keep_going: Whether it goes on after a finding.
+        single_faults: In the simulation, instead of episodes: one fault at each use of a disk and at each message.
+    """
+
+    time_limit_s: Annotated[float, msgspec.Meta(gt=0)] | None = None
+    rounds: Annotated[int, msgspec.Meta(ge=1)] | None = None
+    keep_going: bool = False
+    single_faults: bool = False
+
+
+@dataclass(frozen=True, kw_only=True)
+class RoundNews:
+    """A round that has ended, for whoever shows the progress.
+
+    Attributes:
+        outcome: As in `HuntReport.outcomes`.
+        seconds: Since the hunt began.
+        findings: Those that no earlier round had.
+    """
+
+    round: Round
+    result: CaseResult[RoundFacts]
+    outcome: str
+    seconds: float
+    findings: Sequence[Finding]
+
+
+class Hunt(Campaign):
+    """Chooses the rounds of a hunt, and sums them up.
+
+    Attributes:
+        swarm: Draws the rounds.
+        findings: By the name of the anomaly, in the order in which they were found.
+        plans: The plan of each round with a new finding, by its number. Unlike a stored plan, it has its passwords.
+        report: The result, after the campaign.
+    """
+
+    summary_folder = "hunt"
+    provisional_codes: tuple[int, ...] = (2,)
+    report: HuntReport
+
+    def __init__(
+        self,
+        fields: Fields,
+        options: HuntOptions,
+        *,
+        shard: Shard = WHOLE,
+        base_image: str | None = None,
+        on_round: Callable[[RoundNews], None] | None = None,
+    ) -> None:
+        """Check the plan. The time begins to count with the first round.
+
+        Args:
+            fields: What the user has set, as for `resolve`. `time_limit_s` is the main phase of each round, and `seed`
+                the seed of the first.
+
+        Raises:
+            PlanError, UsageError, InfrastructureError: As `resolve` does; or single faults don't suit the plan.
+        """
+        self.swarm = Swarm(fields, base_image)
+        self.findings: dict[str, Finding] = {}
+        self.plans: dict[int, Plan] = {}
+        self._options = options
+        self._on_round = on_round
+        self._is_simulated = self.swarm.test.environment.is_simulated
+        self._limit_s = options.time_limit_s or (math.inf if options.rounds else DEFAULT_LIMIT_S)
+        self._last_number = options.rounds or math.inf
+        self._single_faults = None
+        if options.single_faults:
+            self._single_faults = boundaries.list_rounds(self.swarm.test, options.rounds)
+            self._last_number = len(self._single_faults)
+
+        plan = self.swarm.plan.masked()
+        self.shard = shard
+        self.identity = identify(msgspec.structs.replace(plan, seed=0), options)
+        self.is_in_order = self._is_simulated
+        if self._last_number < math.inf:
+            self.size = len(shard.select(range(int(self._last_number))))
+
+        self._began_ns: int | None = None
+        self._number = 0  # of the last round that was drawn, by this shard or for another
+        self._begun = 0
+        self._began_s: dict[int, float] = {}  # by the number of each round that is under way
+        self._overhead_s = OVERHEAD_GUESS_S
+        self._lessons: deque[tuple[Round, CaseResult[RoundFacts]]] = deque()
+        self._learned = 0
+
+        self._outcomes: Counter[str] = Counter()
+        self._failures_in_a_row = 0
+        self._operations = 0
+        self._faults = 0
+        self._repeated = 0
+        self._problems: dict[str, Problem] = {}
+        self._drawn: Counter[str] = Counter()
+        self._cells: dict[tuple[str, Column | None], Cell] = {}
+
+    # ── which rounds ─────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def next_case(self) -> Round | None:
+        if self._began_ns is None:
+            self._began_ns = clock.monotonic_ns()
+        number = self.shard.number + self._begun * self.shard.count
+        length_s = self._fit_length_s() if number <= self._last_number and self._catch_up() else None
+        if length_s is None:
+            return None
+        plan, draw = self._draw(number, length_s)
+        is_checked = self._is_simulated and self._single_faults is None and self._begun % TWICE_EVERY == 1
+        self._begun += 1
+        self._began_s[number] = self._seconds()
+        return Round(
+            name="the hunt",
+            plan=plan,
+            base_image=self.swarm.test.base_image,
+            number=number,
+            draw=draw,
+            twice=is_checked,
+            known=frozenset(self.findings),
+            may_be_unsupported=self.swarm.chooses_workload,
+        )
+
+    def _catch_up(self) -> bool:
+        """Learn from the rounds that the next one depends on. Returns whether they have all ended."""
+        needed = self._learned + len(self._lessons)
+        if self._is_simulated:
+            needed = min(self._begun, max(1, self._begun - LAG))
+        self._learn(needed)
+        return self._learned >= needed
+
+    def _learn(self, rounds: float) -> None:
+        while self._lessons and self._learned < rounds:
+            case, result = self._lessons.popleft()
+            self.swarm.learn(case.plan, case.draw, result.facts or RoundFacts(), is_decided=result.is_decided)
+            self._learned += 1
+
+    def _fit_length_s(self) -> float | None:
+        """The main phase of a round that would end in time; None if it is too late for one."""
+        length_s = self.swarm.choose_length_s()
+        left_s = self._limit_s - self._seconds()
+        if self._is_simulated:
+            return length_s if left_s > 0 or not self._begun else None
+        fitting_s = left_s - self._overhead_s
+        if fitting_s >= min(length_s, SHORTEST_ROUND_S):
+            return round(min(length_s, fitting_s), 3)
+        return None if self._begun else min(length_s, left_s / 2)
+
+    def _draw(self, number: int, length_s: float) -> tuple[Plan, Draw]:
+        if self._single_faults is not None:
+            faults = self._single_faults[number - 1]
+            return boundaries.of_faults(self.swarm.plan, *faults), Draw(faults=(boundaries.describe(faults),))
+        # Each shard also draws the rounds of the others, so that together they try different things.
+        while True:
+            self._number += 1
+            drawn = self.swarm.draw(self.swarm.plan.seed + self._number - 1, length_s)
+            if self._number == number:
+                return drawn
+
+    def is_late(self) -> bool:
+        return self._seconds() > self._limit_s + GRACE_S
+
+    def _seconds(self) -> float:
+        return 0.0 if self._began_ns is None else (clock.monotonic_ns() - self._began_ns) / 1e9
+
+    def describe_progress(self, total: Tally) -> str:
+        limit = f" for {self._limit_s:g} s" if self._limit_s < math.inf else ""
+        size = "" if self.size is None else f" of {self.size}"
+        found = counted(len(self.findings), "finding") if self.findings else "nothing found"
+        return (
+            f"hunting{limit}: {total.runs}{size} rounds done, {len(self._began_s)} running;"
+            f" {self._operations:,} operations, {self._faults:,} faults; {found}"
+        )
+
+    # ── results ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def wants_run(self, _case: Round, result: CaseResult[RoundFacts]) -> bool:
+        if result.outcome in FAILED:
+            return _name_problem(result) not in self._problems and len(self._problems) < PROBLEMS_MAX
+        facts = result.facts or RoundFacts()
+        return any(broken.anomaly not in self.findings for broken in facts.broken)
+
+    def add(self, case: Round, result: CaseResult[RoundFacts]) -> None:
+        facts = result.facts or RoundFacts()
+        seconds = self._seconds()
+        overhead_s = seconds - self._began_s.pop(case.number) - case.plan.time_limit_s
+        if result.outcome == "valid":
+            # A mean that forgets, because the first round may have built an image.
+            self._overhead_s = max(0.0, (self._overhead_s + min(overhead_s, 10 * self._overhead_s + 1)) / 2)
+        outcome = NOT_PROMISED if result.outcome == "violation" and not facts.broken else result.outcome
+        self._outcomes[outcome] += 1
+        self._operations += facts.operations
+        self._faults += facts.faults
+        self._repeated += case.twice
+        self._lessons.append((case, result))
+        self._fill_grid(case, result, facts)
+        if not result.is_decided:
+            self._add_problem(case, result, outcome)
+        new_findings = self._add_findings(case, result, facts, seconds)
+
+        self._failures_in_a_row = self._failures_in_a_row + 1 if result.outcome in FAILED else 0
+        has_never_worked = self._failures_in_a_row == self._outcomes.total()
+        gives_up = self._failures_in_a_row >= (FAILURES_AT_FIRST if has_never_worked else FAILURES_IN_A_ROW)
+        self.is_over = gives_up or (bool(self.findings) and not self._options.keep_going)
+        if self._on_round is not None:
+            news = RoundNews(round=case, result=result, outcome=outcome, seconds=seconds, findings=new_findings)
+            self._on_round(news)
+
+    def _fill_grid(self, case: Round, result: CaseResult[RoundFacts], facts: RoundFacts) -> None:
+        triggers = [fault.after for fault in case.plan.faults or () if fault.after is not None]
+        crash_points = {trigger.describe() for trigger in triggers if trigger.file}
+        self._drawn.update({*case.draw.faults, *crash_points})
+        if not result.is_decided:
+            return
+        happened = facts.happened
+        if case.draw.faults == (NO_FAULTS,) or (self._single_faults is not None and happened):
+            happened = frozenset(case.draw.faults)
+        for name in happened:
+            for column in (None, *case.draw.columns):
+                cell = self._cells.setdefault((name, column), Cell())
+                cell.rounds += 1
+                cell.findings += bool(facts.broken)
+
+    def _add_problem(self, case: Round, result: CaseResult[RoundFacts], outcome: str) -> None:
+        name = _name_problem(result)
+        if (earlier := self._problems.get(name)) is not None:
+            self._problems[name] = msgspec.structs.replace(earlier, rounds=earlier.rounds + 1)
+        elif len(self._problems) < PROBLEMS_MAX:
+            reason = result.reason
+            if outcome == NOT_PROMISED:
+                reason = f"It broke only what the system does not promise with {case.draw.describe()}."
+            run = "" if result.run is None else str(result.run.path)
+            self._problems[name] = Problem(round=case.number, outcome=outcome, reason=reason, run=run)
+
+    def _add_findings(
+        self, case: Round, result: CaseResult[RoundFacts], facts: RoundFacts, seconds: float
+    ) -> list[Finding]:
+        """Count the anomalies of a round, and return those of a new kind."""
+        new_findings = []
+        for broken in facts.broken:
+            if (earlier := self.findings.get(broken.anomaly)) is not None:
+                self.findings[broken.anomaly] = msgspec.structs.replace(earlier, rounds=earlier.rounds + 1)
+                continue
+            assert result.run is not None, "a round with a new kind of anomaly is kept"
+            finding = Finding(
+                anomaly=broken.anomaly,
+                guarantee=broken.guarantee,
+                headline=broken.headline,
+                sentence=broken.sentence,
+                round=case.number,
+                found_s=round(seconds, 1),
+                means=case.draw.describe(),
+                run=str(result.run.path),
+                plan=str(result.run.file("plan.json")),
+            )
+            self.findings[broken.anomaly] = finding
+            self.plans[case.number] = case.plan
+            new_findings.append(finding)
+        return new_findings
+
+    def conclude(self, folder: Run, result: CampaignResult) -> Sequence[Record]:
+        self._learn(math.inf)
+        plan = self.swarm.plan
+        findings = tuple(self.findings.values())
+        columns = () if self._single_faults is not None else tuple(self.swarm.list_columns())
+        self.report = HuntReport(
+            title=f"{short_name(plan.system)} on {plan.on}",
+            outcome=self._judge(result.total),
+            seed=plan.seed,
+            seconds=round(self._seconds(), 1),
+            rounds=result.total.runs,
+            decided=result.total.decided,
+            outcomes=dict(sorted(self._outcomes.items())),
+            operations=self._operations,
+            faults=self._faults,
+            first_finding_s=findings[0].found_s if findings else None,
+            findings=findings,
+            learned=tuple(self.swarm.describe_lessons()) if result.total.runs else (),
+            columns=columns,
+            rows=self._list_rows(columns),
+            blind_spots=tuple(describe_blind_spots(self.swarm.test.build_environment(), plan.options)),
+            problems=tuple(self._problems.values()),
+            repeated=self._repeated,
+            page=str(folder.file(PAGE)),
+        )
+        write_report(folder, self.report)
+        return [hunt_record(folder, self.describe_plan(), self.report, night=self.night)]
+
+    def describe_plan(self) -> Plan:
+        """The plan by which the index knows this shard of the hunt."""
+        plan = self.swarm.plan
+        return msgspec.structs.replace(plan, seed=plan.seed + self.shard.number - 1)
+
+    def _judge(self, total: Tally) -> Literal["valid", "violation", "untested", "harness"]:
+        if self.findings:
+            return "violation"
+        if any(total.outcomes[outcome] for outcome in FAILED):
+            return "harness"
+        return "valid" if total.decided else "untested"
+
+    def _list_rows(self, columns: Sequence[Column]) -> tuple[Row, ...]:
+        fault_names = list(self._drawn) if self._single_faults is not None else self.swarm.fault_names
+        earlier_points = [name for name in sorted(self._drawn) if name not in fault_names]
+        rows = []
+        for name in dict.fromkeys([*fault_names, *self.swarm.list_crash_points(), *earlier_points]):
+            row = Row(
+                group="faults" if name in fault_names else "crash point",
+                name=name,
+                drawn=self._drawn[name],
+                total=self._cells.get((name, None), Cell()),
+                cells=tuple(self._cells.get((name, column), Cell()) for column in columns),
+            )
+            rows.append(row)
+        return tuple(rows)
+
+
+def write_report(folder: Run, report: HuntReport) -> None:
+    """Write `hunt.json` and the page into a hunt's directory.
+
+    Raises:
+        StoreError: They cannot be written.
+    """
+    from splitbrain.reports.html.hunt_page import render_hunt
+
+    stories = {}
+    for finding in report.findings:
+        run = finding.reduced or finding.run
+        if (story := read_story(Run(Path(run)))) is not None:
+            stories[run] = story
+    folder.write("hunt.json", msgspec.json.format(msgspec.json.encode(report), indent=1))
+    folder.write(PAGE, render_hunt(report, stories))
+
+
+def _name_problem(result: CaseResult[RoundFacts]) -> str:
+    """Equal for rounds that prove nothing for the same reason, whatever its numbers."""
+    return result.outcome + re.sub(r"[\d,.]+", "", result.reason)[:60]

@@ -1,0 +1,109 @@
+"""The file operations that rounds have seen, as places to crash at: the rarest first.
+
+A call that a server makes all the time is soon hit by any kill. One that it makes once for each snapshot is not.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from typing import Final, Literal
+
+from splitbrain.harness.plan.script import THERE, FileOperation, PlannedFault, Trigger
+from splitbrain.reports.hunt import Column
+
+KNOWN_MAX: Final = 200
+"""A server may give each file a random name, which no mask can hide."""
+TRIED_MAX: Final = 12
+ALL: Final = "all"
+WAYS: Final[dict[tuple[str, str, Literal["before", "after"]], float]] = {
+    ("kill", ALL, "after"): 1.0,
+    ("kill", ALL, "before"): 0.8,
+    ("power", ALL, "after"): 0.7,
+    ("kill", THERE, "after"): 0.5,
+    ("kill", THERE, "before"): 0.4,
+    ("power", ALL, "before"): 0.3,
+    ("power", THERE, "after"): 0.2,
+}
+"""The share of each kind, target and moment. If only one node dies, the others usually repair what it lost."""
+SYNC_SHARE: Final = 0.4
+"""A sync changes nothing that a restarted server could see, unless the power fails."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Crash:
+    """One way to crash at one file operation."""
+
+    kind: str
+    target: str
+    trigger: Trigger
+
+    def describe(self) -> str:
+        """Such as "kill of all nodes just after `dump` is renamed"."""
+        nodes = "all nodes" if self.target == ALL else "one node"
+        return f"{self.kind} of {nodes} {self.trigger.describe()}"
+
+    def plan(self, at_s: float, duration_s: float) -> PlannedFault:
+        """The fault that waits for the operation from `at_s` on."""
+        return PlannedFault(kind=self.kind, target=self.target, after=self.trigger, at_s=at_s, duration_s=duration_s)
+
+
+@dataclass
+class _Sightings:
+    """The most calls in one round, and the server settings of the rounds that had any."""
+
+    count: int = 0
+    settings: set[Column] = field(default_factory=set)
+
+
+class CrashPoints:
+    """What the rounds so far have shown of the server's files."""
+
+    def __init__(self) -> None:
+        self._points: dict[tuple[str, str], _Sightings] = {}
+        self._watched: set[Column] = set()
+        self._rounds = 0
+
+    def learn(self, operations: Sequence[FileOperation], settings: Collection[Column]) -> None:
+        """Take the `operations` of a round that watched the files under these `settings`."""
+        self._rounds += 1
+        self._watched.update(settings)
+        for operation in operations:
+            point = (operation.event, operation.file)
+            if point in self._points or len(self._points) < KNOWN_MAX:
+                sightings = self._points.setdefault(point, _Sightings())
+                sightings.count = max(sightings.count, operation.count)
+                sightings.settings.update(settings)
+
+    def wants_to_watch(self, settings: Collection[Column]) -> bool:
+        """Whether a round with these settings may show something new. Watching slows a server down."""
+        return not self._points or not self._watched.issuperset(settings)
+
+    def weigh(self, kinds: Collection[str]) -> dict[Crash, float]:
+        """The share of each crash with one of these kinds of faults, from the rarest operation to the commonest."""
+        weights = {}
+        for rank, (event, file) in enumerate(self._rank()):
+            for (kind, target, when), share in WAYS.items():
+                if kind not in kinds:
+                    continue
+                crash = Crash(kind=kind, target=target, trigger=Trigger(event=event, file=file, when=when))
+                weights[crash] = share / (1 + rank / TRIED_MAX)
+                if event == "sync":
+                    weights[crash] *= SYNC_SHARE
+        return weights
+
+    def find_barren(self, crash: Crash) -> set[Column]:
+        """The settings under which the server was watched, and never made the call of this crash."""
+        return self._watched - self._points[crash.trigger.event, crash.trigger.file].settings
+
+    def describe(self) -> str:
+        """A sentence about the file operations; "" if no round has watched them."""
+        if not self._rounds:
+            return ""
+        if not self._points:
+            return "No server renamed, synced, truncated or removed a file in its data folder."
+        calls = [f"{event} {file} ({self._points[event, file].count:,})" for event, file in self._rank()]
+        return f"File operations, with the most calls in one round: {', '.join(calls)}."
+
+    def _rank(self) -> list[tuple[str, str]]:
+        return sorted(self._points, key=lambda point: (self._points[point].count, point))[:TRIED_MAX]

@@ -1,0 +1,188 @@
+"""One round of a hunt is an ordinary run. Its worker sends back what the hunt counts and learns from."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from typing import ClassVar
+
+from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, MistakeInPlanError, Workbench
+from splitbrain.harness.environments.simulation.compare import compare
+from splitbrain.harness.faults.schedule.profile import Profile, learn_profile
+from splitbrain.harness.history.faults import fault_windows
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.verdict import FAILED, Anomaly
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.script import FileOperation
+from splitbrain.harness.runs.finished import FinishedRun
+from splitbrain.harness.runs.records import is_promised
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.reports.hunt import Column
+
+
+@dataclass(frozen=True, kw_only=True)
+class Draw:
+    """What a round tries.
+
+    Attributes:
+        faults: The names of its episodes, or of its kinds of faults.
+        crashes: Its crash points, in words.
+        settings: The values of the server's settings.
+        columns: Everything else that varies between rounds, including these settings.
+    """
+
+    faults: tuple[str, ...] = ()
+    crashes: tuple[str, ...] = ()
+    settings: tuple[Column, ...] = ()
+    columns: tuple[Column, ...] = ()
+
+    def describe(self) -> str:
+        """Such as "cut-leader, kill-all; workload register, snapshot-every 20"."""
+        values = [f"{column.name} {column.value}" for column in self.columns]
+        return "; ".join(", ".join(part) for part in (self.faults, self.crashes, values) if part)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Broken:
+    """A kind of anomaly in a round, with the sentence of its smallest example."""
+
+    anomaly: str
+    guarantee: str
+    headline: str
+    sentence: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class RoundFacts:
+    """What a round showed.
+
+    Attributes:
+        broken: The anomalies that break a promise, the most severe kind first.
+        happened: The episodes, kinds of faults and crash points that took effect, named as the rows of the grid.
+        operations, faults: How many operations clients sent, and how many faults took effect.
+        profile, file_operations: What it measured of the system.
+        supported: The `f` values that the clients understand; None if they have not said.
+        differs: How the repetition of a simulated round differed; "" if it didn't, or if there was none.
+    """
+
+    broken: tuple[Broken, ...] = ()
+    happened: frozenset[str] = frozenset()
+    operations: int = 0
+    faults: int = 0
+    profile: Profile = field(default_factory=Profile)
+    file_operations: tuple[FileOperation, ...] = ()
+    supported: frozenset[str] | None = None
+    differs: str = ""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Round(Case[RoundFacts]):
+    """One run of a hunt.
+
+    Attributes:
+        number: From 1, over all shards.
+        draw: How its plan came about.
+        twice: Whether to repeat a simulated run, and compare.
+        known: The kinds of anomaly that the hunt has runs of. A round with no other kind writes no reports.
+        may_be_unsupported: Whether the hunt chose the workload, so that a client which lacks it is no mistake.
+    """
+
+    number: int = 1
+    draw: Draw = field(default_factory=Draw)
+    twice: bool = False
+    known: frozenset[str] = frozenset()
+    may_be_unsupported: bool = False
+    expect: Expect = Expect.MAY_BREAK
+
+    is_always_kept: ClassVar[bool] = False
+
+    def make(self, bench: Workbench) -> CaseResult[RoundFacts]:
+        test = resolve(self.plan, base_image=self.base_image)
+        try:
+            finished = bench.execute(test, is_search=True)
+        except MistakeInPlanError as mistake:
+            if not self.may_be_unsupported:
+                raise
+            facts = RoundFacts(supported=test.system.find_operations())
+            return CaseResult(outcome="untested", reason=str(mistake), facts=facts)
+
+        outcome = finished.result.outcome
+        events = finished.history.events if finished.history else ()
+        happened = _name_effective_faults(self.plan, events)
+        facts = RoundFacts(
+            broken=_find_broken_promises(finished),
+            happened=frozenset(happened),
+            operations=finished.result.counts.operations,
+            faults=len(happened),
+            profile=learn_profile(events),
+            file_operations=finished.file_operations,
+            supported=test.system.find_operations(),
+            differs=_describe_difference(finished, bench) if self.twice and outcome not in FAILED else "",
+        )
+        is_new = any(broken.anomaly not in self.known for broken in facts.broken)
+        result = bench.conclude(finished, facts, is_worth_keeping=is_new or outcome in FAILED)
+        if facts.broken:
+            return replace(result, is_surprising=True)
+        if facts.differs:  # no verdict of such a simulation can be trusted
+            reason = f"Two equal runs differ: {facts.differs}"
+            return replace(result, outcome="harness", reason=reason, is_decided=False)
+        # What is not promised may have hidden what is, so such a violation is no evidence.
+        return replace(result, is_decided=outcome == "valid")
+
+
+def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:
+    """For each fault that took effect: its episode, else its crash point, else its kind."""
+    names = []
+    for window in fault_windows(events):
+        if not window.had_effect:
+            continue
+        name = window.kind
+        if plan.faults is not None:
+            fault = plan.faults[events[window.start_index].value["planned"]]
+            if fault.episode:
+                name = fault.episode.partition("#")[0]
+            elif fault.after is not None and fault.after.file:
+                name = fault.after.describe()
+        names.append(name)
+    return names
+
+
+def _find_broken_promises(finished: FinishedRun) -> tuple[Broken, ...]:
+    from splitbrain.reports.story.kinds import kind_of
+
+    if finished.result.outcome != "violation":
+        return ()
+    faults = {fault.kind for fault in finished.result.faults if fault.proven}
+    smallest: dict[str, Anomaly] = {}
+    for anomaly in finished.anomalies():
+        if is_promised(finished.plan, faults, (anomaly.guarantee,)) is not False:
+            smallest.setdefault(anomaly.name, anomaly)
+    kinds = [kind_of(name, anomaly.guarantee, finished.result.verdicts) for name, anomaly in smallest.items()]
+    broken = []
+    for kind, anomaly in sorted(zip(kinds, smallest.values(), strict=True), key=lambda pair: -pair[0].severity):
+        broken.append(
+            Broken(anomaly=anomaly.name, guarantee=anomaly.guarantee, headline=kind.headline, sentence=anomaly.sentence)
+        )
+    if not finished.anomalies():  # a checker may find a violation without naming an anomaly
+        headline = finished.result.headline
+        broken.append(Broken(anomaly="violation", guarantee="", headline=headline, sentence=headline))
+    return tuple(broken)
+
+
+def _describe_difference(first: FinishedRun, bench: Workbench) -> str:
+    """Repeat a run. Returns a sentence about the first difference; "" if the two are equal."""
+    second = bench.repeat(first)
+    if (first.digest, first.history_digest) == (second.digest, second.history_digest):
+        return ""
+    if first.history is not None and second.history is not None:
+        for event, other in zip(first.history.events, second.history.events, strict=False):
+            if event != other:
+                events = [f"{op.type} {op.f} at {op.time} ns" for op in (event, other)]
+                return f"event {event.index} is {events[0]} in the first run, {events[1]} in the second"
+    # The histories are equal, but not what happened on the loop: two more runs, recorded this time, show where.
+    again = bench.repeat(first, "everything").recording
+    once_more = bench.repeat(first, "everything").recording
+    difference = compare(again, once_more) if again is not None and once_more is not None else None
+    if difference is not None:
+        return "; ".join(line.strip() for line in str(difference).splitlines()[:3])
+    return "the histories are equal as far as both go, but what happened on the loop differs"

@@ -1,0 +1,338 @@
+"""What each round of a hunt tries.
+
+A round has only a few of the possible faults, since many at once undo each other: a cluster that is always down writes
+no snapshot (Groce et al., Swarm Testing, ISSTA 2012). It also has one workload, one load, and one value for each
+setting of the server. Whatever the user has set stays as it is.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Hashable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+import msgspec
+
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.campaigns.hunt.crash_points import Crash, CrashPoints
+from splitbrain.harness.campaigns.hunt.dealer import Dealer
+from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
+from splitbrain.harness.faults.catalogue import available_faults
+from splitbrain.harness.faults.schedule.episodes import draw_episodes, feasible
+from splitbrain.harness.faults.schedule.profile import Profile
+from splitbrain.harness.interfaces.protocols import CRASH_POINTS
+from splitbrain.harness.plan import Plan, Setting
+from splitbrain.harness.plan.plan import Fields
+from splitbrain.harness.plan.script import PlannedFault
+from splitbrain.harness.products.choices import Choice, find_choices, reopen, with_values
+from splitbrain.harness.randomness.streams import Random, Streams
+from splitbrain.harness.runs.command import format_value
+from splitbrain.harness.runs.default_faults import keeps_data, possible_kinds
+from splitbrain.harness.runs.resolve import Test, resolve
+from splitbrain.reports.hunt import Column
+from splitbrain.workloads.protocol import Streamed
+
+KINDS: Final = ("partition", "kill", "pause", "power", "clock")
+"""The kinds of faults, where the environment has them, unless the user or the product names others."""
+WORKLOADS: Final = {
+    "register": 4.0,
+    "append": 2.0,
+    "counter": 1.2,
+    "session": 1.0,
+    "txn": 1.0,
+    "set": 0.5,
+    "queue": 0.5,
+    "lock": 0.5,
+}
+"""The share of each workload. A list or a counter shows every write that is applied twice, which a register hides."""
+LOADS: Final = {1.0: 4.0, 3.0: 2.5, 0.25: 0.5}
+"""The share of each multiple of the usual rate. Races need a high one; logs that differ by one entry need a low one."""
+SCHEDULERS: Final = {"fifo": 2.0, "random": 2.0, "pct": 1.0}
+PCT_DEPTHS: Final = (2, 3, 4)
+FAULTS_A_ROUND: Final = (3, 2)
+"""How many episodes or kinds of faults a round has, in turn."""
+CRASHES_A_ROUND: Final = 4
+CRASH_EVERY: Final = 3
+"""Every nth round crashes at file operations, beside one episode."""
+FAILOVERS_A_ROUND: Final = 8
+REAL_ROUND_S: Final = 10.0
+SIMULATED_ROUND_S: Final = 4.0
+LONGEST_ROUND_S: Final = 60.0
+UNDECIDED_MAX: Final = 3
+"""A workload is given up after this many rounds without a decided one, if another one works."""
+NO_FAULTS: Final = "no faults"
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Setting:
+    """Something of the server that varies: one of its options, or a choice in a command."""
+
+    source: str | Choice
+    values: Mapping[Column, Setting]
+
+
+class Swarm:
+    """Draws the plans of a hunt's rounds, and learns from their results.
+
+    The same calls in the same order give the same plans.
+
+    Attributes:
+        test: What the user described, with all kinds of faults that rounds may have.
+        plan: Its plan, with the choices in its commands still open.
+        profile: The pace of the system, as far as it is known.
+        fault_names: The episodes or kinds of faults that rounds draw from.
+        chooses_workload: Whether the user has left the workload open.
+    """
+
+    def __init__(self, fields: Fields, base_image: str | None = None) -> None:
+        """Take the fields that the user has set, as `resolve` does, and raise what it raises."""
+        described = resolve(fields, base_image=base_image)
+        self._set = {*fields, *described.system.defaults}
+        self._fields = dict(fields)
+        if not self._set & {"nemesis", "faults"}:
+            self._fields["nemesis"] = tuple(possible_kinds(described, KINDS))
+        self._typed_options: Mapping[str, Setting] = fields.get("options", {})
+        self._is_length_set = "time_limit_s" in fields
+        self._is_rate_set = "rate" in self._set
+
+        self.test = resolve(self._fields, base_image=base_image)
+        self.plan = reopen(self.test.plan, self._typed_options)
+        self.profile = Profile()
+        self.chooses_workload = not {"workload", "operations"} & self._set
+        # Episodes choose their own targets and times.
+        self._uses_episodes = not self._set & {"faults", "target", "partition", "interval_s", "duration_s"}
+        self.fault_names = self._list_fault_names()
+
+        self._dealer = Dealer()
+        self._rounds = 0
+        self._workloads = self._resolve_workloads()
+        self._settings = self._list_settings()
+        self._crash_points = CrashPoints()
+        self._crash_kinds = self._list_crash_kinds()
+        self._supported = self.test.system.find_operations()
+        self._undecided: Counter[str] = Counter()
+        self._decided_workloads: set[str] = set()
+
+    # ── what can be drawn ────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _list_fault_names(self) -> list[str]:
+        if self._uses_episodes and self.plan.nemesis:
+            names = feasible(self.plan.nemesis, nodes=self.plan.nodes, keeps_data=keeps_data(self.test))
+            if names:
+                return names
+        self._uses_episodes = False
+        return list(self.plan.nemesis) or [NO_FAULTS]
+
+    def _list_crash_kinds(self) -> list[str]:
+        available = available_faults(self.test.build_environment(), self.plan.options)
+        if not (self._uses_episodes and CRASH_POINTS in available and keeps_data(self.test)):
+            return []
+        return [kind for kind in ("kill", "power") if kind in self.plan.nemesis]
+
+    def _resolve_workloads(self) -> dict[str, Test]:
+        """A test for each workload that fits the system and the user's options; the plan's own comes first."""
+        tests = {self.plan.workload: self.test}
+        own_options = {option.name for option in self.test.workload.options}
+        for name in WORKLOADS if self.chooses_workload else ():
+            foreign = own_options - {option.name for option in registry.load("workloads", name).options}
+            options = {key: value for key, value in self._typed_options.items() if key not in foreign}
+            try:
+                tests.setdefault(name, resolve({**self._fields, "workload": name, "options": options}))
+            except PlanError:
+                continue
+        return tests
+
+    def _list_settings(self) -> list[_Setting]:
+        sources: list[tuple[str, str | Choice, Sequence[Setting]]] = []
+        for option, values in self.test.system.varies.items():
+            if option in self.plan.options and option not in self._typed_options:
+                sources.append((option.replace("_", "-"), option, values))
+        for choice in find_choices(self.plan):
+            if choice.drawn is None:
+                sources.append((choice.name, choice, choice.values))
+        settings = []
+        uses = Counter(["workload", "rate", "scheduler"])
+        for word, source, values in sources:
+            uses[word] += 1
+            name = word if uses[word] == 1 else f"{word} #{uses[word]}"
+            columns = {Column(name=name, value=format_value(value)): value for value in values}
+            settings.append(_Setting(source=source, values=columns))
+        return settings
+
+    def _weigh_workloads(self) -> dict[Column, float]:
+        weights = {}
+        for name, test in self._workloads.items():
+            if self._supported is None or not self.chooses_workload:
+                is_supported = name == self.plan.workload
+            else:
+                is_supported = test.workload.operations - {"cas"} <= self._supported
+            if is_supported:
+                weights[Column(name="workload", value=name)] = WORKLOADS.get(name, 1.0)
+        return weights
+
+    def _weigh_loads(self) -> dict[Column, float]:
+        if self._is_rate_set:
+            return {}
+        return {Column(name="rate", value=f"{self.plan.rate * factor:g}"): share for factor, share in LOADS.items()}
+
+    def list_columns(self) -> list[Column]:
+        """Every value that rounds can draw, apart from faults."""
+        columns = list(self._weigh_workloads())
+        for setting in self._settings:
+            columns += setting.values
+        return [*columns, *self._weigh_loads()]
+
+    def list_crash_points(self) -> list[str]:
+        """The crash points that rounds draw from now, in words, the rarest first."""
+        crashes = self._crash_points.weigh(self._crash_kinds)
+        return list(dict.fromkeys(crash.trigger.describe() for crash in crashes))
+
+    # ── drawing ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def choose_length_s(self) -> float:
+        """The main phase of the next round: long enough for several fail-overs, unless the user has set it."""
+        if self._is_length_set:
+            return self.plan.time_limit_s
+        shortest_s = SIMULATED_ROUND_S if self.test.environment.is_simulated else REAL_ROUND_S
+        if not self.profile.elections_s:
+            return shortest_s
+        failover_s = self.profile.election_s + self.profile.recovery_s
+        return round(min(max(shortest_s, FAILOVERS_A_ROUND * failover_s), LONGEST_ROUND_S), 1)
+
+    def draw(self, seed: int, length_s: float) -> tuple[Plan, Draw]:
+        """Draw the next round, with this seed and a main phase of this length.
+
+        Raises:
+            PlanError: The client supports no workload.
+        """
+        self._rounds += 1
+        random = Streams(seed).stream("swarm")
+        hand: list[Hashable] = []
+        crashes = self._deal_crashes(hand)
+        fault_names = self._deal_faults(1 if crashes else FAULTS_A_ROUND[self._rounds % len(FAULTS_A_ROUND)], hand)
+
+        workload = self._deal_workload(hand)
+        test = self._workloads[workload.value]
+        plan = reopen(test.plan, self._typed_options)
+        barren = self._crash_points.find_barren(crashes[0]) if crashes else set()
+        plan, settings = self._deal_settings(plan, barren, hand)
+        columns = [workload, *settings]
+
+        changes: dict[str, Any] = {"seed": seed, "time_limit_s": length_s}
+        if loads := self._weigh_loads():
+            columns.append(self._dealer.deal(loads, hand))
+            changes["rate"] = float(columns[-1].value)
+        if self._uses_episodes:
+            episodes = draw_episodes(fault_names, self.profile, length_s, random)
+            changes["faults"] = (*episodes, *self._plan_crashes(crashes, length_s, random))
+            changes["episodes"] = ()
+            changes["combine"] = True
+        elif plan.faults is None and plan.nemesis:
+            changes["nemesis"] = tuple(fault_names)
+        if self._crash_kinds:
+            changes["watch_files"] = bool(crashes) or self._crash_points.wants_to_watch(settings)
+        if "cas" in plan.options and "cas" not in self._typed_options and "cas" in (self._supported or ()):
+            changes["options"] = plan.options | {"cas": True}
+        if test.environment.is_simulated:
+            changes["world"] = self._deal_world(plan.world, hand, random)
+        elif isinstance(test.workload, Streamed) and not plan.checkers:
+            changes["stop_on_violation"] = True
+
+        draw = Draw(
+            faults=tuple(fault_names),
+            crashes=tuple(crash.describe() for crash in crashes),
+            settings=tuple(settings),
+            columns=tuple(columns),
+        )
+        return msgspec.structs.replace(plan, **changes), draw
+
+    def _deal_faults(self, count: int, hand: list[Hashable]) -> list[str]:
+        if self.plan.faults is not None:
+            return self.fault_names
+        weights = dict.fromkeys(self.fault_names, 1.0)
+        names = []
+        while weights and len(names) < count:
+            names.append(self._dealer.deal(weights, hand))
+            del weights[names[-1]]
+        return names
+
+    def _deal_crashes(self, hand: list[Hashable]) -> list[Crash]:
+        weights = self._crash_points.weigh(self._crash_kinds)
+        if not weights or self._rounds % CRASH_EVERY:
+            return []
+        crashes: list[Crash] = []
+        while weights and len(crashes) < CRASHES_A_ROUND:
+            crashes.append(self._dealer.deal(weights, []))
+            del weights[crashes[-1]]
+        hand.append(CRASH_POINTS)
+        return crashes
+
+    def _plan_crashes(self, crashes: Sequence[Crash], length_s: float, random: Random) -> list[PlannedFault]:
+        """Arm the crashes one after another, so that the cluster can take new writes between them."""
+        gap_s = length_s / (CRASHES_A_ROUND + 1)
+        faults = []
+        for position, crash in enumerate(crashes):
+            at_s = (position + random.uniform(0.4, 0.8)) * gap_s
+            faults.append(crash.plan(at_s=round(at_s, 3), duration_s=round(gap_s / 10, 3)))
+        return faults
+
+    def _deal_workload(self, hand: list[Hashable]) -> Column:
+        weights = self._weigh_workloads()
+        if not weights:
+            offered = ", ".join(sorted(self._supported or ())) or "nothing"
+            raise PlanError(f"The client offers {offered}, which is too little for a workload. Name one with -w.")
+        for column in list(weights):
+            has_never_worked = self._decided_workloads and column.value not in self._decided_workloads
+            if has_never_worked and self._undecided[column.value] >= UNDECIDED_MAX:
+                del weights[column]
+        return self._dealer.deal(weights, hand)
+
+    def _deal_settings(self, plan: Plan, barren: Collection[Column], hand: list[Hashable]) -> tuple[Plan, list[Column]]:
+        """Give each setting a value; a `barren` one only if there is no other."""
+        options = dict(plan.options)
+        chosen: dict[Choice, str] = {}
+        columns = []
+        for setting in self._settings:
+            candidates = [column for column in setting.values if column not in barren] or list(setting.values)
+            column = self._dealer.deal(dict.fromkeys(candidates, 1.0), hand)
+            columns.append(column)
+            if isinstance(setting.source, Choice):
+                chosen[setting.source] = column.value
+            else:
+                options[setting.source] = setting.values[column]
+        return with_values(msgspec.structs.replace(plan, options=options), chosen), columns
+
+    def _deal_world(self, world: dict[str, Setting], hand: list[Hashable], random: Random) -> dict[str, Setting]:
+        """Choose the order in which the simulation runs callbacks, unless the user has."""
+        if "scheduler" in world:
+            return world
+        scheduler = self._dealer.deal(SCHEDULERS, hand)
+        if scheduler == "pct":
+            return {**world, "scheduler": scheduler, "pct_depth": random.choice(PCT_DEPTHS)}
+        return {**world, "scheduler": scheduler}
+
+    # ── learning ─────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def learn(self, plan: Plan, draw: Draw, facts: RoundFacts, *, is_decided: bool) -> None:
+        """Take the `facts` of a round that had this `plan` and this `draw`."""
+        self.profile = self.profile.merge(facts.profile)
+        if facts.supported is not None:
+            self._supported = facts.supported
+        if plan.watch_files and facts.operations:
+            self._crash_points.learn(facts.file_operations, draw.settings)
+        if is_decided:
+            self._decided_workloads.add(plan.workload)
+        else:
+            self._undecided[plan.workload] += 1
+
+    def describe_lessons(self) -> list[str]:
+        """What is known of the system, as sentences."""
+        sentences = [self.profile.describe(), self._crash_points.describe()]
+        if self.chooses_workload and self.plan.options.get("client"):
+            if self._supported is None:
+                sentences.append('The client lists no "operations" in its answer to `open`, so it got one workload.')
+            else:
+                sentences.append(f"The client offers {', '.join(sorted(self._supported))}.")
+        return [sentence for sentence in sentences if sentence]

@@ -1,0 +1,63 @@
+"""The page of a hunt: its findings, and a grid of what was tried and what never happened."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Mapping
+from itertools import groupby
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import quote
+
+from splitbrain.reports.html.picture import draw_story
+from splitbrain.reports.html.shell import render_page
+from splitbrain.reports.hunt import Finding, HuntReport
+from splitbrain.reports.story import Story
+
+TAGS: Final = {
+    "valid": ("valid", "Valid"),
+    "violation": ("new", "Violation"),
+    "untested": ("untested", "Untested"),
+    "harness": ("untested", "Rounds failed"),
+}
+"""The style and the word of each outcome."""
+
+
+def render_hunt(report: HuntReport, stories: Mapping[str, Story]) -> bytes:
+    """Render the page, to be saved at `report.page`.
+
+    Args:
+        report: The result of the hunt.
+        stories: By the directory of a finding's run, reduced or not.
+    """
+    folder = Path(report.page).parent
+    by_round = groupby(report.findings, key=lambda finding: finding.round)
+    by_name = groupby(report.columns, key=lambda column: column.name)
+    return render_page(
+        "hunt.html",
+        report=report,
+        tag=TAGS[report.outcome],
+        rounds=[_describe_round(list(findings), stories, folder) for _, findings in by_round],
+        column_groups=[(name, len(list(columns))) for name, columns in by_name],
+        problems=[(problem, _link(problem.run, folder)) for problem in report.problems],
+    )
+
+
+def _describe_round(findings: list[Finding], stories: Mapping[str, Story], folder: Path) -> dict[str, Any]:
+    first = findings[0]
+    story = stories.get(first.reduced or first.run)
+    return {
+        "first": first,
+        "others": findings[1:],
+        "story": story,
+        "picture": draw_story(story) if story else None,
+        "link": _link(first.run, folder),
+        "reduced_link": _link(first.reduced, folder),
+        "command": f"splitbrain run {shlex.quote(first.plan)}",
+    }
+
+
+def _link(run: str, folder: Path) -> str:
+    """The address of a run's page, seen from the hunt's folder; "" for no run."""
+    return f"./{quote(os.path.relpath(run, folder))}/report.html" if run else ""
