@@ -73,7 +73,7 @@ def open_workers(jobs: int | None, address: str | None, plans: Iterable[Plan]) -
             jobs = 1
     if address is None:
         is_simulated = all(kind.is_simulated for kind in kinds.values())
-        opened = _open_local(jobs or (_count_cores() if is_simulated else 1))
+        opened = _open_local(jobs or (count_cores() if is_simulated else 1))
     else:
         opened = _open_dask(address.removeprefix(DASK), jobs)
     with opened as workers:
@@ -83,7 +83,8 @@ def open_workers(jobs: int | None, address: str | None, plans: Iterable[Plan]) -
             workers.dismiss()
 
 
-def _count_cores() -> int:
+def count_cores() -> int:
+    """How many cores this process may use."""
     if sys.platform == "linux":
         return len(os.sched_getaffinity(0))
     return os.cpu_count() or 1

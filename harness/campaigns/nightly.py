@@ -5,6 +5,9 @@
     plan = { time_limit_s = 10 }                # what all configurations have in common
     [[configurations]]
     options = { replication = "quorum" }
+    [[hunts]]                                   # after the runs; each shard makes its share of the rounds
+    time_limit_s = 600
+    plan = { system = "etcd" }
 
 A plan file describes a night, too: one configuration, one run.
 """
@@ -21,10 +24,11 @@ import msgspec
 
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.record import name_faults, name_night
-from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import PlanError, UsageError
-from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
+from splitbrain.harness.campaigns.batch_records import hunted_configuration
+from splitbrain.harness.campaigns.cases import Case, Expect
+from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.plan import Plan, read_plan
@@ -44,13 +48,25 @@ def first_seed(day: date) -> int:
         raise UsageError(f"SPLITBRAIN_SEED must be a whole number, not {text!r}.") from error
 
 
+class NightHunt(HuntOptions, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """A hunt with the fields of its `plan`. It keeps going, because a known finding must not hide a new one."""
+
+    keep_going: bool = True
+    plan: dict[str, Any] = {}
+
+
 class Night(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The content of the file; see the module docstring."""
 
-    configurations: Annotated[tuple[dict[str, Any], ...], msgspec.Meta(min_length=1)]
+    configurations: tuple[dict[str, Any], ...] = ()
     runs: Annotated[int, msgspec.Meta(ge=1, le=SEEDS_A_NIGHT)] = 1
     faults: tuple[tuple[str, ...], ...] = ()
     plan: dict[str, Any] = {}
+    hunts: tuple[NightHunt, ...] = ()
+
+    def __post_init__(self) -> None:
+        if not self.configurations and not self.hunts:
+            raise ValueError("it has neither configurations nor hunts")
 
 
 def read_night(path: Path) -> Night:
@@ -61,7 +77,7 @@ def read_night(path: Path) -> Night:
     """
     try:
         fields = msgspec.toml.decode(path.read_bytes())
-        if "configurations" in fields:
+        if "configurations" in fields or "hunts" in fields:
             return msgspec.convert(fields, Night)
     except OSError as error:
         raise PlanError(f"{path}: cannot be read: {error.strerror}.") from error
@@ -102,14 +118,12 @@ def list_configurations(night: Night, seed: int) -> list[dict[str, Any]]:
 class NightCampaign(Campaign):
     """One shard of a night: each plan with `runs` seeds, counted from its own.
 
-    Attributes:
-        kept: The runs that were made, which --keep must not remove.
+    The night's `hunts` are campaigns of their own. This one only gives them the night's name.
     """
 
     provisional_codes = (1, 2, 255)  # a night is judged by its summary alone
 
-    def __init__(self, plans: Sequence[Plan], runs: int, shard: Shard, store: Path) -> None:
-        self.kept: list[Run] = []
+    def __init__(self, plans: Sequence[Plan], runs: int, shard: Shard, store: Path, hunts: Sequence[Hunt] = ()) -> None:
         self._plans = plans
         self._combinations = [(records.configuration_of(plan).key, name_faults(plan.nemesis)) for plan in plans]
         self._runs = runs
@@ -120,7 +134,10 @@ class NightCampaign(Campaign):
         masked = [plan.masked() for plan in plans]
         self.identity = identify(masked, runs)
         self.series = identify([msgspec.structs.replace(plan, seed=0) for plan in masked], runs)
-        self.night = self._name_night(store)
+        self.night = self._name_night(store, hunts)
+        for hunt in hunts:
+            hunt.night = self.night
+            hunt.provisional_codes = self.provisional_codes
         planned = [self._identify(position) for position in self._positions]
         self.planned = tuple((", ".join(combination), seed) for combination, seed in planned)
 
@@ -133,16 +150,19 @@ class NightCampaign(Campaign):
         # Whether a violation counts depends on promises, marks and earlier nights. The summary decides that.
         return Case(name=", ".join(combination), plan=plan, expect=Expect.MAY_BREAK)
 
-    def add(self, _case: Case[None], result: CaseResult[None]) -> None:
-        if result.run is not None:
-            self.kept.append(result.run)
-
     def _identify(self, position: int) -> tuple[tuple[str, str], int]:
         """The combination and the seed of a run. With 3 runs each, position 7 is the second run of the third plan."""
         plan, number = divmod(position, self._runs)
         return self._combinations[plan], self._plans[plan].seed + number
 
-    def _name_night(self, store: Path) -> str:
+    def _name_night(self, store: Path, hunts: Sequence[Hunt]) -> str:
+        combinations = set(self._combinations)
+        seeds = {self._identify(position) for position in self._positions}
+        for hunt in hunts:
+            plan = hunt.describe_plan()
+            combination = (hunted_configuration(plan).key, name_faults(plan.nemesis))
+            combinations.add(combination)
+            seeds.add((combination, plan.seed))
         # Shards may share a store. They test the same combinations with other seeds, which repeats nothing.
-        seeds = None if self.shard == WHOLE else {self._identify(position) for position in self._positions}
-        return name_night(clock.utc_now(), set(self._combinations), index.read(store, verify=True), seeds)
+        earlier = index.read(store, verify=True)
+        return name_night(clock.utc_now(), combinations, earlier, None if self.shard == WHOLE else seeds)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -9,15 +10,19 @@ from typing import Any, Final
 from splitbrain.harness.archive.evidence import Evidence, find_gaps
 from splitbrain.harness.archive.jobs import read_job
 from splitbrain.harness.archive.marks import KNOWN, find_marks, read_marks
+from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock, system_files
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.campaigns import night_summary, nightly
 from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.hunt.campaign import Hunt
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
-from splitbrain.harness.campaigns.runner import run_campaign
+from splitbrain.harness.campaigns.runner import Campaign, announce, run_campaign
+from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import planning
 from splitbrain.harness.cli.subject import allow_system_file
 from splitbrain.harness.interfaces.arguments import Parser, flag
+from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.choices import reopen
 from splitbrain.harness.runs.resolve import enter_namespace, resolve, select
 
@@ -46,22 +51,48 @@ def main(argv: Sequence[str]) -> int:
     given.known = given.known or find_marks(given.file)
     read_marks(given.known)  # refuse a broken file now, not after hours of runs
     night = nightly.read_night(given.file)
-    configurations = parse_configurations(night, given.file.parent, rest, nightly.first_seed(clock.utc_now().date()))
-    environments = {select(fields).plan.on for fields in configurations}
+    seed = nightly.first_seed(clock.utc_now().date())
+    configurations = parse_configurations(night, given.file.parent, rest, seed)
+    hunted = []
+    for hunt in night.hunts:
+        hunted += parse_configurations(nightly.Night((hunt.plan,), plan=night.plan), given.file.parent, rest, seed)
+    environments = {select(fields).plan.on for fields in [*configurations, *hunted]}
     if len(environments) == 1 and given.executor is None:
         enter_namespace(*environments)
     # Mistakes are refused now, not hours into the night.
+    shard = given.shard or WHOLE
     plans = [reopen(resolve(fields).plan, fields["options"]) for fields in configurations]
+    hunts = [Hunt(fields, options, shard=shard) for fields, options in zip(hunted, night.hunts, strict=True)]
 
-    campaign = nightly.NightCampaign(plans, night.runs, given.shard or WHOLE, given.store)
-    with open_workers(given.jobs, given.executor, plans) as workers:
-        result = run_campaign(campaign, workers, given.store)
-    if not result.total.runs or result.error is not None:
-        return result.finish()
-    assert result.receipt is not None, "a night leaves a receipt"
-    job = read_job(given.store, [result.receipt.name_in_store, *result.made])
-    gaps = find_gaps(Evidence([job], is_one_shard=True))
-    return result.finish(night_summary.finish_night(campaign.night, campaign.kept, gaps, given))
+    runs = nightly.NightCampaign(plans, night.runs, shard, given.store, hunts)
+    parts: list[tuple[Campaign, list[Plan], int | None]] = [(runs, plans, given.jobs)] if plans else []
+    parts += [(hunt, [hunt.swarm.plan], given.jobs or hunt.choose_jobs(given.executor)) for hunt in hunts]
+    results = _run_parts(parts, given)
+    last = results[-1]
+    if not any(result.total.runs for result in results) or last.error is not None:
+        return last.finish()
+
+    made = [folder for result in results for folder in result.made]
+    receipts = [campaign.receipt_folder.name_in_store for campaign, _, _ in parts if campaign.receipt_folder]
+    gaps = find_gaps(Evidence([read_job(given.store, [*receipts, *made])], is_one_shard=True))
+    kept = [Run(given.store / folder) for folder in made]
+    return last.finish(night_summary.finish_night(runs.night, kept, gaps, given))
+
+
+def _run_parts(
+    parts: Sequence[tuple[Campaign, list[Plan], int | None]], given: argparse.Namespace
+) -> list[CampaignResult]:
+    """Run campaigns one after another, each with its plans and its number of jobs, until one ends early."""
+    results: list[CampaignResult] = []
+    for campaign, plans, jobs in parts:
+        with open_workers(jobs, given.executor, plans) as workers:
+            if not results:  # a night that is killed must miss the parts that had not begun
+                for later, _, _ in parts[1:]:
+                    announce(later, given.store)
+            results.append(run_campaign(campaign, workers, given.store))
+        if not results[-1].is_complete:
+            break
+    return results
 
 
 def parse_configurations(night: nightly.Night, folder: Path, words: Sequence[str], seed: int) -> list[dict[str, Any]]:

@@ -25,6 +25,7 @@ from splitbrain.harness.base import clock
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.campaigns.batch_records import hunt_record
 from splitbrain.harness.campaigns.cases import CaseResult
+from splitbrain.harness.campaigns.executors import count_cores
 from splitbrain.harness.campaigns.hunt import boundaries
 from splitbrain.harness.campaigns.hunt.rounds import Draw, Round, RoundFacts
 from splitbrain.harness.campaigns.hunt.swarm import NO_FAULTS, Swarm
@@ -40,6 +41,7 @@ from splitbrain.reports.hunt import Cell, Column, Finding, HuntReport, Problem, 
 from splitbrain.reports.text import counted
 
 DEFAULT_LIMIT_S: Final = 300.0
+REAL_JOBS: Final = 2
 LAG: Final = 256
 TWICE_EVERY: Final = 20
 """Every nth simulated round is repeated, to check that the simulation is deterministic."""
@@ -57,7 +59,7 @@ PAGE: Final = "hunt.html"
 
 
 class HuntOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """When a hunt ends. A night's file sets these as `hunt = { time_limit_s = 600 }`.
+    """When a hunt ends.
 
     Attributes:
         time_limit_s: The length of the search. Without it and without `rounds`, five minutes.
@@ -136,7 +138,8 @@ class Hunt(Campaign):
 
         plan = self.swarm.plan.masked()
         self.shard = shard
-        self.identity = identify(msgspec.structs.replace(plan, seed=0), options)
+        self.identity = identify(plan, options)
+        self.series = identify(msgspec.structs.replace(plan, seed=0), options)
         self.is_in_order = self._is_simulated
         if self._last_number < math.inf:
             self.size = len(shard.select(range(int(self._last_number))))
@@ -159,6 +162,18 @@ class Hunt(Campaign):
         self._cells: dict[tuple[str, Column | None], Cell] = {}
 
     # ── which rounds ─────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def choose_jobs(self, executor: str | None) -> int | None:
+        """How many rounds to make at once if the user does not say; None for the default of every campaign.
+
+        A real cluster mostly waits. So a second one fits beside it, if each node has a folder of its own.
+        """
+        plan = self.swarm.plan
+        has_own_folders = "{data}" in str(plan.options.get("server", ""))
+        environment = self.swarm.test.environment
+        if executor is None and has_own_folders and not environment.is_remote:
+            return min(count_cores(), REAL_JOBS)
+        return None
 
     def next_case(self) -> Round | None:
         if self._began_ns is None:
