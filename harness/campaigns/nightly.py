@@ -52,7 +52,7 @@ class NightHunt(HuntOptions, frozen=True, forbid_unknown_fields=True, kw_only=Tr
     """A hunt with the fields of its `plan`. It keeps going, because a known finding must not hide a new one."""
 
     keep_going: bool = True
-    plan: dict[str, Any] = {}
+    plan: dict[str, Any] = msgspec.field(default_factory=dict)
 
 
 class Night(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

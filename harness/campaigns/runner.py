@@ -61,6 +61,7 @@ class Campaign:
         provisional_codes: The exit codes of a shard that say nothing about the whole. If shards share the runs of a
             configuration, 2 is one: another shard may have the decided run.
         planned: For a night: the name and the seed of each case, which its receipt records before the first begins.
+        leaves_receipt: False if no summary should count it.
         summary_folder: Set it if the index sums the campaign up in a few records. The campaign then gets a directory
             in this folder of the store, with its kept runs in `runs/`. Without it, each run has its own record.
         is_in_order: Whether `add` gets results in the order of the cases, and not as they arrive.
@@ -75,6 +76,7 @@ class Campaign:
     series: str = ""
     provisional_codes: tuple[int, ...] = ()
     planned: tuple[tuple[str, int], ...] = ()
+    leaves_receipt: bool = True
     summary_folder: str = ""
     is_in_order: bool = False
     is_over: bool = False
@@ -131,8 +133,9 @@ def announce(campaign: Campaign, store: Path, folder: Run | None = None) -> rece
         folder="" if folder is None else folder.name_in_store,
         provisional_codes=campaign.provisional_codes,
     )
-    campaign.receipt_folder = campaign.receipt_folder or create_folder(store, receipts.FAMILY)
-    receipts.write_receipt(campaign.receipt_folder, receipt)
+    if campaign.leaves_receipt:
+        campaign.receipt_folder = campaign.receipt_folder or create_folder(store, receipts.FAMILY)
+        receipts.write_receipt(campaign.receipt_folder, receipt)
     return receipt
 
 
@@ -148,7 +151,6 @@ def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignR
     except StoreError as error:
         return CampaignResult(folder=folder, error=error)
     receipt_folder = campaign.receipt_folder
-    assert receipt_folder is not None, "it is announced"
     if campaign.size == 0:
         sys.stderr.write(f"The shard {campaign.shard} has nothing to run: there are more shards than cases.\n")
     runner = _Runner(campaign, workers, store if folder is None else folder.path / "runs")
@@ -163,14 +165,15 @@ def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignR
                 result.unindexed += len(records)
             if result.total.runs:
                 result.made.append(folder.name_in_store)
-        receipt = msgspec.structs.replace(
-            receipt,
-            made=tuple(result.made),
-            failed_runs=sum(result.total.outcomes[outcome] for outcome in FAILED),
-            is_complete=result.is_complete and not result.unindexed,
-            exit_code=result.exit_code,
-        )
-        receipts.write_receipt(receipt_folder, receipt)
+        if receipt_folder is not None:
+            receipt = msgspec.structs.replace(
+                receipt,
+                made=tuple(result.made),
+                failed_runs=sum(result.total.outcomes[outcome] for outcome in FAILED),
+                is_complete=result.is_complete and not result.unindexed,
+                exit_code=result.exit_code,
+            )
+            receipts.write_receipt(receipt_folder, receipt)
     if result.total.runs and not campaign.night:  # a night's summary writes this page, with its own marks
         overview.refresh(store, after_batch=True)
     return result
