@@ -118,7 +118,7 @@ jobs:
         run: splitbrain cleanup
 
   seeds:
-    name: sim · 20,000 seeds · ${{ matrix.shard }} of 4
+    name: sim · hunt · ${{ matrix.shard }} of 4
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     strategy:
@@ -138,9 +138,8 @@ jobs:
         with:
           name: seeds-${{ matrix.shard }}
           arguments: >-
-            hunt --nodes 3 --concurrency 3 --rate 60 --time-limit 0.6 --quiet-period 0.3
-            --heartbeat-ms 20 --election-timeout-ms 100 --wait-ms 300 --nemesis partition,kill,pause,power
-            --seeds 0..19999 --shard ${{ matrix.shard }}/4
+            hunt --nodes 3 --heartbeat-ms 20 --election-timeout-ms 100 --wait-ms 300
+            --time-limit 10m --shard ${{ matrix.shard }}/4
           accept: "0"
 
   products:

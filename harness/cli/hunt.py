@@ -104,9 +104,9 @@ def main(argv: Sequence[str]) -> int:
     exit_code = 0 if hunt.size == 0 else EXIT_CODES[hunt.report.outcome]
     if given.json:
         data = msgspec.to_builtins(hunt.report)
-        arguments.print_json(
-            {**data, "interrupted": result.is_interrupted, "exit_code": result.final_exit_code(exit_code)}
-        )
+        data["interrupted"] = result.is_interrupted
+        data["exit_code"] = result.final_exit_code(exit_code)
+        arguments.print_json(data)
     elif hunt.size != 0 and (hunt.report.rounds or result.error is None):
         sys.stdout.write(format_summary(hunt.report))
     return result.finish(exit_code)

@@ -32,7 +32,6 @@ from splitbrain.harness.campaigns.hunt.swarm import NO_FAULTS, Swarm
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import CampaignResult, Tally
-from splitbrain.harness.faults.blind_spots import describe_blind_spots
 from splitbrain.harness.history.verdict import FAILED
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields
@@ -354,7 +353,7 @@ class Hunt(Campaign):
             learned=tuple(self.swarm.describe_lessons()) if result.total.runs else (),
             columns=columns,
             rows=self._list_rows(columns),
-            blind_spots=tuple(describe_blind_spots(self.swarm.test.build_environment(), plan.options)),
+            blind_spots=tuple(self.swarm.describe_blind_spots()),
             problems=tuple(self._problems.values()),
             repeated=self._repeated,
             page=str(folder.file(PAGE)),

@@ -15,7 +15,7 @@ from splitbrain.harness.history.verdict import FAILED, Anomaly
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import FileOperation
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.records import is_promised
+from splitbrain.harness.runs.promises import sort_anomalies
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.reports.hunt import Column
 
@@ -152,10 +152,10 @@ def _find_broken_promises(finished: FinishedRun) -> tuple[Broken, ...]:
 
     if finished.result.outcome != "violation":
         return ()
-    faults = {fault.kind for fault in finished.result.faults if fault.proven}
+    promised = sort_anomalies(finished.test, finished.result)
     smallest: dict[str, Anomaly] = {}
     for anomaly in finished.anomalies():
-        if is_promised(finished.plan, faults, (anomaly.guarantee,)) is not False:
+        if promised.get(anomaly.name) is not False:
             smallest.setdefault(anomaly.name, anomaly)
     kinds = [kind_of(name, anomaly.guarantee, finished.result.verdicts) for name, anomaly in smallest.items()]
     broken = []

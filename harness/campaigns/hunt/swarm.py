@@ -7,6 +7,7 @@ setting of the server. Whatever the user has set stays as it is.
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Collection, Hashable, Mapping, Sequence
 from dataclasses import dataclass
@@ -16,11 +17,13 @@ import msgspec
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.campaigns.hunt.crash_points import Crash, CrashPoints
 from splitbrain.harness.campaigns.hunt.dealer import Dealer
 from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
+from splitbrain.harness.faults.blind_spots import describe_blind_spots
 from splitbrain.harness.faults.catalogue import available_faults
-from splitbrain.harness.faults.schedule.episodes import draw_episodes, feasible
+from splitbrain.harness.faults.schedule.episodes import UNIT_S_MIN, draw_episodes, feasible, find_episode
 from splitbrain.harness.faults.schedule.profile import Profile
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS
 from splitbrain.harness.plan import Plan, Setting
@@ -29,13 +32,12 @@ from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.products.choices import Choice, find_choices, reopen, with_values
 from splitbrain.harness.randomness.streams import Random, Streams
 from splitbrain.harness.runs.command import format_value
-from splitbrain.harness.runs.default_faults import keeps_data, possible_kinds
+from splitbrain.harness.runs.default_faults import KINDS, OPENING
+from splitbrain.harness.runs.promises import find_promised
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.reports.hunt import Column
 from splitbrain.workloads.protocol import Streamed
 
-KINDS: Final = ("partition", "kill", "pause", "power", "clock")
-"""The kinds of faults, where the environment has them, unless the user or the product names others."""
 WORKLOADS: Final = {
     "register": 4.0,
     "append": 2.0,
@@ -51,14 +53,13 @@ LOADS: Final = {1.0: 4.0, 3.0: 2.5, 0.25: 0.5}
 """The share of each multiple of the usual rate. Races need a high one; logs that differ by one entry need a low one."""
 SCHEDULERS: Final = {"fifo": 2.0, "random": 2.0, "pct": 1.0}
 PCT_DEPTHS: Final = (2, 3, 4)
-FAULTS_A_ROUND: Final = (3, 2)
-"""How many episodes or kinds of faults a round has, in turn."""
+FAULTS_A_ROUND: Final = (3, 4)
+"""How many episodes or kinds of faults a round has, in turn, if it is long enough."""
 CRASHES_A_ROUND: Final = 4
 CRASH_EVERY: Final = 3
 """Every nth round crashes at file operations, beside one episode."""
-FAILOVERS_A_ROUND: Final = 8
-REAL_ROUND_S: Final = 10.0
-SIMULATED_ROUND_S: Final = 4.0
+ELECTIONS_AN_EPISODE: Final = 6
+"""About how long an episode and its pause last, in election times."""
 LONGEST_ROUND_S: Final = 60.0
 UNDECIDED_MAX: Final = 3
 """A workload is given up after this many rounds without a decided one, if another one works."""
@@ -91,8 +92,9 @@ class Swarm:
         described = resolve(fields, base_image=base_image)
         self._set = {*fields, *described.system.defaults}
         self._fields = dict(fields)
-        if not self._set & {"nemesis", "faults"}:
-            self._fields["nemesis"] = tuple(possible_kinds(described, KINDS))
+        self._available = available_faults(described.build_environment(), described.plan.options)
+        if not self._set & {"nemesis", "faults", "episodes"}:
+            self._fields["nemesis"] = tuple(kind for kind in KINDS if kind in self._available)
         self._typed_options: Mapping[str, Setting] = fields.get("options", {})
         self._is_length_set = "time_limit_s" in fields
         self._is_rate_set = "rate" in self._set
@@ -108,6 +110,9 @@ class Swarm:
         self._dealer = Dealer()
         self._rounds = 0
         self._workloads = self._resolve_workloads()
+        self._promised: dict[tuple[str, frozenset[str]], bool] = {}
+        self._unpromised: list[str] = []
+        self._keep_promised()
         self._settings = self._list_settings()
         self._crash_points = CrashPoints()
         self._crash_kinds = self._list_crash_kinds()
@@ -118,16 +123,18 @@ class Swarm:
     # ── what can be drawn ────────────────────────────────────────────────────────────────────────────────────────────
 
     def _list_fault_names(self) -> list[str]:
-        if self._uses_episodes and self.plan.nemesis:
-            names = feasible(self.plan.nemesis, nodes=self.plan.nodes, keeps_data=keeps_data(self.test))
+        """The most productive first. If no episode suits the plan, the hunt falls back on kinds of faults."""
+        if self.plan.episodes:
+            return list(self.plan.episodes)
+        if self._uses_episodes:
+            names = feasible(self.plan.nemesis, nodes=self.plan.nodes, keeps_data=may_kill_all(self.test))
             if names:
-                return names
+                return [name for name in dict.fromkeys((*OPENING, *names)) if name in names]
         self._uses_episodes = False
         return list(self.plan.nemesis) or [NO_FAULTS]
 
     def _list_crash_kinds(self) -> list[str]:
-        available = available_faults(self.test.build_environment(), self.plan.options)
-        if not (self._uses_episodes and CRASH_POINTS in available and keeps_data(self.test)):
+        if not (self._uses_episodes and CRASH_POINTS in self._available and may_kill_all(self.test)):
             return []
         return [kind for kind in ("kill", "power") if kind in self.plan.nemesis]
 
@@ -143,6 +150,35 @@ class Swarm:
             except PlanError:
                 continue
         return tests
+
+    def _keep_promised(self) -> None:
+        """Drop the workloads and the faults that leave nothing promised, and so cannot give a finding."""
+        workloads = {}
+        useful = set()
+        for workload, test in self._workloads.items():
+            for name in self.fault_names:
+                if self._is_promised(test, self._find_kinds(name)):
+                    workloads[workload] = test
+                    useful.add(name)
+        if not workloads:
+            raise PlanError(
+                f"With these options and faults, {short_name(self.plan.system)} promises nothing that a hunt could test."
+                " Choose safer options or other faults, or say what you expect with --promises."
+            )
+        self._workloads = workloads
+        self._unpromised = [name for name in self.fault_names if name not in useful]
+        self.fault_names = [name for name in self.fault_names if name in useful]
+
+    def _find_kinds(self, fault_name: str) -> frozenset[str]:
+        if self._uses_episodes:
+            return find_episode(fault_name).kinds
+        return frozenset({fault_name}) - {NO_FAULTS}
+
+    def _is_promised(self, test: Test, kinds: Collection[str]) -> bool:
+        key = (test.plan.workload, frozenset(kinds))
+        if key not in self._promised:
+            self._promised[key] = bool(find_promised(test, kinds))
+        return self._promised[key]
 
     def _list_settings(self) -> list[_Setting]:
         sources: list[tuple[str, str | Choice, Sequence[Setting]]] = []
@@ -165,7 +201,7 @@ class Swarm:
         weights = {}
         for name, test in self._workloads.items():
             if self._supported is None or not self.chooses_workload:
-                is_supported = name == self.plan.workload
+                is_supported = name == next(iter(self._workloads))
             else:
                 is_supported = test.workload.operations - {"cas"} <= self._supported
             if is_supported:
@@ -192,14 +228,13 @@ class Swarm:
     # ── drawing ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def choose_length_s(self) -> float:
-        """The main phase of the next round: long enough for several fail-overs, unless the user has set it."""
+        """The main phase of the next round: long enough for its episodes, unless the user has set it."""
         if self._is_length_set:
             return self.plan.time_limit_s
-        shortest_s = SIMULATED_ROUND_S if self.test.environment.is_simulated else REAL_ROUND_S
-        if not self.profile.elections_s:
-            return shortest_s
-        failover_s = self.profile.election_s + self.profile.recovery_s
-        return round(min(max(shortest_s, FAILOVERS_A_ROUND * failover_s), LONGEST_ROUND_S), 1)
+        return round(min(max(FAULTS_A_ROUND) * self._estimate_episode_s(), LONGEST_ROUND_S), 1)
+
+    def _estimate_episode_s(self) -> float:
+        return ELECTIONS_AN_EPISODE * max(UNIT_S_MIN, self.profile.election_s) + self.profile.recovery_s
 
     def draw(self, seed: int, length_s: float) -> tuple[Plan, Draw]:
         """Draw the next round, with this seed and a main phase of this length.
@@ -210,11 +245,13 @@ class Swarm:
         self._rounds += 1
         random = Streams(seed).stream("swarm")
         hand: list[Hashable] = []
-        crashes = self._deal_crashes(hand)
-        fault_names = self._deal_faults(1 if crashes else FAULTS_A_ROUND[self._rounds % len(FAULTS_A_ROUND)], hand)
-
         workload = self._deal_workload(hand)
         test = self._workloads[workload.value]
+        crashes = self._deal_crashes(test, hand)
+        fitting = math.ceil(length_s / self._estimate_episode_s())
+        count = 1 if crashes else min(fitting, FAULTS_A_ROUND[self._rounds % len(FAULTS_A_ROUND)])
+        fault_names, kinds = self._deal_faults(test, count, {crash.kind for crash in crashes}, hand)
+
         plan = reopen(test.plan, self._typed_options)
         barren = self._crash_points.find_barren(crashes[0]) if crashes else set()
         plan, settings = self._deal_settings(plan, barren, hand)
@@ -231,14 +268,20 @@ class Swarm:
             changes["combine"] = True
         elif plan.faults is None and plan.nemesis:
             changes["nemesis"] = tuple(fault_names)
+            if "target" not in self._set and not may_kill_all(test):
+                changes["target"] = "one"
         if self._crash_kinds:
             changes["watch_files"] = bool(crashes) or self._crash_points.wants_to_watch(settings)
         if "cas" in plan.options and "cas" not in self._typed_options and "cas" in (self._supported or ()):
             changes["options"] = plan.options | {"cas": True}
         if test.environment.is_simulated:
             changes["world"] = self._deal_world(plan.world, hand, random)
-        elif isinstance(test.workload, Streamed) and not plan.checkers:
-            changes["stop_on_violation"] = True
+        elif isinstance(test.workload, Streamed) and not plan.checkers and not plan.promises:
+            # A round must not end at a violation that is no finding.
+            judged = {
+                name for checker in test.checkers if checker.info.role == "guarantee" for name in checker.info.judged
+            }
+            changes["stop_on_violation"] = plan.stop_on_violation or find_promised(test, kinds) == judged
 
         draw = Draw(
             faults=tuple(fault_names),
@@ -248,19 +291,31 @@ class Swarm:
         )
         return msgspec.structs.replace(plan, **changes), draw
 
-    def _deal_faults(self, count: int, hand: list[Hashable]) -> list[str]:
-        if self.plan.faults is not None:
-            return self.fault_names
-        weights = dict.fromkeys(self.fault_names, 1.0)
-        names = []
-        while weights and len(names) < count:
-            names.append(self._dealer.deal(weights, hand))
-            del weights[names[-1]]
-        return names
+    def _deal_faults(self, test: Test, count: int, kinds: set[str], hand: list[Hashable]) -> tuple[list[str], set[str]]:
+        """Deal up to `count` episodes or kinds of faults, under which something is still promised.
 
-    def _deal_crashes(self, hand: list[Hashable]) -> list[Crash]:
-        weights = self._crash_points.weigh(self._crash_kinds)
-        if not weights or self._rounds % CRASH_EVERY:
+        Returns:
+            Their names, and all kinds of faults of the round. These include the `kinds` that it has already.
+        """
+        if self.plan.faults is not None:
+            return self.fault_names, set(self.plan.nemesis)
+        names: list[str] = []
+        for _ in range(count):
+            weights = {}
+            for rank, name in enumerate(self.fault_names):
+                if name not in names and self._is_promised(test, kinds | self._find_kinds(name)):
+                    weights[name] = 1 / (1 + rank / len(self.fault_names))  # the last has half the share of the first
+            if not weights:
+                break
+            names.append(self._dealer.deal(weights, hand))
+            kinds = kinds | self._find_kinds(names[-1])
+        return names, kinds
+
+    def _deal_crashes(self, test: Test, hand: list[Hashable]) -> list[Crash]:
+        if self._rounds % CRASH_EVERY:
+            return []
+        weights = self._crash_points.weigh([kind for kind in self._crash_kinds if self._is_promised(test, {kind})])
+        if not weights:
             return []
         crashes: list[Crash] = []
         while weights and len(crashes) < CRASHES_A_ROUND:
@@ -326,6 +381,13 @@ class Swarm:
             self._decided_workloads.add(plan.workload)
         else:
             self._undecided[plan.workload] += 1
+
+    def describe_blind_spots(self) -> list[str]:
+        """The classes of bugs that no round can show, and how to get them, as sentences."""
+        sentences = describe_blind_spots(self.test.build_environment(), self.plan.options)
+        if self._unpromised:
+            sentences.append(f"Not tried, because nothing is promised then: {', '.join(self._unpromised)}.")
+        return sentences
 
     def describe_lessons(self) -> list[str]:
         """What is known of the system, as sentences."""
