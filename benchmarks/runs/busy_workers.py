@@ -25,8 +25,7 @@ from distributed import LocalCluster
 
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import open_workers
-from splitbrain.harness.campaigns.explore.campaign import Hunt, HuntOptions
-from splitbrain.harness.campaigns.explore.trial import Explored
+from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.nightly import NightCampaign
 from splitbrain.harness.campaigns.options import WHOLE
 from splitbrain.harness.campaigns.runner import run_campaign
@@ -50,10 +49,10 @@ def duration_s(median_s, seed):
 
 
 def sleep(median_s, case, _store):
-    """Stands in for a run. Every third one reaches a new state, so that a hunt has something to learn."""
+    """Stands in for a run."""
     seed = case.plan.seed
     time.sleep(duration_s(median_s, seed))
-    return CaseResult(outcome="valid", is_decided=True, facts=Explored(states=frozenset({str(seed // 3)})))
+    return CaseResult(outcome="valid", is_decided=True)
 
 
 def measure(campaign, address, median_s, store):
@@ -94,7 +93,7 @@ def main():
         address = cluster.scheduler_address.replace("tcp://", "dask://")
         campaigns = {
             "nightly": NightCampaign([plan], given.cases, WHOLE, store),
-            "hunt": Hunt(plan, HuntOptions(seeds=range(given.cases), keeps_runs=False)),
+            "hunt": Hunt({"seed": 0}, HuntOptions(rounds=given.cases)),
         }
         for name, campaign in campaigns.items():
             seconds, busy = measure(campaign, address, given.seconds, store)

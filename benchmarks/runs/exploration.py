@@ -1,24 +1,25 @@
-"""Measure how many runs per second `hunt` checks, and how long it takes to shrink a failure.
+"""Measure how many simulated rounds a hunt makes in a second, and how long it takes to shrink a failure.
 
     python benchmarks/runs/exploration.py
+    python benchmarks/runs/exploration.py --bugs [NAME...]     how many rounds it takes to find each planted bug
 
-The rates by wall time are only meaningful on an idle machine.
+The rates are only meaningful on an idle machine.
 """
 
+import argparse
 import tempfile
 import time
 from pathlib import Path
 
+from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.campaigns.executors import open_workers
-from splitbrain.harness.campaigns.explore.campaign import Hunt, HuntOptions
+from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.runner import run_campaign
-from splitbrain.harness.runs.resolve import resolve
-from splitbrain.harness.shrink.candidates import choose_anomalies
-from splitbrain.harness.shrink.shrinker import shrink_run
+from splitbrain.harness.plan.plan import merge_fields
+from splitbrain.harness.shrink.shrinker import choose_anomalies, shrink_run
 from splitbrain.harness.testing import run_plan
 
-KINDS = ("partition", "kill", "pause", "power")
-RUNS = 300
+ROUNDS = 300
 PLAN = {
     "nodes": 3,
     "concurrency": 4,
@@ -27,18 +28,30 @@ PLAN = {
     "quiet_s": 0.3,
     "options": {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300},
 }
+AIM = ("target", "partition", "combine", "interval_s", "duration_s", "time_limit_s")
+"""The fields of a bug's setting that say where and when faults hit. The hunt must do without them."""
 
 
-def time_exploring(jobs):
-    """Explore RUNS seeds in `jobs` processes. Return the wall seconds and the processor seconds."""
-    plan = resolve({**PLAN, "nemesis": KINDS}).plan
-    with open_workers(jobs, None, [plan]) as workers, tempfile.TemporaryDirectory() as store:
-        # The first hunt starts the worker processes.
-        run_campaign(Hunt(plan, HuntOptions(seeds=range(jobs), keeps_runs=False)), workers, Path(store))
-        hunt = Hunt(plan, HuntOptions(seeds=range(RUNS), keeps_runs=False))
-        began = time.perf_counter()
+def make_hunt(fields, rounds, jobs):
+    """Hunt from seed 1 on, and return the report."""
+    hunt = Hunt({**fields, "seed": 1}, HuntOptions(rounds=rounds))
+    with open_workers(jobs, None, [hunt.swarm.plan]) as workers, tempfile.TemporaryDirectory() as store:
         run_campaign(hunt, workers, Path(store))
-        return time.perf_counter() - began, hunt.processor_ns / 1e9
+    return hunt.report
+
+
+def hunt_planted_bugs(names, rounds, jobs):
+    """Print a line for each bug. The hunt gets the workload, the options and the kinds of faults of its setting."""
+    bugs = planted_bugs.load()
+    for name in bugs.choose(names):
+        setting = bugs.settings[bugs.bugs[name].setting]
+        fields = {field: value for field, value in setting.items() if field not in AIM}
+        report = make_hunt(merge_fields(fields, {"options": {"bug": name}}), rounds, jobs)
+        outcome = f"not in {report.rounds} rounds"
+        if report.findings:
+            finding = report.findings[0]
+            outcome = f"round {finding.round}: {finding.anomaly}, by {finding.means}"
+        print(f"{name:<26} {report.seconds:5.1f} s  {outcome}", flush=True)
 
 
 def time_shrinking():
@@ -57,9 +70,17 @@ def time_shrinking():
 
 def main():
     """Print the measurements."""
+    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+    parser.add_argument("--bugs", nargs="*", metavar="NAME")
+    parser.add_argument("--rounds", type=int, default=ROUNDS)
+    parser.add_argument("--jobs", type=int, help="with --bugs (default: one per core)")
+    given = parser.parse_args()
+    if given.bugs is not None:
+        hunt_planted_bugs(given.bugs, given.rounds, given.jobs)
+        return
     for jobs in (1, 2):
-        real_s, processor_s = time_exploring(jobs)
-        print(f"{jobs} jobs  {RUNS / processor_s:6.1f} runs per processor second  {RUNS / real_s:6.1f} runs/s")
+        report = make_hunt(PLAN, given.rounds, jobs)
+        print(f"{jobs} jobs  {report.rounds / report.seconds:6.1f} rounds/s")
     found, seconds = time_shrinking()
     before, after = found.before, found.after
     print(

@@ -53,6 +53,12 @@ def settings_of(plan: Plan, system: System) -> dict[str, Setting]:
     return defaults | own_options(plan.options, system.name)
 
 
+def find_judged(test: Test) -> frozenset[str]:
+    """The guarantees by which a test's checkers decide its outcome."""
+    deciding = [checker for checker in test.checkers if checker.info.role == "guarantee"]
+    return frozenset(name for checker in deciding for name in checker.info.judged)
+
+
 def find_promised(test: Test, faults: Collection[str] | None = None) -> frozenset[str]:
     """The guarantees that a test judges, apart from those that its settings give up under these faults.
 
@@ -63,10 +69,10 @@ def find_promised(test: Test, faults: Collection[str] | None = None) -> frozense
     """
     from splitbrain.reports.story.why import why
 
-    judged = {name for checker in test.checkers if checker.info.role == "guarantee" for name in checker.info.judged}
+    judged = find_judged(test)
     promises = promises_of(test.plan, test.system)
     if promises is None:
-        return frozenset(judged)
+        return judged
     settings = settings_of(test.plan, test.system)
     kinds = test.plan.nemesis if faults is None else faults
     promised = set()

@@ -33,7 +33,7 @@ from splitbrain.harness.products.choices import Choice, find_choices, reopen, wi
 from splitbrain.harness.randomness.streams import Random, Streams
 from splitbrain.harness.runs.command import format_value
 from splitbrain.harness.runs.default_faults import KINDS, OPENING
-from splitbrain.harness.runs.promises import find_promised
+from splitbrain.harness.runs.promises import find_judged, find_promised, may_kill_all
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.reports.hunt import Column
 from splitbrain.workloads.protocol import Streamed
@@ -55,7 +55,9 @@ SCHEDULERS: Final = {"fifo": 2.0, "random": 2.0, "pct": 1.0}
 PCT_DEPTHS: Final = (2, 3, 4)
 FAULTS_A_ROUND: Final = (3, 4)
 """How many episodes or kinds of faults a round has, in turn, if it is long enough."""
-CRASHES_A_ROUND: Final = 4
+CRASHES_A_ROUND: Final = 3
+CRASH_REPEATS: Final = 2
+"""Whether a crash does harm depends on what the server had in flight, so each is tried more than once."""
 CRASH_EVERY: Final = 3
 """Every nth round crashes at file operations, beside one episode."""
 ELECTIONS_AN_EPISODE: Final = 6
@@ -162,7 +164,7 @@ class Swarm:
                     useful.add(name)
         if not workloads:
             raise PlanError(
-                f"With these options and faults, {short_name(self.plan.system)} promises nothing that a hunt could test."
+                f"With these options and faults, {short_name(self.plan.system)} promises nothing that can be tested."
                 " Choose safer options or other faults, or say what you expect with --promises."
             )
         self._workloads = workloads
@@ -278,10 +280,7 @@ class Swarm:
             changes["world"] = self._deal_world(plan.world, hand, random)
         elif isinstance(test.workload, Streamed) and not plan.checkers and not plan.promises:
             # A round must not end at a violation that is no finding.
-            judged = {
-                name for checker in test.checkers if checker.info.role == "guarantee" for name in checker.info.judged
-            }
-            changes["stop_on_violation"] = plan.stop_on_violation or find_promised(test, kinds) == judged
+            changes["stop_on_violation"] = plan.stop_on_violation or find_promised(test, kinds) == find_judged(test)
 
         draw = Draw(
             faults=tuple(fault_names),
@@ -326,9 +325,9 @@ class Swarm:
 
     def _plan_crashes(self, crashes: Sequence[Crash], length_s: float, random: Random) -> list[PlannedFault]:
         """Arm the crashes one after another, so that the cluster can take new writes between them."""
-        gap_s = length_s / (CRASHES_A_ROUND + 1)
+        gap_s = length_s / (CRASHES_A_ROUND * CRASH_REPEATS + 1)
         faults = []
-        for position, crash in enumerate(crashes):
+        for position, crash in enumerate([*crashes] * CRASH_REPEATS):
             at_s = (position + random.uniform(0.4, 0.8)) * gap_s
             faults.append(crash.plan(at_s=round(at_s, 3), duration_s=round(gap_s / 10, 3)))
         return faults

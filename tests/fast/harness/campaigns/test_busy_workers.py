@@ -10,8 +10,7 @@ import pytest
 
 from splitbrain.harness.campaigns import runner
 from splitbrain.harness.campaigns.cases import CaseResult
-from splitbrain.harness.campaigns.explore.campaign import Hunt, HuntOptions
-from splitbrain.harness.campaigns.explore.trial import Explored
+from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.nightly import NightCampaign
 from splitbrain.harness.campaigns.options import WHOLE
 from splitbrain.harness.runs.resolve import resolve
@@ -38,9 +37,8 @@ class VirtualCluster(Executor):
         return future
 
     def finish_next_case(self, *_arguments_of_wait) -> None:
-        self.now_s, seed, future = heapq.heappop(self._running)
-        facts = Explored(states=frozenset({str(seed // 3)}))
-        future.set_result(CaseResult(outcome="valid", is_decided=True, facts=facts))
+        self.now_s, _, future = heapq.heappop(self._running)
+        future.set_result(CaseResult(outcome="valid", is_decided=True))
 
 
 @pytest.mark.parametrize("command", ["nightly", "hunt"])
@@ -49,7 +47,7 @@ def test_at_least_50_of_64_workers_are_busy_on_average(command, tmp_path, monkey
     if command == "nightly":
         campaign = NightCampaign([plan], CASES, WHOLE, tmp_path)
     else:
-        campaign = Hunt(plan, HuntOptions(seeds=range(CASES), keeps_runs=False))
+        campaign = Hunt({"seed": 0, "nemesis": ()}, HuntOptions(rounds=CASES))
     cluster = VirtualCluster()
     monkeypatch.setattr(runner, "wait", cluster.finish_next_case)
 

@@ -140,7 +140,7 @@ def test_the_summary_of_a_hunt_with_a_failed_run_fails_too(shards, monkeypatch):
         return CaseResult(outcome="valid", is_decided=True)
 
     make_cases_here(monkeypatch, make)
-    assert max(command(f"hunt {SHORT} --seeds 1..4 --shard {shard} --store jobs") for shard in shards) == 255
+    assert max(command(f"hunt --seed 1 --rounds 4 --shard {shard} --store jobs") for shard in shards) == 255
     assert command("runs summary jobs") == 255
 
 
@@ -224,9 +224,7 @@ def test_a_late_shard_completes_the_campaign_in_its_store():
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        ("--nemesis kill --target n2", "cannot keep to the target 'n2'"),
-        ("--nemesis partition --partition bridge", "cannot keep to the partition 'bridge'"),
-        ("--single-faults --target leader", "cannot keep to the target 'leader'"),
+        ("--single-faults --target leader", "leave out --target"),
         ("--single-faults --nemesis pause", "not pause."),
         ("--single-faults --nemesis clock,partition", "not clock."),
         ("--single-faults --nemesis none", "not none."),
@@ -239,10 +237,10 @@ def test_a_hunt_refuses_what_it_would_not_keep_to(words, message, capsys):
 
 def test_single_faults_have_default_kinds_that_they_can_inject(monkeypatch, capsys):
     make_cases_here(monkeypatch, lambda _case, _store: CaseResult(outcome="valid", is_decided=True))
-    assert command("hunt --nodes 3 --time-limit 0.1 --quiet-period 0.2 --seed 1 --single-faults --seeds 2 --json") == 0
+    assert command("hunt --nodes 3 --round-time 0.1 --quiet-period 0 --seed 1 --single-faults --rounds 2 --json") == 0
     printed = capsys.readouterr()
     assert "kill and partition" in printed.err
-    assert json.loads(printed.out)["runs"] == 2
+    assert json.loads(printed.out)["rounds"] == 2
 
 
 @pytest.mark.parametrize("count", [0, -1])

@@ -175,12 +175,8 @@ def test_the_help_lists_the_placeholders_and_does_not_refer_to_itself(capsys: Ou
 @pytest.mark.parametrize(
     ("words", "advice"),
     [
-        ("etcd", "use `splitbrain run etcd --runs N`"),
-        ("etcd --on sim", "use `splitbrain run etcd --runs N`"),
-        ("--server s --client c", "use `splitbrain run` with --runs N"),
-        ("leader-follower --client c --on local", "use `splitbrain run` with --runs N"),
-        ("--on docker", "use --on sim"),
-        ("--runs 2", "use --seeds N"),
+        ("--runs 2", "use --rounds N"),
+        ("--dry", "`splitbrain run --dry` checks a plan"),
     ],
 )
 def test_hunt_names_a_way_out_of_what_it_refuses(words: str, advice: str, capsys: Output) -> None:

@@ -1,4 +1,4 @@
-"""Workers exit with their parent. `test_explore_is_ended.py` covers a whole search."""
+"""Workers exit with their parent. `test_hunt_is_ended.py` covers a whole search."""
 
 import os
 import subprocess

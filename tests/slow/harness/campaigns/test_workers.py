@@ -151,17 +151,18 @@ def test_runs_on_dask_travel_into_the_store_and_equal_local_ones(dask, tmp_path,
 
 def test_a_hunt_on_dask_finds_and_keeps_what_one_process_does(dask, tmp_path, capsys):
     def hunt(*words):
-        assert main(["hunt", *BUGGY.split(), "--seeds", "0..7", "--json", "--store", str(tmp_path), *words]) == 1
+        words = [*BUGGY.replace("--time-limit 0.8", "--round-time 2").split(), *words]
+        words += ["--seed", "1", "--rounds", "8", "--keep-going", "--no-shrink", "--json", "--store", str(tmp_path)]
+        assert main(["hunt", *words]) == 1
         report = json.loads(capsys.readouterr().out)
-        kept = [digest_of(Run(tmp_path / each["run"]).history_path) for each in report.pop("kept")]
-        assert kept
-        return kept, {name: value for name, value in report.items() if not name.endswith("seconds")}
+        kept = [digest_of(Run(tmp_path / each["run"]).history_path) for each in report["findings"]]
+        return kept, report["outcomes"], report["operations"], report["rows"]
 
     assert hunt("--executor", dask) == hunt("--jobs", "1")
 
 
 def test_an_unreachable_dask_cluster_is_a_usage_error(tmp_path):
-    words = ["hunt", "--seeds", "1", "--executor", "dask://127.0.0.1:9", "--store", str(tmp_path / "store")]
+    words = ["hunt", "--rounds", "1", "--executor", "dask://127.0.0.1:9", "--store", str(tmp_path / "store")]
     done = subprocess.run([sys.executable, "-m", "splitbrain.harness.cli", *words], capture_output=True, text=True)
     assert done.returncode == 254
     assert "no Dask scheduler answers at 127.0.0.1:9" in done.stderr

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from splitbrain.harness.campaigns import planted_bugs
-from splitbrain.harness.campaigns.explore.boundaries import evenly, find_boundaries, golden, of_faults, single_faults
+from splitbrain.harness.campaigns.hunt.boundaries import evenly, find_boundaries, golden, of_faults, single_faults
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, Trigger
 from splitbrain.harness.randomness.moments import format_memory

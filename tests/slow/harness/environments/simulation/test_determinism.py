@@ -12,13 +12,11 @@ import pytest
 
 from splitbrain.harness.campaigns.cases import Case
 from splitbrain.harness.campaigns.executors import open_workers
-from splitbrain.harness.campaigns.explore.templates import feasible
-from splitbrain.harness.campaigns.explore.trial import with_template
+from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main
 from splitbrain.harness.history.files import digest_of, read_content
 from splitbrain.harness.runs.execute import scratch_folder
-from splitbrain.harness.runs.resolve import resolve
 from tests.support import gossip
 from tests.support.campaigns import Listed
 from tests.support.torture import many
@@ -91,14 +89,14 @@ def test_equal_seeds_give_equal_bytes_under_pct():
     assert printed == {here}
 
 
-def explore_in_workers(jobs, hash_seed, seeds):
+def run_in_workers(jobs, hash_seed, seeds):
     """Run the store and the gossip program in `jobs` workers, and return the encoded results."""
     plan = {"nodes": 3, "concurrency": 3, "time_limit_s": 0.4, "quiet_s": 0.1, "rate": 60.0}
     options = {"heartbeat_ms": 20, "election_timeout_ms": 100}
     kinds = ("partition", "kill", "pause", "power")
-    arms = feasible(kinds)
-    plans = [resolve({**plan, "options": options, "nemesis": kinds, "seed": seed}).plan for seed in seeds]
-    campaign = Listed(Case(name="store", plan=with_template(plan, arms[plan.seed % len(arms)])) for plan in plans)
+    swarm = Swarm({**plan, "options": options, "nemesis": kinds})
+    plans = [swarm.draw(seed, length_s=1.0)[0] for seed in seeds]
+    campaign = Listed(Case(name="store", plan=plan) for plan in plans)
     campaign.is_in_order = True
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYTHONHASHSEED", str(hash_seed))
@@ -120,12 +118,12 @@ def read_digests(run):
 
 
 def test_equal_seeds_give_equal_bytes_whatever_the_jobs():
-    assert len({explore_in_workers(jobs, 41 * jobs, range(4)) for jobs in (1, 3)}) == 1
+    assert len({run_in_workers(jobs, 41 * jobs, range(4)) for jobs in (1, 3)}) == 1
 
 
 @pytest.mark.torture
 def test_equal_seeds_give_equal_bytes_in_a_hundred_pools_of_workers():
-    assert len({explore_in_workers(1 + number % 4, number, range(8)) for number in range(100)}) == 1
+    assert len({run_in_workers(1 + number % 4, number, range(8)) for number in range(100)}) == 1
 
 
 @pytest.mark.parametrize("world", ["hard", "pct"])

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from splitbrain.harness.campaigns.explore.trial import HuntCase
+from splitbrain.harness.campaigns.hunt.rounds import Round
 from splitbrain.harness.cli import main
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.runs.resolve import resolve
@@ -90,7 +90,7 @@ def test_a_run_that_is_not_the_same_twice_is_an_error_that_names_the_first_diffe
     assert "first run" in result["reason"]
 
 
-def test_an_exploration_names_the_first_step_that_differs_though_no_client_saw_it(monkeypatch):
+def test_a_hunt_names_the_first_step_that_differs_though_no_client_saw_it(monkeypatch):
     count = [0]
     real = server.Server._reply
 
@@ -100,7 +100,7 @@ def test_an_exploration_names_the_first_step_that_differs_though_no_client_saw_i
 
     monkeypatch.setattr(server.Server, "_reply", leaking)
     plan = resolve({"nodes": 3, "concurrency": 3, "rate": 60.0, "time_limit_s": 3.0, "quiet_s": 0.2, "seed": 3}).plan
-    finding = make_here(HuntCase(name="leak", plan=plan, twice=True)).facts
+    finding = make_here(Round(name="leak", plan=plan, twice=True)).facts
     assert finding.differs.startswith("At event ") and "first run" in finding.differs and "n" in finding.differs
 
 

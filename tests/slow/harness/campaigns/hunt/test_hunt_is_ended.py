@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import signal
 import subprocess
 import sys
@@ -15,8 +16,8 @@ from splitbrain.harness.cli import main
 
 pytestmark = pytest.mark.real_time
 
-EXPLORE = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())", "hunt"]
-EXPLORE += ["--nodes", "3", "--time-limit", "0.3", "--nemesis", "kill", "--seeds", "0..99999", "--jobs", "2"]
+HUNT = [sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())", "hunt"]
+HUNT += ["--nodes", "3", "--round-time", "0.3", "--nemesis", "kill", "--time-limit", "1h", "--jobs", "2"]
 TIMEOUT_S = 60
 
 
@@ -39,20 +40,21 @@ def test_no_worker_outlives_the_command(
 ) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     with subprocess.Popen(
-        EXPLORE, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True
+        HUNT, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True
     ) as command:
-        assert command.stdout is not None
-        command.stdout.read(1)  # the mark of a first run
+        assert command.stderr is not None
+        while re.search(rb": [0-2] rounds done", command.stderr.readline()):  # progress, although this is a pipe
+            pass
         workers = children(command.pid)
         command.send_signal(ending)
         stdout, stderr = command.communicate(timeout=TIMEOUT_S)
     assert command.returncode == status, stderr
     assert len(workers) >= 2
     if ending == signal.SIGTERM:
-        assert stderr.decode() == "splitbrain: Interrupted.\n"
-        (report,) = tmp_path.glob("store/explore/2*/explore.json")
-        assert json.loads(report.read_text())["runs"] >= 1
-        assert str(report.relative_to(tmp_path)) in stdout.decode()
+        assert stderr.decode().endswith("splitbrain: Interrupted.\n")
+        (report,) = tmp_path.glob("store/hunt/2*/hunt.json")
+        assert json.loads(report.read_text())["rounds"] >= 1
+        assert str(report.with_suffix(".html").relative_to(tmp_path)) in stdout.decode()
     deadline = time.monotonic() + TIMEOUT_S
     while (left := {pid for pid in workers if _is_running(pid)}) and time.monotonic() < deadline:
         time.sleep(0.05)

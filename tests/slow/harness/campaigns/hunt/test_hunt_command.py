@@ -2,65 +2,72 @@
 
 import json
 import re
+from pathlib import Path
 
 import pytest
 
 from splitbrain.harness.archive.store import open_run
-from splitbrain.harness.campaigns.explore.boundaries import describe, find_boundaries, of_faults, single_faults
-from splitbrain.harness.campaigns.explore.trial import HuntCase
+from splitbrain.harness.campaigns.hunt.boundaries import describe, find_boundaries, of_faults, single_faults
+from splitbrain.harness.campaigns.hunt.rounds import Round
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.testing import run_plan
 from tests.support.campaigns import make_here
 
-SHORT = "--nodes 3 --time-limit 0.8 --quiet-period 0.4 -c 3 --rate 80 --heartbeat-ms 20 --election-timeout-ms 100"
-BUGGY = f"hunt {SHORT} --wait-ms 300 --bug read-without-confirmation --nemesis partition --seeds 0..7 --json"
+SHORT = "--nodes 3 --round-time 0.8 --quiet-period 0.4 -c 3 --rate 80 --heartbeat-ms 20 --election-timeout-ms 100"
+BUGGY = f"hunt {SHORT} --wait-ms 300 --bug read-without-confirmation --nemesis partition"
+BUGGY += " --round-time 2 --seed 1 --rounds 8 --json"
 
 
-def explore(words, store, capsys):
+def hunt(words, store, capsys):
     code = main([*words.split(), "--store", str(store)])
     return code, json.loads(capsys.readouterr().out)
 
 
 def deterministic_fields(report):
-    return {name: value for name, value in report.items() if name not in ("seconds", "processor_seconds", "kept")}
+    findings = [(each["anomaly"], each["round"], each["rounds"], each["sentence"]) for each in report["findings"]]
+    return findings, report["outcomes"], report["operations"], report["rows"], report["learned"]
 
 
-def test_failures_are_found_grouped_and_kept_whatever_the_number_of_jobs(tmp_path, capsys):
-    code, serial = explore(f"{BUGGY} --jobs 1", tmp_path / "1", capsys)
-    assert code == 1 and serial["runs"] == 8 and serial["compared_twice"] == 1 and serial["odd"] == []
-    assert sum(serial["outcomes"].values()) == 8 and serial["outcomes"]["violation"] == serial["failures"] == len(
-        serial["kept"]
-    )
-    assert {group["guarantee"] for group in serial["groups"]} <= {"linearizability", "durability"}
-    low, high = serial["failure_rate_interval"]
-    assert low < serial["failures"] / 8 < high
-    for kept in serial["kept"]:
-        run = open_run(kept["run"] and (tmp_path / "1").joinpath(kept["run"]))
-        assert run.result().outcome == "violation"
-        assert run_plan(run.plan()).anomalies()
-    _, parallel = explore(f"{BUGGY} --jobs 2", tmp_path / "2", capsys)
+def test_findings_are_grouped_and_kept_whatever_the_number_of_jobs(tmp_path, capsys):
+    code, serial = hunt(f"{BUGGY} --keep-going --no-shrink --jobs 1", tmp_path / "1", capsys)
+    assert (code, serial["rounds"], serial["repeated"]) == (1, 8, 1)
+    assert 0 < serial["first_finding_s"] <= serial["seconds"]
+    for finding in serial["findings"]:
+        run = open_run(Path(finding["run"]))
+        assert finding["anomaly"] in {anomaly.name for anomaly in run_plan(run.plan()).anomalies()}
+    _, parallel = hunt(f"{BUGGY} --keep-going --no-shrink --jobs 2", tmp_path / "2", capsys)
     assert deterministic_fields(parallel) == deterministic_fields(serial)
 
 
+def test_a_finding_is_reduced_to_a_plan_that_run_takes(tmp_path, capsys):
+    words = f"hunt {SHORT} --bug increment-outside-log -w counter --seed 1 --rounds 20 --json"
+    code, report = hunt(words, tmp_path, capsys)
+    finding = report["findings"][0]
+    assert code == 1
+    assert finding["plan"] == f"{finding['reduced']}/plan.json"
+    assert "Open the reduced run" in Path(report["page"]).read_text()
+    assert main(["run", finding["plan"], "--store", str(tmp_path)]) == 1
+
+
 def test_single_faults_hit_every_use_of_every_disk(tmp_path, capsys):
-    words = SHORT.replace("--time-limit 0.8", "--time-limit 0.06")
+    words = SHORT.replace("--round-time 0.8", "--round-time 0.06")
     plan = resolve({"nodes": 3, "time_limit_s": 0.06, "rate": 80.0, "concurrency": 3}).plan
     assert {boundary.event for boundary in find_boundaries(plan)} >= {"append", "sync", "send", "sent"}
     command = f"hunt {words} --nemesis power --single-faults --seed 3 --json --store {tmp_path}"
-    code = main([*command.split(), "--seeds", "0..5"])
+    code = main([*command.split(), "--rounds", "6"])
     captured = capsys.readouterr()
     report = json.loads(captured.out)
-    assert code == 0 and report["runs"] == 6 and report["failures"] == 0
-    assert {kind for kind, _, _ in report["circumstances"]} == {"power"}
+    assert code == 0 and report["rounds"] == 6 and report["findings"] == []
+    assert {row["name"].split()[0] for row in report["rows"] if row["total"]["rounds"]} == {"power"}
     assert re.search(
         r"^\d+ uses of disks, \d+ messages, power: 6 of \d+ single faults, 0 pairs$", captured.err, re.MULTILINE
     )
 
 
-def test_an_exploration_in_which_nothing_was_tested_does_not_pass(tmp_path, capsys):
+def test_a_hunt_in_which_nothing_was_tested_does_not_pass(tmp_path, capsys):
     """All nodes are down from the beginning to the end."""
-    words = f"hunt {SHORT} --seeds 0..1 --json --store {tmp_path}"
+    words = f"hunt {SHORT} --rounds 2 --json --store {tmp_path}"
     plan = tmp_path / "plan.toml"
     plan.write_text("[[faults]]\nkind = 'kill'\nat_s = 0.001\ntarget = 'all'\n")
     assert main([*words.split(), str(plan)]) == 2
@@ -68,16 +75,16 @@ def test_an_exploration_in_which_nothing_was_tested_does_not_pass(tmp_path, caps
 
 
 def test_pairs_of_faults_fill_the_remaining_runs_with_any_number_of_jobs(tmp_path, capsys):
-    words = f"hunt {SHORT.replace('--time-limit 0.8', '--time-limit 0.01')} --nemesis kill --single-faults --seed 3"
+    words = f"hunt {SHORT.replace('--round-time 0.8', '--round-time 0.01')} --nemesis kill --single-faults --seed 3"
     reports = []
     for jobs in ("1", "2"):
-        code = main([*words.split(), "--seeds", "0..51", "--jobs", jobs, "--json", "--store", str(tmp_path / jobs)])
+        code = main([*words.split(), "--rounds", "52", "--jobs", jobs, "--json", "--store", str(tmp_path / jobs)])
         captured = capsys.readouterr()
         singles, pairs = map(int, re.search(r"(\d+) of \1 single faults, (\d+) pairs", captured.err).groups())
         report = json.loads(captured.out)
-        assert (
-            code == 0 and singles + pairs == report["runs"] == 52 and report["templates"]["pair"]["runs"] == pairs > 0
-        )
+        assert code == 0
+        assert singles + pairs == report["rounds"] == 52
+        assert {row["name"]: row["drawn"] for row in report["rows"]}["pair"] == pairs > 0
         reports.append(deterministic_fields(report))
     assert reports[0] == reports[1]
 
@@ -101,33 +108,22 @@ def test_a_bug_that_no_crash_at_a_disk_shows_is_found_by_one_at_a_message():
         kills[describe((fault,))].append(fault)
 
     def breaks(fault):
-        return make_here(HuntCase(name="store", plan=of_faults(plan, fault))).outcome == "violation"
+        return make_here(Round(name="store", plan=of_faults(plan, fault))).outcome == "violation"
 
     assert len(kills["kill at the disk"]) > 30 and not any(map(breaks, kills["kill at the disk"]))
     assert any(map(breaks, kills["kill at a message"]))
 
 
-def test_planted_bugs_are_found_by_exploring_and_the_correct_store_shows_none(tmp_path, capsys):
-    words = "hunt --bugs read-without-confirmation --seeds 1..6 --json"
-    code = main([*words.split(), "--store", str(tmp_path)])
-    bug, control = json.loads(capsys.readouterr().out)
-    assert code == 0 and (bug["bug"], control["bug"]) == ("read-without-confirmation", "")
-    assert 1 <= bug["seeds"] <= 6 and bug["anomaly"] and bug["template"] and control["seeds"] is None
-    assert control["runs"] == 6 and control["failures"] == 0
-
-
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        ("--seeds 5..2", "must be A..B"),
-        ("--budget soon", "such as 30, 500ms"),
+        ("--rounds 0", "--rounds"),
+        ("--time-limit soon", "such as 30, 500ms"),
         ("--executor ftp://x", "must be dask://HOST:PORT"),
         ("--shard 4/3", "must be K/N"),
         ("--runs 3", "does not take --runs"),
-        ("--on docker", "works in the simulation only"),
+        ("--on local --nemesis kill --single-faults", "impossible on local"),
         ("--nemsis kill", "--nemesis"),
-        ("--bugs no-fancing", "Did you mean 'no-fencing'"),
-        ("--bugs no-fencing --nodes 3", "leave out '--nodes'"),
     ],
 )
 def test_bad_arguments_get_one_sentence(words, message, tmp_path, capsys):

@@ -4,7 +4,7 @@ from itertools import combinations
 
 import pytest
 
-from splitbrain.harness.campaigns.explore.boundaries import (
+from splitbrain.harness.campaigns.hunt.boundaries import (
     Counter,
     describe,
     evenly,
@@ -36,7 +36,7 @@ class FakeCluster:
 def boundaries(monkeypatch):
     """n1 writes, syncs, and sends a message to n2 and to a client. Then n2 answers."""
     now_ns, cluster = [0], FakeCluster()
-    monkeypatch.setattr("splitbrain.harness.campaigns.explore.boundaries.now_ns", lambda: now_ns[0])
+    monkeypatch.setattr("splitbrain.harness.campaigns.hunt.boundaries.now_ns", lambda: now_ns[0])
     counter = Counter()
     counter.on_cluster(cluster)
     cluster.emit("n1", "append", "wal")

@@ -1,0 +1,255 @@
+"""Which rounds a hunt draws and keeps, and when it ends. Its rounds only return a result here."""
+
+from __future__ import annotations
+
+import json
+import random
+from collections import Counter
+from itertools import product
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.archive import index
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.campaigns.cases import CaseResult
+from splitbrain.harness.campaigns.hunt import campaign
+from splitbrain.harness.campaigns.hunt.campaign import LAG, Hunt, HuntOptions
+from splitbrain.harness.campaigns.hunt.rounds import Broken, RoundFacts
+from splitbrain.harness.campaigns.options import Shard
+from splitbrain.harness.campaigns.runner import run_campaign
+from splitbrain.harness.cli import main
+from splitbrain.harness.faults.schedule.profile import Profile
+from splitbrain.harness.plan.script import FileOperation
+from splitbrain.harness.products.choices import find_choices
+from splitbrain.harness.runs.resolve import resolve
+from tests.support.campaigns import make_cases_here, workers_here
+
+STORE = {"nodes": 3, "seed": 1}
+FILES = (FileOperation("rename", "snapshot", 2), FileOperation("sync", "log", 900))
+
+
+def own(server, **fields):
+    return {"seed": 1, "nemesis": ("kill", "pause"), "options": {"server": server, "client": "ask"}, **fields}
+
+
+def valid(case, _store=None, **facts):
+    facts = RoundFacts(operations=100, happened=frozenset(case.draw.faults), **facts)
+    return CaseResult(outcome="valid", is_decided=True, facts=facts)
+
+
+def violation(anomaly):
+    broken = Broken(anomaly=anomaly, guarantee="durability", headline=f"<b>{anomaly}</b>", sentence="It is gone.")
+    facts = RoundFacts(broken=(broken,))
+    return CaseResult(outcome="violation", is_decided=True, is_surprising=True, is_worth_keeping=True, facts=facts)
+
+
+def draw_rounds(hunt, result_of=valid, under_way=lambda: 1):
+    """All rounds of a hunt, if `under_way()` says how many may lack a result."""
+    cases = []
+    added = 0
+    while True:
+        while len(cases) - added < under_way() and (case := hunt.next_case()):
+            cases.append(case)
+        if added == len(cases):
+            return cases
+        hunt.add(cases[added], result_of(cases[added]))
+        added += 1
+
+
+def run_hunt(hunt, results, store, count=1):
+    """Make the rounds; `results` has those that are not simply valid, by number."""
+    workers = workers_here(lambda case, _store: results.get(case.number) or valid(case), count=count)
+    run_campaign(hunt, workers, store)
+    return hunt.report
+
+
+# ── what is drawn ────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def test_a_simulated_hunt_learns_and_still_makes_the_same_rounds_with_any_number_of_workers(monkeypatch):
+    monkeypatch.setattr(campaign, "LAG", 8)
+
+    def measure(case):
+        return valid(case, profile=Profile(elections_s=(case.number / 10,), recoveries_s=(0.5,)))
+
+    def plans(under_way):
+        return [case.plan for case in draw_rounds(Hunt(STORE, HuntOptions(rounds=30)), measure, under_way)]
+
+    alone = plans(lambda: 1)
+    assert [plan.seed for plan in alone] == list(range(1, 31))
+    assert alone[0].time_limit_s < alone[1].time_limit_s < alone[-1].time_limit_s
+    dice = random.Random(1)
+    assert plans(lambda: 1000) == plans(lambda: dice.randint(1, 12)) == alone
+
+
+def test_after_its_first_round_a_simulated_hunt_has_work_for_many_workers():
+    hunt = Hunt({**STORE, "nemesis": ()}, HuntOptions(rounds=1000))
+    (first,) = iter(hunt.next_case, None)
+    hunt.add(first, valid(first))
+    assert len(list(iter(hunt.next_case, None))) > LAG
+
+
+def test_shards_together_make_the_rounds_of_the_whole_hunt():
+    def plans(shard):
+        return {case.number: case.plan for case in draw_rounds(Hunt(STORE, HuntOptions(rounds=10), shard=shard))}
+
+    assert plans(Shard(1, 3)) | plans(Shard(2, 3)) | plans(Shard(3, 3)) == plans(Shard(1, 1))
+
+
+def test_twenty_rounds_try_every_episode_and_each_has_only_a_few():
+    hunt = Hunt(STORE, HuntOptions(rounds=20))
+    draws = [case.draw for case in draw_rounds(hunt)]
+    assert {name for draw in draws for name in draw.faults} == set(hunt.swarm.fault_names)
+    assert {column for draw in draws for column in draw.columns} == set(hunt.swarm.list_columns())
+    assert all(len(draw.faults) in (2, 3) for draw in draws)
+
+
+def test_a_few_rounds_try_every_pair_of_choices_and_their_plans_hold_the_values():
+    cases = draw_rounds(Hunt(own("db {data} -a {choose:1,2} -b {choose:x,y}"), HuntOptions(rounds=6)))
+    drawn = {tuple(choice.drawn for choice in find_choices(resolve(case.plan).plan)) for case in cases}
+    assert drawn == set(product("12", "xy"))
+
+
+def test_what_the_user_has_set_stays_as_it_is():
+    fields = {**STORE, "nemesis": ("pause",), "workload": "set", "rate": 50.0, "options": {"snapshot_entries": 7}}
+    for case in draw_rounds(Hunt(fields, HuntOptions(rounds=6)), lambda case: valid(case, file_operations=FILES)):
+        plan = case.plan
+        assert (plan.nemesis, plan.workload, plan.rate, plan.options["snapshot_entries"]) == (("pause",), "set", 50, 7)
+
+
+def test_with_a_target_rounds_draw_kinds_of_faults_and_keep_to_it():
+    cases = draw_rounds(Hunt({**STORE, "target": "n2"}, HuntOptions(rounds=6)))
+    tests = [resolve(case.plan) for case in cases]
+    assert all(test.plan.target == "n2" and test.plan.faults is None and not test.plan.episodes for test in tests)
+    assert len({test.plan.nemesis for test in tests}) > 1
+
+
+def test_a_client_gets_the_workloads_that_it_has_offered():
+    def offer(case):
+        return valid(case, supported=frozenset({"read", "write", "cas", "increment"}))
+
+    first, *later = [case.plan for case in draw_rounds(Hunt(own("db"), HuntOptions(rounds=12)), offer)]
+    assert (first.workload, first.options["cas"]) == ("register", False)
+    assert {plan.workload for plan in later} == {"register", "counter", "session"}
+    assert all(plan.options["cas"] for plan in later if plan.workload == "register")
+
+
+def test_a_client_that_offers_no_list_gets_one_workload():
+    assert {case.plan.workload for case in draw_rounds(Hunt(own("db"), HuntOptions(rounds=8)))} == {"register"}
+
+
+def test_crashes_begin_with_the_rarest_call_and_use_the_settings_under_which_it_happens():
+    def watch(case):
+        return valid(case, file_operations=FILES if case.plan.options["snapshot_entries"] else FILES[1:])
+
+    cases = draw_rounds(Hunt({**STORE, "nemesis": ("kill",)}, HuntOptions(rounds=12)), watch)
+    crashing = [case for case in cases if case.draw.crashes]
+    assert len(crashing) == 4
+    assert crashing[0].draw.crashes[0] == "kill of all nodes just after `snapshot` is renamed"
+    triggers = Counter(fault.after.file for case in crashing for fault in case.plan.faults if fault.after)
+    assert triggers["snapshot"] > triggers["log"] > 0
+
+
+def test_a_server_without_a_data_folder_never_loses_all_its_nodes():
+    cases = draw_rounds(Hunt(own("db"), HuntOptions(rounds=12)), lambda case: valid(case, file_operations=FILES))
+    kills = [fault for case in cases for fault in case.plan.faults if fault.kind == "kill"]
+    assert kills
+    assert not any(fault.target == "all" or fault.after for fault in kills)
+
+
+def test_faults_under_which_nothing_is_promised_are_not_drawn():
+    weak = {**STORE, "workload": "register", "options": {"fsync": "never"}}
+    hunt = Hunt(weak, HuntOptions(rounds=20))
+    assert not any("power" in case.plan.nemesis for case in draw_rounds(hunt))
+    with pytest.raises(PlanError, match="promises nothing"):
+        Hunt({**weak, "nemesis": ("power",)}, HuntOptions())
+
+
+# ── what is kept, and when it ends ───────────────────────────────────────────────────────────────────────────────────
+
+
+@pytest.mark.parametrize("count", [1, 30])
+def test_a_hunt_ends_at_its_first_finding_whatever_else_is_under_way(count, tmp_path):
+    report = run_hunt(Hunt(STORE, HuntOptions(rounds=100)), {5: violation("a"), 6: violation("b")}, tmp_path, count)
+    assert (report.outcome, report.rounds) == ("violation", 5)
+    assert [(finding.anomaly, finding.round) for finding in report.findings] == [("a", 5)]
+
+
+def test_a_hunt_that_keeps_going_keeps_only_the_first_round_of_each_kind(tmp_path):
+    results = {2: violation("common"), 3: violation("common"), 8: violation("rare")}
+    report = run_hunt(Hunt(STORE, HuntOptions(rounds=10, keep_going=True)), results, tmp_path)
+    assert [(finding.round, finding.rounds) for finding in report.findings] == [(2, 2), (8, 1)]
+    assert len(list(tmp_path.glob("hunt/2*/runs/*/2*"))) == 2
+    page = Path(report.page).read_text()
+    assert "&lt;b&gt;rare" in page
+    assert "<b>rare" not in page
+
+
+def test_a_failed_round_neither_ends_a_hunt_nor_hides_a_finding(tmp_path):
+    failure = CaseResult(outcome="harness", reason="Its worker broke.")
+    assert run_hunt(Hunt(STORE, HuntOptions(rounds=9)), {1: failure, 4: failure}, tmp_path).outcome == "harness"
+    report = run_hunt(Hunt(STORE, HuntOptions(rounds=9)), {1: failure, 4: failure, 9: violation("a")}, tmp_path)
+    assert report.outcome == "violation"
+    assert [(problem.reason, problem.rounds) for problem in report.problems] == [("Its worker broke.", 2)]
+
+
+def test_a_hunt_gives_up_if_no_round_can_start(tmp_path):
+    failures = dict.fromkeys(range(100), CaseResult(outcome="infrastructure", reason="n1 exited."))
+    assert run_hunt(Hunt(STORE, HuntOptions(rounds=100)), failures, tmp_path).rounds == 3
+
+
+@pytest.mark.parametrize("outcome", ["untested", "inconclusive", "violation"])
+def test_rounds_that_prove_nothing_or_break_no_promise_are_neither_green_nor_red(outcome, tmp_path, monkeypatch):
+    make_cases_here(monkeypatch, lambda _case, _store: CaseResult(outcome=outcome, facts=RoundFacts()))
+    assert main(["hunt", "--rounds", "3", "--store", str(tmp_path)]) == 2
+
+
+def test_no_real_round_begins_that_would_not_end_within_the_time_limit(monkeypatch):
+    now_s = [0.0]
+    monkeypatch.setattr(campaign.clock, "monotonic_ns", lambda: round(now_s[0] * 1e9))
+
+    def take_time(case):
+        now_s[0] += case.plan.time_limit_s + 3
+        return valid(case)
+
+    hunt = Hunt(own("db"), HuntOptions(time_limit_s=60))
+    lengths = [case.plan.time_limit_s for case in draw_rounds(hunt, take_time)]
+    assert 55 < now_s[0] <= 60
+    assert lengths[-1] < lengths[0]
+    assert not hunt.is_late()
+    now_s[0] = 64
+    assert hunt.is_late()
+
+
+# ── in a night ───────────────────────────────────────────────────────────────────────────────────────────────────────
+
+NIGHT = "[[hunts]]\nrounds = 4\nplan = { nodes = 3 }\n[[hunts]]\nrounds = 4\nplan = { nodes = 5 }\n"
+
+
+def test_a_night_reports_what_its_hunts_find(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    Path("night.toml").write_text(NIGHT)
+    make_cases_here(monkeypatch, lambda case, _store: violation("a") if case.plan.nodes == 3 else valid(case))
+    assert main(["nightly", "night.toml", "--store", "store", "--fail-on", "new"]) == 1
+    records = index.read(Path("store"))
+    assert sorted((record.kind, record.runs, record.outcome) for record in records) == [
+        ("hunt", 4, "valid"),
+        ("hunt", 4, "violation"),
+    ]
+    assert len({record.night for record in records}) == 1
+    assert "<b>a</b>" in capsys.readouterr().out
+
+
+def test_a_night_that_is_killed_before_a_hunt_has_recorded_that_it_planned_one(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("night.toml").write_text(NIGHT)
+    receipts = []
+
+    def look(case, _store):
+        receipts[:] = receipts or [json.loads(path.read_text()) for path in Path().glob("store/receipts/2*/*.json")]
+        return valid(case)
+
+    make_cases_here(monkeypatch, look)
+    assert main(["nightly", "night.toml", "--store", "store"]) == 0
+    assert [receipt["is_complete"] for receipt in receipts] == [False, False]

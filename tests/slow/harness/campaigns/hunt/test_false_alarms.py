@@ -1,0 +1,44 @@
+"""No false alarms: the correct store gives no finding, whatever a round draws."""
+
+from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
+from splitbrain.harness.campaigns.hunt.rounds import Round
+from splitbrain.harness.campaigns.hunt.swarm import Swarm
+from splitbrain.harness.campaigns.runner import run_campaign
+from tests.support.campaigns import make_here, workers_here
+from tests.support.torture import some_and_many
+
+FIELDS = {
+    "seed": 1,
+    "nodes": 3,
+    "concurrency": 4,
+    "rate": 60.0,
+    "time_limit_s": 2.0,
+    "quiet_s": 0.3,
+    "options": {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300},
+}
+
+
+def hunt_in(store, bug):
+    hunt = Hunt({**FIELDS, "options": {**FIELDS["options"], "bug": bug}}, HuntOptions(rounds=24))
+    run_campaign(hunt, workers_here(), store)
+    return hunt.report
+
+
+def test_no_alarm_on_the_correct_store_with_each_episode(tmp_path):
+    report = hunt_in(tmp_path, bug="")
+    assert report.outcome == "valid"
+    assert all(row.drawn for row in report.rows if row.group == "faults")
+    assert any(row.total.rounds for row in report.rows if row.group == "crash point")
+
+
+def test_the_same_rounds_see_a_planted_bug(tmp_path):
+    assert hunt_in(tmp_path, bug="no-fencing").outcome == "violation"
+
+
+@some_and_many(40)
+def test_no_alarm_in_many_seeds(seeds):
+    swarm = Swarm(FIELDS)
+    results = [make_here(Round(name="store", plan=swarm.draw(seed, length_s=2.0)[0])) for seed in seeds]
+    assert [result for result in results if result.outcome in ("violation", "harness")] == []
+    seeds.note(0)
+    assert len(results) == len(seeds)
