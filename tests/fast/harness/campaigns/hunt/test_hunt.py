@@ -71,7 +71,7 @@ def test_a_simulated_hunt_learns_and_still_makes_the_same_rounds_with_any_number
     monkeypatch.setattr(campaign, "LAG", 8)
 
     def measure(case):
-        return valid(case, profile=Profile(elections_s=(case.number / 10,), recoveries_s=(0.5,)))
+        return valid(case, profile=Profile(elections_s=(0.6 + case.number / 10,), recoveries_s=(0.5,)))
 
     def plans(under_way):
         return [case.plan for case in draw_rounds(Hunt(STORE, HuntOptions(rounds=30)), measure, under_way)]
@@ -102,7 +102,7 @@ def test_twenty_rounds_try_every_episode_and_each_has_only_a_few():
     draws = [case.draw for case in draw_rounds(hunt)]
     assert {name for draw in draws for name in draw.faults} == set(hunt.swarm.fault_names)
     assert {column for draw in draws for column in draw.columns} == set(hunt.swarm.list_columns())
-    assert all(len(draw.faults) in (2, 3) for draw in draws)
+    assert all(len(draw.faults) in (3, 4) for draw in draws)
 
 
 def test_a_few_rounds_try_every_pair_of_choices_and_their_plans_hold_the_values():
