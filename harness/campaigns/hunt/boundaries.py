@@ -59,6 +59,11 @@ class Boundary:
     is_last: bool
 
 
+def now_ns() -> int:
+    """Virtual time of the simulation that runs now."""
+    return round(asyncio.get_running_loop().time() * 1e9)
+
+
 class Counter(Observer):
     """Collects the boundaries of a run."""
 
@@ -77,8 +82,7 @@ class Counter(Observer):
             if self._counting and (event in DISK_EVENTS or event in (SEND, SENT)):
                 count = self._counts[event, node] = self._counts.get((event, node), 0) + 1
                 link = (node, text) if event not in DISK_EVENTS and text in nodes else None
-                now_ns = round(asyncio.get_running_loop().time() * 1e9)
-                self._seen.append((now_ns, event, node, count, link))
+                self._seen.append((now_ns(), event, node, count, link))
 
         cluster.listen(count_event)
 

@@ -49,7 +49,7 @@ def test_a_plan_is_a_night_of_one_run() -> None:
         ("[[configurations]]\nnodse = 3\n", "unknown field `nodse`"),
         ("nodse = 3\n", "there is no field 'nodse'"),
         ("runs = 0\n[[configurations]]\n", ">= 1"),
-        ("configurations = []\n", "length >= 1"),
+        ("configurations = []\n", "neither configurations nor hunts"),
         ("[[configurations]]\noptions = 3\n", "must be a table"),
         ("[[configurations]]\nnemesis = ['kil']\n", "'kil'"),
         ("= 3", "does not describe a night"),
