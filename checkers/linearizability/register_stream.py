@@ -197,7 +197,8 @@ class _Key:
         if write is None or ended.type == "info":
             return
         del self.writes[token]
-        if ended.type == "ok":
+        is_refused = begun.f == "cas" and ended.value is False  # the other way to say that it found another value
+        if ended.type == "ok" and not is_refused:
             if write.seen and token not in self.blocks:
                 return  # it was seen and forgotten before it was over
             block = self.blocks.get(token) or self._apply_write(write, begun)

@@ -130,7 +130,8 @@ def _print_round(news: RoundNews, *, as_json: bool) -> None:
     case = news.round
     has_failed = news.outcome in FAILED
     if news.findings or has_failed or not case.is_simulated:
-        out.write(f"{news.seconds:6.0f} s  round {case.number:<3} {news.outcome:<9} {one_line(case.draw.describe())}\n")
+        means = one_line(case.draw.describe(briefly=True))
+        out.write(f"{news.seconds:6.0f} s  round {case.number:<3} {news.outcome:<9} {means}\n")
     if has_failed:
         out.write(f"{'':10}{one_line(news.result.reason)}\n")
     if news.findings:

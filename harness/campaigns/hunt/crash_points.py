@@ -5,6 +5,7 @@ A call that a server makes all the time is soon hit by any kill. One that it mak
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Literal
@@ -26,8 +27,11 @@ WAYS: Final[dict[tuple[str, str, Literal["before", "after"]], float]] = {
     ("power", THERE, "after"): 0.2,
 }
 """The share of each kind, target and moment. If only one node dies, the others usually repair what it lost."""
-SYNC_SHARE: Final = 0.4
-"""A sync changes nothing that a restarted server could see, unless the power fails."""
+EVENTS: Final = {"rename": 1.0, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
+"""The share of each call. A sync changes nothing that a restarted server could see, unless the power fails."""
+TEMPORARY: Final = re.compile(r"\b(tmp|temp)\b")
+TEMPORARY_SHARE: Final = 0.3
+"""A server that starts ignores its temporary files, as a rule."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -87,14 +91,17 @@ class CrashPoints:
                 if kind not in kinds:
                     continue
                 crash = Crash(kind=kind, target=target, trigger=Trigger(event=event, file=file, when=when))
-                weights[crash] = share / (1 + rank / TRIED_MAX)
-                if event == "sync":
-                    weights[crash] *= SYNC_SHARE
+                weights[crash] = share * EVENTS[event] / (1 + rank / TRIED_MAX)
+                if TEMPORARY.search(file) and event != "rename":
+                    weights[crash] *= TEMPORARY_SHARE
         return weights
 
-    def find_barren(self, crash: Crash) -> set[Column]:
-        """The settings under which the server was watched, and never made the call of this crash."""
-        return self._watched - self._points[crash.trigger.event, crash.trigger.file].settings
+    def find_barren(self, crashes: Sequence[Crash]) -> set[Column]:
+        """The settings under which the server was watched, and never made the call of one of these crashes."""
+        barren: set[Column] = set()
+        for crash in crashes:
+            barren |= self._watched - self._points[crash.trigger.event, crash.trigger.file].settings
+        return barren
 
     def describe(self) -> str:
         """A sentence about the file operations; "" if no round has watched them."""

@@ -10,7 +10,7 @@ from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, Mistake
 from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.faults.schedule.profile import Profile, learn_profile
 from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.op import INTERRUPTED, Op
 from splitbrain.harness.history.verdict import FAILED, Anomaly
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import FileOperation
@@ -18,6 +18,7 @@ from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.promises import sort_anomalies
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.reports.hunt import Column
+from splitbrain.reports.text import counted
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -36,10 +37,11 @@ class Draw:
     settings: tuple[Column, ...] = ()
     columns: tuple[Column, ...] = ()
 
-    def describe(self) -> str:
-        """Such as "cut-leader, kill-all; workload register, snapshot-every 20"."""
+    def describe(self, *, briefly: bool = False) -> str:
+        """Such as "cut-leader, kill-all; workload register, snapshot-every 20". `briefly` only counts crash points."""
+        crashes = (counted(len(self.crashes), "crash point"),) if briefly and self.crashes else self.crashes
         values = [f"{column.name} {column.value}" for column in self.columns]
-        return "; ".join(", ".join(part) for part in (self.faults, self.crashes, values) if part)
+        return "; ".join(", ".join(part) for part in (self.faults, crashes, values) if part)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -62,6 +64,7 @@ class RoundFacts:
         operations, faults: How many operations clients sent, and how many faults took effect.
         profile, file_operations: What it measured of the system.
         supported: The `f` values that the clients understand; None if they have not said.
+        was_stopped_in_vain: Whether it ended early at a violation that the checkers did not confirm.
         differs: How the repetition of a simulated round differed; "" if it didn't, or if there was none.
     """
 
@@ -72,6 +75,7 @@ class RoundFacts:
     profile: Profile = field(default_factory=Profile)
     file_operations: tuple[FileOperation, ...] = ()
     supported: frozenset[str] | None = None
+    was_stopped_in_vain: bool = False
     differs: str = ""
 
 
@@ -109,6 +113,7 @@ class Round(Case[RoundFacts]):
         outcome = finished.result.outcome
         events = finished.history.events if finished.history else ()
         happened = _name_effective_faults(self.plan, events)
+        was_stopped = any(op.f == INTERRUPTED for op in events)
         facts = RoundFacts(
             broken=_find_broken_promises(finished),
             happened=frozenset(happened),
@@ -117,6 +122,7 @@ class Round(Case[RoundFacts]):
             profile=learn_profile(events),
             file_operations=finished.file_operations,
             supported=test.system.find_operations(),
+            was_stopped_in_vain=was_stopped and outcome != "violation",
             differs=_describe_difference(finished, bench) if self.twice and outcome not in FAILED else "",
         )
         is_new = any(broken.anomaly not in self.known for broken in facts.broken)

@@ -54,9 +54,7 @@ SCHEDULERS: Final = {"fifo": 2.0, "random": 2.0, "pct": 1.0}
 PCT_DEPTHS: Final = (2, 3, 4)
 FAULTS_A_ROUND: Final = (3, 4)
 """How many episodes or kinds of faults a round has, in turn, if it is long enough."""
-CRASHES_A_ROUND: Final = 3
-CRASH_REPEATS: Final = 2
-"""Whether a crash does harm depends on what the server had in flight, so each is tried more than once."""
+CRASHES_A_ROUND: Final = 6
 CRASH_EVERY: Final = 3
 """Every nth round crashes at file operations, beside one episode."""
 ELECTIONS_AN_EPISODE: Final = 6
@@ -110,6 +108,7 @@ class Swarm:
 
         self._dealer = Dealer()
         self._rounds = 0
+        self._trusts_watch = True
         self._workloads = self._resolve_workloads()
         self._promised: dict[tuple[str, frozenset[str]], bool] = {}
         self._unpromised: list[str] = []
@@ -250,11 +249,15 @@ class Swarm:
         test = self._workloads[workload.value]
         crashes = self._deal_crashes(test, hand)
         fitting = math.ceil(length_s / self._estimate_episode_s())
-        count = 1 if crashes else min(fitting, FAULTS_A_ROUND[self._rounds % len(FAULTS_A_ROUND)])
-        fault_names, kinds = self._deal_faults(test, count, {crash.kind for crash in crashes}, hand)
+        if crashes:
+            # The first episode replaces the leader. What a crash did to a follower often shows only once it leads.
+            fault_names = self.fault_names[:1]
+        else:
+            fault_names = self._deal_faults(test, min(fitting, FAULTS_A_ROUND[self._rounds % 2]), hand)
+        kinds = {crash.kind for crash in crashes}.union(*map(self._find_kinds, fault_names))
 
         plan = reopen(test.plan, self._typed_options)
-        barren = self._crash_points.find_barren(crashes[0]) if crashes else set()
+        barren = self._crash_points.find_barren(crashes)
         plan, settings = self._deal_settings(plan, barren, hand)
         columns = [workload, *settings]
 
@@ -277,27 +280,24 @@ class Swarm:
             changes["options"] = plan.options | {"cas": True}
         if test.environment.is_simulated:
             changes["world"] = self._deal_world(plan.world, hand, random)
-        elif isinstance(test.workload, Streamed) and not plan.checkers and not plan.promises:
+        elif self._trusts_watch and isinstance(test.workload, Streamed) and not plan.checkers and not plan.promises:
             # A round must not end at a violation that is no finding.
             changes["stop_on_violation"] = plan.stop_on_violation or find_promised(test, kinds) == find_judged(test)
 
         draw = Draw(
             faults=tuple(fault_names),
-            crashes=tuple(crash.describe() for crash in crashes),
+            crashes=tuple(crash.describe() for crash in dict.fromkeys(crashes)),
             settings=tuple(settings),
             columns=tuple(columns),
         )
         return msgspec.structs.replace(plan, **changes), draw
 
-    def _deal_faults(self, test: Test, count: int, kinds: set[str], hand: list[Hashable]) -> tuple[list[str], set[str]]:
-        """Deal up to `count` episodes or kinds of faults, under which something is still promised.
-
-        Returns:
-            Their names, and all kinds of faults of the round. These include the `kinds` that it has already.
-        """
+    def _deal_faults(self, test: Test, count: int, hand: list[Hashable]) -> list[str]:
+        """Deal up to `count` episodes or kinds of faults, under which together something is still promised."""
         if self.plan.faults is not None:
-            return self.fault_names, set(self.plan.nemesis)
+            return self.fault_names
         names: list[str] = []
+        kinds: frozenset[str] = frozenset()
         for _ in range(count):
             weights = {}
             for rank, name in enumerate(self.fault_names):
@@ -307,7 +307,7 @@ class Swarm:
                 break
             names.append(self._dealer.deal(weights, hand))
             kinds = kinds | self._find_kinds(names[-1])
-        return names, kinds
+        return names
 
     def _deal_crashes(self, test: Test, hand: list[Hashable]) -> list[Crash]:
         if self._rounds % CRASH_EVERY:
@@ -315,18 +315,14 @@ class Swarm:
         weights = self._crash_points.weigh([kind for kind in self._crash_kinds if self._is_promised(test, {kind})])
         if not weights:
             return []
-        crashes: list[Crash] = []
-        while weights and len(crashes) < CRASHES_A_ROUND:
-            crashes.append(self._dealer.deal(weights, []))
-            del weights[crashes[-1]]
         hand.append(CRASH_POINTS)
-        return crashes
+        return [self._dealer.deal(weights, []) for _ in range(CRASHES_A_ROUND)]
 
     def _plan_crashes(self, crashes: Sequence[Crash], length_s: float, random: Random) -> list[PlannedFault]:
         """Arm the crashes one after another, so that the cluster can take new writes between them."""
-        gap_s = length_s / (CRASHES_A_ROUND * CRASH_REPEATS + 1)
+        gap_s = length_s / (len(crashes) + 1)
         faults = []
-        for position, crash in enumerate([*crashes] * CRASH_REPEATS):
+        for position, crash in enumerate(crashes):
             at_s = (position + random.uniform(0.4, 0.8)) * gap_s
             faults.append(crash.plan(at_s=round(at_s, 3), duration_s=round(gap_s / 10, 3)))
         return faults
@@ -375,6 +371,8 @@ class Swarm:
             self._supported = facts.supported
         if plan.watch_files and facts.operations:
             self._crash_points.learn(facts.file_operations, draw.settings)
+        if facts.was_stopped_in_vain:
+            self._trusts_watch = False
         if is_decided:
             self._decided_workloads.add(plan.workload)
         else:

@@ -29,6 +29,11 @@ STORE = {"nodes": 3, "seed": 1}
 FILES = (FileOperation("rename", "snapshot", 2), FileOperation("sync", "log", 900))
 
 
+@pytest.fixture(autouse=True)
+def _with_strace(monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.environments.local.environment.why_no_tracing", lambda: "")
+
+
 def own(server, **fields):
     return {"seed": 1, "nemesis": ("kill", "pause"), "options": {"server": server, "client": "ask"}, **fields}
 
