@@ -156,11 +156,16 @@ def test_crashes_begin_with_the_rarest_call_and_use_the_settings_under_which_it_
     assert triggers["snapshot"] > triggers["log"] > 0
 
 
-def test_a_server_without_a_data_folder_never_loses_all_its_nodes():
-    cases = draw_rounds(Hunt(own("db"), HuntOptions(rounds=12)), lambda case: valid(case, file_operations=FILES))
-    kills = [fault for case in cases for fault in case.plan.faults if fault.kind == "kill"]
-    assert kills
-    assert not any(fault.target == "all" or fault.after for fault in kills)
+def test_only_a_server_with_a_data_folder_loses_all_its_nodes():
+    def find_targets(server, nemesis):
+        hunt = Hunt(own(server, nemesis=nemesis), HuntOptions(rounds=12))
+        plans = [case.plan for case in draw_rounds(hunt, lambda case: valid(case, file_operations=FILES))]
+        listed = {fault.target for plan in plans for fault in plan.faults or ()}
+        return listed or {plan.target for plan in plans}
+
+    assert "all" in find_targets("db {data}", ("kill", "pause"))
+    assert "all" not in find_targets("db", ("kill", "pause"))
+    assert find_targets("db", ("kill",)) == {"one"}
 
 
 def test_faults_under_which_nothing_is_promised_are_not_drawn():
