@@ -244,7 +244,7 @@ class _Judge:
 def _accesses_by_key(history: History) -> dict[int, list[Access]]:
     """Parse reads, writes and compare-and-sets. A failed compare-and-set that returned the current value is a read."""
     o, keys = history.operations, defaultdict[int, list[Access]](list)
-    values, returns_current = list(o.values), history.header.fail_cas == "returned"
+    values = list(o.values)
     columns = (o.key, o.f, o.status, o.argument, o.result, o.invoke, o.response, o.generation, o.log_index)
     rows = zip(*(column.tolist() for column in columns), strict=True)
     for row, (key, f, status, argument, result, invoke, response, generation, index) in enumerate(
@@ -257,7 +257,7 @@ def _accesses_by_key(history: History) -> dict[int, list[Access]]:
         elif f == "write":
             keys[key].append(Access(*common, False, status, argument, token_of(argument)))
         elif f == "cas" and isinstance(argument, list) and len(argument) == 2:
-            if returns_current and status == FAIL and isinstance(result, list) and len(result) == 3:
+            if status == FAIL and isinstance(result, list) and len(result) == 3 and history.returns_state(row):
                 keys[key].append(Access(*common, True, OK, result[2], token_of(result[2])))
             before = (token_of(argument[0]),) if status == OK else ()
             keys[key].append(Access(*common, False, status, argument[1], token_of(argument[1]), before))

@@ -9,7 +9,7 @@ import msgspec
 from splitbrain.checkers.kinds import COMMON_KINDS
 from splitbrain.checkers.protocol import CheckerInfo
 from splitbrain.harness.base.errors import HistoryError
-from splitbrain.harness.history.verdict import Answer, Verdict, flat
+from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict, flat
 
 
 def with_facts(verdict: Verdict, info: CheckerInfo) -> Verdict:
@@ -38,6 +38,14 @@ def _answer_each_guarantee(verdict: Verdict, guarantees: Sequence[str]) -> dict[
 def undecided(info: CheckerInfo, reason: str) -> Verdict:
     """Build the verdict of a checker that gave none."""
     return with_facts(Verdict(info.name, "unknown", f"{info.name} could not be judged.", reason=reason), info)
+
+
+def with_secured(verdict: Verdict, info: CheckerInfo, anomalies: Sequence[Anomaly]) -> Verdict:
+    """The verdict of a checker that did not finish: a violation if it had proven these anomalies by then."""
+    if not anomalies:
+        return verdict
+    summary = "The checker did not finish, so there may be more anomalies."
+    return with_facts(Verdict(info.name, "invalid", summary, tuple(anomalies), reason=verdict.reason), info)
 
 
 def failed(info: CheckerInfo, error: Exception) -> Verdict:

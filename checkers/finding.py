@@ -7,13 +7,14 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from splitbrain.checkers.datatypes.calls import Call, first_anomalies
+from splitbrain.checkers.secured import secure
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
 
 def finding(
     name: str, rule: str, ops: Iterable[Call | None], culprit: Call, sentence: str, **certificate: Any
 ) -> Anomaly:
-    """Build an anomaly from its calls.
+    """Build an anomaly from its calls. It counts even if the checker's time runs out afterwards.
 
     Args:
         name: The name of the anomaly.
@@ -24,7 +25,8 @@ def finding(
         **certificate: What the rule needs.
     """
     indices = tuple(sorted({call.invoke for call in (*ops, culprit) if call is not None}))
-    return Anomaly(name, rule.partition(":")[0], sentence, culprit.key, indices, culprit.invoke, "", rule, certificate)
+    guarantee = rule.partition(":")[0]
+    return secure(Anomaly(name, guarantee, sentence, culprit.key, indices, culprit.invoke, "", rule, certificate))
 
 
 def verdict_of(

@@ -31,11 +31,12 @@ from typing import Any, Final, TypeVar
 
 import cloudpickle
 
-from splitbrain.checkers.facts import failed, undecided, with_facts
-from splitbrain.checkers.protocol import CHECKERS_END, Budget, Checker, CheckerInfo
+from splitbrain.checkers.facts import failed, undecided, with_facts, with_secured
+from splitbrain.checkers.protocol import CHECKERS_END, SEARCH_ENDS, Budget, Checker, CheckerInfo
+from splitbrain.checkers.secured import securing
 from splitbrain.harness.base import clock, output
 from splitbrain.harness.base.child_process import ChildProcess
-from splitbrain.harness.base.deadline import TimeIsUp
+from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Verdict
@@ -84,14 +85,19 @@ def check_isolated(history: History, checker: Checker, budget: Budget) -> Verdic
 
 
 def _check(history: History, checker: Checker, budget: Budget) -> Verdict:
-    try:
-        return with_facts(checker.check(history, budget), checker.info)
-    except MemoryError:
-        raise
-    except TimeIsUp:
-        return undecided(checker.info, f"its budget of {budget.seconds:g} s was spent.")
-    except Exception as error:
-        return failed(checker.info, error)
+    info = checker.info
+    with securing() as anomalies:
+        try:
+            with deadline_after(budget.limit_s(SEARCH_ENDS)):  # before the process is killed
+                return with_facts(checker.check(history, budget), info)
+        except MemoryError:
+            if not anomalies:
+                raise
+            return with_secured(undecided(info, "it ran out of memory."), info, anomalies)
+        except TimeIsUp:
+            return with_secured(undecided(info, f"its budget of {budget.seconds:g} s was spent."), info, anomalies)
+        except Exception as error:
+            return failed(info, error)
 
 
 def call_isolated(function: Callable[[Budget], T], budget: Budget, times: float) -> T:

@@ -59,7 +59,8 @@ def effect_of(operation: Operation, header: Header) -> Effect | None:
     if f == "read":
         return Effect(sees=json_of(result)) if operation.kind == "ok" else None
     if f == "cas" and operation.kind == "fail":
-        if header.fail_cas == "drop" or operation.error not in ("", "mismatch"):
+        is_implied = not operation.error and not header.splitbrain  # other tools record no error for a mismatch
+        if header.fail_cas == "drop" or not (is_implied or operation.error.startswith("mismatch")):
             return None
         old = json_of(argument[0])
         if header.fail_cas == "returned" and isinstance(result, list | tuple) and len(result) == 3:

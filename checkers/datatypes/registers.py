@@ -40,7 +40,7 @@ def _interpret_failure(call: Call, header: Header) -> Call | None:
     """Interpret a failed compare-and-set as the header says."""
     if call.status != FAIL:
         return call
-    if call.f != "cas" or header.fail_cas == "drop" or call.error not in ("", "mismatch"):
+    if call.f != "cas" or not header.is_mismatch(call.error):
         return None
     has_value = isinstance(call.result, tuple) and len(call.result) == 3 and header.fail_cas == "returned"
     return msgspec.structs.replace(call, result=call.result if has_value else ())

@@ -261,7 +261,7 @@ class Columns:
     def _parse_refusal(self, row: int, completion: Op, header: Header) -> None:
         """Interpret a failed compare-and-set as the header says."""
         old = self.expected[row]
-        is_mismatch = (completion.error or "mismatch").startswith("mismatch")
+        is_mismatch = header.is_mismatch(completion.error)
         self.kind[row] = NOT if is_mismatch else -1
         value = completion.value
         if is_mismatch and header.fail_cas == "returned" and isinstance(value, list | tuple) and len(value) == 3:

@@ -212,8 +212,7 @@ class _Key:
 
     def _on_refusal(self, begun: Op, ended: Op) -> None:
         """Interpret a failed compare-and-set as the header says."""
-        is_mismatch = self.header.fail_cas != "drop" and (ended.error or "mismatch").startswith("mismatch")
-        if not is_mismatch:
+        if not self.header.is_mismatch(ended.error):
             return
         if self.header.fail_cas != "returned" or not isinstance(ended.value, list) or len(ended.value) != 3:
             self.undecided = "a compare-and-set was refused without returning the state"

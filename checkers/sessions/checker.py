@@ -28,6 +28,7 @@ import numpy as np
 
 from splitbrain.checkers.certificates.sessions import verify_sessions
 from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, Checker, CheckerInfo
+from splitbrain.checkers.secured import secure
 from splitbrain.checkers.sessions import exact, quick
 from splitbrain.checkers.sessions.definition import (
     CONVERGENT,
@@ -47,6 +48,7 @@ from splitbrain.checkers.sessions.explain import INTEGRITY, WRITE_ORDER, Explain
 from splitbrain.checkers.sessions.kinds import KINDS
 from splitbrain.checkers.sessions.trace import NOTHING, Trace, trace_of
 from splitbrain.checkers.wording import format_count, format_key, format_plain
+from splitbrain.harness.base.deadline import TimeIsUp, overtime
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict, answers_by_guarantee
 
@@ -238,10 +240,16 @@ class _Judge:
         if not len(trace):
             reason = "no operation is a read, a write or a cas."
             return self._verdict("unknown", "Nothing was read or written.", reason=reason)
-        findings, certificate = self._decide()
+        try:
+            findings, certificate = self._decide()
+        except TimeIsUp:
+            if not trace.impossible:
+                raise
+            findings, certificate = Findings(), {}
         counts["obliged_reads"] = findings.obliged
         if findings or trace.impossible:
-            return self._invalid_verdict(findings)
+            with overtime():
+                return self._invalid_verdict(findings)
         if findings.undecided or len(trace.ambiguous):
             reason = f"judged by {self.rules.definition}, {findings.undecided or _describe_ambiguous_reads(trace)}"
             return self._verdict("unknown", "Not every read could be judged.", reason=reason)
@@ -280,9 +288,11 @@ class _Judge:
             explain = Explainer(trace, self.rules)
             by_guarantee[INTEGRITY] = [explain.impossible(read) for read in trace.impossible[:ANOMALIES_MAX]]
         for rules, violated in self._find_minimal_violations(findings).items():
-            explain = Explainer(trace, rules)
-            anomalies = [explain.stale(read) for read in violated.stale[:ANOMALIES_MAX]]
-            by_guarantee[explain.guarantee] = [*anomalies, *([explain.cycle(violated.cycle)] if violated.cycle else [])]
+            with overtime():  # that search may have used up the time
+                explain = Explainer(trace, rules)
+                anomalies = [secure(explain.stale(read)) for read in violated.stale[:ANOMALIES_MAX]]
+                anomalies += [explain.cycle(violated.cycle)] if violated.cycle else []
+            by_guarantee[explain.guarantee] = anomalies
             counts[explain.guarantee] = len(violated.stale) or 1
         self.counts["anomalies"] = sum(counts.values())
         violations = [
@@ -326,7 +336,11 @@ class _Judge:
                 rules = Rules.of(subset, self.rules.definition)
                 if self.spent():
                     return {self.rules: findings}
-                if wrong := judge(self.trace, rules, self.spent)[0]:
+                try:
+                    wrong = judge(self.trace, rules, self.spent)[0]
+                except TimeIsUp:
+                    return {self.rules: findings}
+                if wrong:
                     broken[rules] = wrong
             if broken:
                 return broken
@@ -353,7 +367,7 @@ class _Causal(_Judge):
     def _invalid_verdict(self, findings: Findings) -> Verdict:
         trace, explain = self.trace, Explainer(self.trace, self.rules, "causal")
         anomalies = [explain.impossible(read) for read in trace.impossible[:ANOMALIES_MAX]]
-        anomalies += [explain.stale(read, findings.newer[read]) for read in findings.stale[:ANOMALIES_MAX]]
+        anomalies += [secure(explain.stale(read, findings.newer[read])) for read in findings.stale[:ANOMALIES_MAX]]
         self.counts["anomalies"] = len(trace.impossible) + len(findings.stale)
         stale = f"{len(findings.stale):,} of {format_count(self.counts['reads'], 'read')}"
         summary = f"{stale} returned what their session knew to be overwritten."

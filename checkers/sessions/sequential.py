@@ -34,6 +34,7 @@ from splitbrain.checkers.sessions.canonical import by_what_follows, guess_order
 from splitbrain.checkers.sessions.saturation import Edge, Saturation
 from splitbrain.checkers.sessions.steps import NOTHING, Moves
 from splitbrain.checkers.wording import format_key, format_plain
+from splitbrain.harness.base.deadline import overtime
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
@@ -217,6 +218,7 @@ def _find_unwritten_value(moves: Moves) -> Anomaly | None:
     return None
 
 
+@overtime()
 def _cycle_anomaly(moves: Moves, saturation: Saturation) -> Anomaly:
     edges, cycle = saturation.proof()
     shown = sorted({number for edge in cycle for number in (edge.before, edge.after)})

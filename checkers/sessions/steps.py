@@ -101,11 +101,14 @@ def _parse_moves(history: History) -> Iterator[Move | None]:
         zip(*(column.tolist() for column in columns), strict=True)
     ):
         checkpoint()
+        is_refused = o.fs[f] == "cas" and status == FAIL
+        if is_refused and not history.header.is_mismatch(history.events[int(o.completion[row])].error):
+            continue
         effect = _parse_effect(o.fs[f], status, values[argument], values[result], history.header.fail_cas)
         if effect is not None:
             end = NEVER if status == INFO else o.completion[row] if status == FAIL else response
             yield Move(row, invoke, int(end), session, process, key, *effect)
-        elif o.fs[f] == "cas" and status == FAIL and history.header.fail_cas != "drop":
+        elif is_refused:
             yield None
 
 

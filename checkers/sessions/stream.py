@@ -108,7 +108,7 @@ class StreamingSessions:
         self._ryw, self._mr, self._wfr = (name in guarantees for name in (RYW, MR, WFR))
         self._across_keys = self._wfr or MW in guarantees
         self._initial = token_of(header.initial)
-        self._returned = header.fail_cas == "returned"
+        self._header = header
         self._keys: dict[Token, _Key] = {}
         self._sessions: dict[Any, _Session] = {}
         self._running: dict[int | str, _Begun] = {}
@@ -231,7 +231,8 @@ class StreamingSessions:
         key.open.pop(token_of(value), None)
         if key.read_early.pop(token_of(value), None) is not None and not key.undecided:
             return [self._report_impossible("aborted-read", begun, value)]
-        if begun.op.f == "cas" and self._returned and isinstance(ended.value, list) and len(ended.value) == 3:
+        returns_state = begun.op.f == "cas" and self._header.returns_state(ended.error)
+        if returns_state and isinstance(ended.value, list) and len(ended.value) == 3:
             return self._on_read(ended, begun, ended.value[2])
         return ()
 

@@ -203,7 +203,7 @@ def _parse_effects(history: History) -> tuple[Marks, Marks, Column, int]:
             continue
         if o.status[row] != FAIL:
             writes[row], value[row] = True, codes.setdefault(token_of(argument[1]), len(codes))
-        elif history.header.fail_cas == "returned" and isinstance(result, list) and len(result) == 3:
+        elif isinstance(result, list) and len(result) == 3 and history.returns_state(row):
             reads[row], value[row] = True, codes.setdefault(token_of(result[2]), len(codes))
     return reads, writes, value, codes.get(start, -1)
 

@@ -39,7 +39,7 @@ from splitbrain.checkers.transactions.weak import Weak
 from splitbrain.checkers.transactions.witness import Shrinking
 from splitbrain.checkers.transactions.witness_wording import WitnessWords
 from splitbrain.checkers.transactions.wording import PHANTOM, Words
-from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
+from splitbrain.harness.base.deadline import TimeIsUp, deadline_after, overtime
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
@@ -293,7 +293,9 @@ class _Judge:
         if outcome.broken_by is None:
             return _Answer([], self._make_certificate(**outcome.certificate), [], outcome.why_not)
         end_s = self.budget.left_s() * (1 - WITNESS_SHARE)
-        shrinking = Shrinking(self.registers.problem(level), level, lambda: self.budget.left_s() - end_s)
+        with overtime():
+            problem = self.registers.problem(level)
+        shrinking = Shrinking(problem, level, lambda: self.budget.left_s() - end_s)
         witness = shrinking.witness(outcome.broken_by)
         shrinking.seconds_left = self.budget.left_s
         broken = [other for other in LEVELS if level.implies(other) and shrinking.breaks(witness, other)] or [level]

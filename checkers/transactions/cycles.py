@@ -26,7 +26,7 @@ import numpy as np
 from splitbrain.checkers.transactions.dependencies import RW, THROUGH, UP, WR, WW, Edges
 from splitbrain.checkers.transactions.graph import barriers, sessions
 from splitbrain.checkers.transactions.table import Ints, Table
-from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, overtime
 from splitbrain.harness.history.levels import (
     COMMITTED,
     NO_ORDER,
@@ -245,11 +245,15 @@ class Component:
 
     def _pick_shortest(self, cycles: Iterator[Cycle | None]) -> Cycle | None:
         best = None
-        for cycle in cycles:
-            if cycle is not None and (best is None or len(cycle.links) < len(best.links)):
-                best = cycle
-                if len(cycle.links) == 2:
-                    break
+        try:
+            for cycle in cycles:
+                if cycle is not None and (best is None or len(cycle.links) < len(best.links)):
+                    best = cycle
+                    if len(cycle.links) == 2:
+                        break
+        except TimeIsUp:
+            if best is None:
+                raise
         return best
 
     def _search_cycle(self, start: int, arc: Arc | None, kinds: set[int] | int) -> Cycle | None:
@@ -323,8 +327,19 @@ def weakest_cycles(members: Ints, edges: Edges, table: Table, strength: int, ord
         strength, order: Those of the requested level. Cycles that it allows are not reported.
     """
     cycles: list[Cycle] = []
-    bound = strength + 1
+    try:
+        for cycle in _find_weakest_cycles(members, edges, table, strength, order):
+            cycles.append(cycle)
+    except TimeIsUp:
+        cycles = cycles or _find_any_cycle(members, edges, table, strength, order)
+        if not cycles:
+            raise
     rows = members[members < len(table)]  # without hubs and barriers
+    return [Cycle(cycle.links, (int(rows.min()), len(rows))) for cycle in cycles]
+
+
+def _find_weakest_cycles(members: Ints, edges: Edges, table: Table, strength: int, order: int) -> Iterator[Cycle]:
+    bound = strength + 1
     for kept_order in range(order + 1):
         part = Component.of(members, edges, table, kept_order)
         for kind in NAMES:
@@ -332,7 +347,14 @@ def weakest_cycles(members: Ints, edges: Edges, table: Table, strength: int, ord
                 break
             cycle = part.cycle(kind)
             if cycle is not None:
-                cycles.append(Cycle(cycle.links, (int(rows.min()), len(rows))))
+                yield cycle
                 bound = kind
                 break
-    return cycles
+
+
+def _find_any_cycle(members: Ints, edges: Edges, table: Table, strength: int, order: int) -> list[Cycle]:
+    """After the time is up, look briefly for a cycle that the level forbids, since the component may prove one."""
+    with overtime():
+        part = Component.of(members, edges, table, order)
+        cycle = part.cycle(strength) or part.cycle(COMMITTED)
+    return [cycle] if cycle else []

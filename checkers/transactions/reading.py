@@ -46,6 +46,7 @@ from splitbrain.harness.history.normalize import in_order
 from splitbrain.harness.history.op import NEMESIS, Op, Version
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK, Operations
 from splitbrain.harness.history.reader import changed, cut_off, top_of, without_cut_line
+from splitbrain.harness.history.repeated_names import may_repeat_names
 from splitbrain.harness.history.validate import MODELS, MalformedError
 
 BLOCK_BYTES: Final = 1 << 22
@@ -223,7 +224,7 @@ class _Reader:
                 yield block
 
     def _decode_block(self, block: bytes) -> None:
-        if b"." in block and _may_hold_a_fraction(block):
+        if (b"." in block and _may_hold_a_fraction(block)) or may_repeat_names(block):
             raise NotPlainError
         try:
             events: Sequence[Any] = _EVENTS.decode_lines(block)

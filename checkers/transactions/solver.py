@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 
 from splitbrain.checkers.transactions.cycles import Cycle, Link
 from splitbrain.checkers.transactions.dependencies import RW, WW
-from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.harness.base.deadline import checkpoint, overtime
 from splitbrain.harness.history.levels import PARALLEL, SNAPSHOT
 
 TRIES_MAX: Final = 3_000
@@ -390,6 +390,7 @@ class _Search:
 
     # ── proofs ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
+    @overtime()
     def _build_proof(self, state: _State, first_decision: int) -> Proof:
         cycle = self._find_cycle()
         own = {id(decision) for decision in state.decisions[first_decision:]}

@@ -7,7 +7,7 @@ searches for one. Under snapshot isolation it also orders unread appends, becaus
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import combinations
@@ -20,7 +20,7 @@ from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.graph import UNIT, barriers, components, converge, sessions
 from splitbrain.checkers.transactions.solver import Pair, Problem, Proof
 from splitbrain.checkers.transactions.table import Ints
-from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
 from splitbrain.harness.history.levels import REAL_TIME, SERIAL, SESSION, SNAPSHOT, Level
 from splitbrain.harness.history.operations import NEVER
 
@@ -98,16 +98,25 @@ class Strong:
         """Judge one level."""
         serial, parts = self.serial(level.order)
         if parts:
-            cycles = [
-                cycle
-                for part in parts[:PARTS_MAX]
-                for cycle in weakest_cycles(part, self._select_edges(part), self.table, level.strength, level.order)
-            ]
+            cycles = self._find_cycles(parts[:PARTS_MAX], level)
             if cycles or level.strength == SERIAL:
                 return Outcome(cycles=cycles)
         elif self.complete:
             return Outcome(serial=serial)
         return self._search(level)
+
+    def _find_cycles(self, parts: Sequence[Ints], level: Level) -> list[Cycle]:
+        """The weakest cycles of the components. If time runs out, those that were found until then."""
+        cycles: list[Cycle] = []
+        try:
+            for part in parts:
+                if cycles:
+                    checkpoint()
+                cycles += weakest_cycles(part, self._select_edges(part), self.table, level.strength, level.order)
+        except TimeIsUp:
+            if not cycles:
+                raise
+        return cycles
 
     def _select_edges(self, part: Ints) -> Edges:
         """Return the edges within a component, including those of hubs."""

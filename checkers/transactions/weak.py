@@ -31,7 +31,7 @@ from splitbrain.checkers.transactions.dependencies import RW, WR, WW, Edges
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.graph import UNIT, components, converge
 from splitbrain.checkers.transactions.table import Ints
-from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, overtime
 from splitbrain.harness.history.levels import CAUSAL, COMMITTED, UNCOMMITTED, Level
 from splitbrain.harness.history.operations import OK
 
@@ -242,16 +242,23 @@ class Weak:
         self.after = {}
         for link in chosen:
             self.after.setdefault(link.source, []).append(link)
-        for component in cyclic:
-            inside = set(component.tolist())
-            starts = sorted(inside)[:STARTS_MAX]
-            path = min((self._find_cycle(start, inside).links for start in starts), key=len)
-            self.outcome.cycles.append(Cycle(path, (starts[0], len(inside))))
-        for cycle in self.outcome.cycles:
-            for link in cycle.links:
-                if link.kind == CM and link not in self.outcome.ways:
-                    self.outcome.ways[link] = self._find_causal_path(link.source, int(self.txn[link.then]))
+        try:
+            with overtime():
+                for component in cyclic:
+                    self._record_cycle(set(component.tolist()))
+        except TimeIsUp:
+            if not self.outcome.cycles:
+                raise
         return None
+
+    def _record_cycle(self, inside: set[int]) -> None:
+        """Record a short cycle of a component, and the path behind each of its forced edges."""
+        starts = sorted(inside)[:STARTS_MAX]
+        path = min((self._find_cycle(start, inside).links for start in starts), key=len)
+        for link in path:
+            if link.kind == CM and link not in self.outcome.ways:
+                self.outcome.ways[link] = self._find_causal_path(link.source, int(self.txn[link.then]))
+        self.outcome.cycles.append(Cycle(path, (starts[0], len(inside))))
 
     def _settle(self) -> None:
         order = self._sort_along(self.links.values())

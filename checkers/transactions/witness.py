@@ -26,7 +26,7 @@ from splitbrain.checkers.transactions.possible_writers import Problem, TooManyEr
 from splitbrain.checkers.transactions.precedence import Mask
 from splitbrain.checkers.transactions.registers import find_order
 from splitbrain.checkers.transactions.table import Ints
-from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.harness.base.deadline import TimeIsUp
 from splitbrain.harness.history.levels import COMMITTED, REAL_TIME, SESSION, UNCOMMITTED, Level
 
 FIRST_WINDOW: Final = 60
@@ -52,7 +52,6 @@ class Witness:
 def _divide(allowed: Ints, required: Ints, proof: Ints) -> Iterator[tuple[Ints, Ints]]:
     """Yield the allowed and the required transactions of each case in which a subset lacks a part of `proof`."""
     for txn in np.setdiff1d(proof, required):
-        checkpoint()
         yield allowed[allowed != txn], required
         required = np.append(required, txn)
 
@@ -152,7 +151,7 @@ class Shrinking:
             find_order(part, self.level, self.seconds_left)
         except ImpossibleError:
             return True
-        except (UndecidedError, TooManyError):
+        except (UndecidedError, TooManyError, TimeIsUp):  # the larger witness stays
             return False
         return False
 

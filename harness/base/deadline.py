@@ -26,6 +26,7 @@ from splitbrain.harness.base import clock
 now_ns: Callable[[], int] = clock.monotonic_ns
 """The clock of deadlines and of the checkers' budgets. Tests replace it with processor time."""
 ITEMS_PER_CHECKPOINT: Final = 1024
+OVERTIME_S: Final = 1.0
 
 T = TypeVar("T")
 _deadline_ns: ContextVar[float | None] = ContextVar("deadline_ns", default=None)
@@ -44,6 +45,17 @@ def deadline_after(seconds: float | None) -> Iterator[None]:
     """
     deadlines = [_deadline_ns.get(), None if seconds is None else now_ns() + seconds * 1e9]
     token = _deadline_ns.set(min((each for each in deadlines if each is not None), default=None))
+    try:
+        yield
+    finally:
+        _deadline_ns.reset(token)
+
+
+@contextmanager
+def overtime() -> Iterator[None]:
+    """Give the block at least OVERTIME_S, even after the deadline: to write down a proof that is already found."""
+    deadline_ns = _deadline_ns.get()
+    token = _deadline_ns.set(None if deadline_ns is None else max(deadline_ns, now_ns() + OVERTIME_S * 1e9))
     try:
         yield
     finally:

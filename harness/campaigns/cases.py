@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import tempfile
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from functools import cache
@@ -15,7 +16,7 @@ from typing import ClassVar, Final, Generic, TypeVar
 
 from splitbrain.harness.archive.record import DECIDED
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.errors import StoreError, UsageError
 from splitbrain.harness.history.verdict import Outcome
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.plan import Plan
@@ -165,7 +166,8 @@ class Workbench:
         if is_worth_keeping:
             is_shown = finished.result.outcome == "violation" and finished.test.environment.is_simulated
             if is_shown and finished.recording is None:  # the page of a violation shows the messages
-                finished = replace(finished, recording=self.repeat(finished, "messages").recording)
+                with suppress(OSError, StoreError):  # a full disk costs the messages, not the violation
+                    finished = replace(finished, recording=self.repeat(finished, "messages").recording)
             self.watchdog.on_phase("report")
             store = self.run.path.parents[1]  # <store>/<system>-<workload>/<run>
             keep(finished, store, index=False)

@@ -25,6 +25,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import records
 from splitbrain.harness.runs.command import repeat_command
 from splitbrain.harness.runs.keep import write_result
+from splitbrain.harness.runs.stories import story_without_history
 
 RUN_ID: Final = re.compile(r"\d{8}T\d{6}-[0-9a-f]{6}", re.ASCII)
 NAME: Final = re.compile(r"(?!\.)[^/\\\x00-\x1f]{1,200}")
@@ -51,15 +52,13 @@ def store_run(store: Path, case: Case[Any], result: CaseResult[Any]) -> Run:
 
 def index_run(run: Run, plan: Plan, night: str) -> bool:
     """Add a stored run to the index, by what its files say. If that fails, standard error says why."""
-    story = records.read_story(run)
     try:
-        if story is not None:
-            return records.add_to_index(run, [records.make_record(run, plan, run.result(), story, night=night)])
-        reason = f"{run.path} has no story.json."
+        result = run.result()
     except UsageError as error:
-        reason = str(error)
-    sys.stderr.write(f"The run was not added to the index. {reason}\n")
-    return False
+        sys.stderr.write(f"The run was not added to the index. {error}\n")
+        return False
+    story = records.read_story(run) or story_without_history(result)  # the disk may have been full
+    return records.add_to_index(run, [records.make_record(run, plan, result, story, night=night)])
 
 
 def _unpack(store: Path, plan: Plan, result: CaseResult[Any]) -> Run:

@@ -128,6 +128,8 @@ def main(argv: Sequence[str] | None = None) -> int:
             return UsageError.exit_code
         else:
             _print_error(f"The harness itself failed ({type(error).__name__}: {error}); --debug shows where.")
+        if shutdown.exit_code == 1:
+            return 1  # a violation was found, and a full disk or any other later failure must not hide it
         return error.exit_code if isinstance(error, SplitbrainError) else 255
 
 

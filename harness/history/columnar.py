@@ -42,6 +42,7 @@ from splitbrain.harness.history.infer_model import model_of
 from splitbrain.harness.history.normalize import in_order
 from splitbrain.harness.history.op import NEMESIS, Op, OpType
 from splitbrain.harness.history.operations import INFO, NEVER, Interner, Operations
+from splitbrain.harness.history.repeated_names import find_repeated_name, may_repeat_names
 from splitbrain.harness.history.validate import Event, EventCheck, MalformedError, check_header
 from splitbrain.harness.history.values import ABSENT, NUMBER, OTHER, PAIR, SILENT, Values, ranks
 
@@ -124,9 +125,12 @@ def _parse_shape(skeleton: bytes) -> _Shape | None:
         count += 1
         return (match[1] or b"") + (match[2] or b"") + str(1000 + count).encode()
 
+    line = _SLOT.sub(placeholder, skeleton)
     try:
-        op = _EVENTS.decode(_SLOT.sub(placeholder, skeleton))
+        op = _EVENTS.decode(line)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return None
+    if find_repeated_name(line) is not None:
         return None
     slots = [""] * count
     words: dict[str, str] = {}
@@ -323,6 +327,8 @@ class _Reader:
     # ── line by line ─────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _read_by_lines(self, text: bytes) -> _Block | None:
+        if may_repeat_names(text):
+            return None
         try:
             ops = _EVENTS.decode_lines(text)
             block = _Block(len(ops))

@@ -178,6 +178,8 @@ def _close(stack: list[_Frame], token: str, offset: int, starts: dict[int, int])
     near_top = len(stack) <= 2 or sum(1 for f in stack if f.kind[:1] != "#") <= 2
     pairs = zip(frame.items[::2], frame.items[1::2], strict=True)
     mapping = {key if type(key) is str else msgspec.json.encode(key).decode(): value for key, value in pairs}
+    if 2 * len(mapping) < len(frame.items):
+        raise EdnError(frame.offset, "found a map that has a key twice")
     if near_top:
         starts[id(mapping)] = frame.offset
     _add(stack, mapping)

@@ -41,3 +41,16 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
     level: str | tuple[str, ...] = ""
     order: Literal["", "session"] = ""
     expected: bool | None = None
+
+    def is_mismatch(self, error: str | None) -> bool:
+        """Whether a compare-and-set that failed with this error has observed the state.
+
+        Other tools record no error for a mismatch. In our own format, the error must say so.
+        """
+        if self.fail_cas == "drop":
+            return False
+        return error.startswith("mismatch") if error else not self.splitbrain
+
+    def returns_state(self, error: str | None) -> bool:
+        """Whether the third element in the value of such a compare-and-set is the state that it observed."""
+        return self.fail_cas == "returned" and self.is_mismatch(error)

@@ -40,6 +40,10 @@ class History:
         """Client operations, paired, in columns."""
         return pair(self.events)
 
+    def returns_state(self, row: int) -> bool:
+        """Whether the failed compare-and-set in this row of `operations` may return the state; see `Header`."""
+        return self.header.returns_state(self.events[int(self.operations.completion[row])].error)
+
     @cached_property
     def fault_events(self) -> Sequence[Op]:
         """The events of the nemesis."""

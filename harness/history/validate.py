@@ -19,6 +19,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final, Literal, NamedTuple, TypeVar
 
@@ -31,6 +32,7 @@ from splitbrain.harness.base.output import one_line
 from splitbrain.harness.history import shapes
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op, OpType
+from splitbrain.harness.history.repeated_names import find_repeated_name, may_repeat_names
 from splitbrain.harness.history.scans import COMPARISONS, list_queries
 
 _Kind = TypeVar("_Kind", bound=msgspec.Struct)
@@ -171,20 +173,23 @@ def decoded(text: bytes) -> Any:
     """Decode a JSON text.
 
     Raises:
-        MalformedError: The text is not JSON.
+        MalformedError: The text is not JSON, or has a name twice in one object.
     """
     try:
-        return msgspec.json.decode(text)
+        value = msgspec.json.decode(text)
     except UNREADABLE as error:
         raise MalformedError(f"this is not JSON ({json_problem(error)}): {shown(text)}") from error
+    if (name := find_repeated_name(text)) is not None:
+        raise MalformedError(f"an object has the field {shown(name)} twice, so its meaning is open: {shown(text)}")
+    return value
 
 
 def events_in(text: bytes, line: int) -> tuple[list[Event], Broken | None]:
     """Decode whole lines, stopping at the first malformed one. `line` is the number of the first line."""
-    try:
-        return _EVENTS.decode_lines(text), None
-    except UNREADABLE:
-        return events_of((number, row) for number, row in enumerate(text.split(b"\n"), line) if row.strip())
+    if not may_repeat_names(text):
+        with suppress(*UNREADABLE):
+            return _EVENTS.decode_lines(text), None
+    return events_of((number, row) for number, row in enumerate(text.split(b"\n"), line) if row.strip())
 
 
 def events_of(texts: Iterable[tuple[int, bytes]]) -> tuple[list[Event], Broken | None]:

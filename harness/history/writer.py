@@ -32,7 +32,9 @@ def write_jsonl(history: History, stream: BinaryIO) -> None:
     header = msgspec.structs.replace(history.header, splitbrain=history.header.splitbrain or 1)
     stream.write(msgspec.json.encode(header) + b"\n")
     for op in _events_to_write(history):
-        stream.write(msgspec.json.encode(op) + b"\n")
+        is_implied = op.f == "cas" and op.type == "fail" and not op.error and history.header.is_mismatch(None)
+        written = msgspec.structs.replace(op, error="mismatch") if is_implied else op  # our format must say it
+        stream.write(msgspec.json.encode(written) + b"\n")
 
 
 def write_edn(history: History, stream: BinaryIO) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import json
 import re
 import sys
 from collections.abc import Callable, Iterator, Sequence
@@ -100,7 +101,11 @@ def add_json(parser: argparse.ArgumentParser | argparse._ArgumentGroup) -> None:
 
 def print_json(data: Any) -> None:
     """Write data to standard output as one line of JSON."""
-    sys.stdout.write(msgspec.json.encode(data).decode() + "\n")
+    try:
+        text = msgspec.json.encode(data).decode()
+    except UnicodeEncodeError:  # a path may hold any bytes, which `json` escapes as Python's `os.fsdecode` reads them
+        text = json.dumps(msgspec.to_builtins(data), separators=(",", ":"))
+    sys.stdout.write(text + "\n")
 
 
 def add_options(parser: argparse.ArgumentParser, title: str, options: Sequence[Option]) -> None:

@@ -22,6 +22,7 @@ import msgspec
 
 from splitbrain.harness.base import commands
 from splitbrain.harness.history.op import Op, Version
+from splitbrain.harness.history.repeated_names import find_repeated_name
 
 STDIN, STDOUT, STDERR = range(3)
 LINE_BYTES_MAX: Final = 16 << 20
@@ -188,6 +189,8 @@ class ClientProgram(asyncio.SubprocessProtocol):
             fields = msgspec.json.decode(line, type=dict[str, Any])
             if fields.get("id") != self._request_id or self._answer.done():
                 raise ValueError("no open request has this id")
+            if (name := find_repeated_name(line)) is not None:
+                raise ValueError(f"it has the field {name!r} twice")
             self._answer.set_result(msgspec.convert(fields, Answer))
         except (msgspec.MsgspecError, ValueError, RecursionError) as error:
             self._stray_line = f"({str(error)[:QUOTE_MAX]}) {_decode(line)[:QUOTE_MAX]}"

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 import dataclasses
+import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from splitbrain.harness.archive.store import Run, open_run
-from splitbrain.harness.base.errors import HistoryError, UsageError
+from splitbrain.harness.base.errors import BudgetError, HistoryError, UsageError
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.files import size_of
 from splitbrain.harness.history.infer_model import DRAIN
@@ -171,6 +172,8 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
         file = run.history_path if run is not None else path
         history = judge.read_within(budget, file, load, file, options)
         result = _judge(history, options, budget, run)
+        if run is not None and result.outcome != "violation" and _read_violation(run) is not None:
+            sys.stderr.write("These options ask another question. The run's stored violation stands.\n")
         progress("looking for the simplest example")
         return Checked(result, stories.story_within(budget.limit_s(REPORTS_END), result, history), history=history)
     except RecursionError as error:
@@ -202,7 +205,6 @@ def undecided(path: Path, reason: str) -> Checked:
 def _check_run(run: Run, options: CheckOptions, progress: Progress) -> Checked:
     """Judge a stored run exactly as `splitbrain run` did; the same history gives the same bytes."""
     from splitbrain.checkers.protocol import Budget
-    from splitbrain.harness.archive.index import RECORD
     from splitbrain.harness.runs import records
     from splitbrain.harness.runs.resolve import resolve_stored
 
@@ -211,12 +213,44 @@ def _check_run(run: Run, options: CheckOptions, progress: Progress) -> Checked:
     if not run.history_path.is_file():
         raise HistoryError(f"{run.history_path}: the run recorded no history.")
     budget = Budget(options.budget or plan.check_budget_s, listener=progress)
-    result = judge.judge(test, run.path, budget, failure=judge.read_failure(run), verify=options.verify)
+    stored = _read_violation(run)
+    try:
+        result = judge.judge(test, run.path, budget, failure=judge.read_failure(run), verify=options.verify)
+    except BudgetError:
+        if stored is None:
+            raise
+        return _keep_violation(run, stored)
+    if stored is not None and not _may_replace(stored, result, budget):
+        return _keep_violation(run, stored)
     progress("writing the reports")
     result, story = keep.write_result(run, result, budget.limit_s(REPORTS_END))
-    if run.file(RECORD).is_file():  # the run is in the index of its store
-        records.remember(run, plan, result, story)
+    records.update_record(run, plan, result, story)
     return Checked(result, story, run)
+
+
+def _read_violation(run: Run) -> Result | None:
+    """The stored result of a run, if that is a violation."""
+    try:
+        stored = run.result()
+    except UsageError:
+        return None
+    return stored if stored.outcome == "violation" else None
+
+
+def _may_replace(stored: Result, result: Result, budget: Budget) -> bool:
+    """Whether a result may take the place of a stored violation: it must disprove it, or show at least as much."""
+    if result.outcome == "valid" or result.reason == judge.REFUTED:
+        return True
+    decided = {verdict.checker for verdict in result.verdicts if verdict.answer != "unknown"}
+    broken = {verdict.checker for verdict in stored.verdicts if verdict.answer == "invalid"}
+    return result.outcome == "violation" and broken <= decided and not budget.spent()
+
+
+def _keep_violation(run: Run, stored: Result) -> Checked:
+    from splitbrain.harness.runs.records import read_story
+
+    sys.stderr.write("This check decided less than an earlier one, so the stored violation stands.\n")
+    return Checked(stored, read_story(run) or stories.story_without_history(stored), run)
 
 
 # ── streaming ────────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import shutil
 import sys
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -78,6 +79,7 @@ def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = T
     if not run.path.resolve().is_relative_to(store.resolve()) or not run.file("plan.json").is_file():
         run = _move_into_store(finished, store)
     run.log("phase", name="report")
+    _secure_verdict(run, finished.result)
     try:
         _write_for_shrinking(run, finished)
     except StoreError as error:
@@ -89,6 +91,17 @@ def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = T
     if index:
         records.add_to_index(run, [record])
     return KeptRun(run=run, result=result, story=story, record=record)
+
+
+def _secure_verdict(run: Run, result: Result) -> None:
+    """Write the verdict before anything else can fill the disk. `write_result` reports a failure."""
+    verdict = without_certificates(result).to_json()
+    try:
+        run.write("verdict.json", verdict)
+    except StoreError:
+        run.pack_history()  # makes room, if the compressed copy fits
+        with suppress(StoreError):
+            run.write("verdict.json", verdict)
 
 
 def _move_into_store(finished: FinishedRun, store: Path) -> Run:
@@ -139,14 +152,15 @@ def write_result(run: Run, result: Result, limit_s: float | None = None) -> tupl
     slim = without_certificates(result)
     try:
         try:
+            if run.read_optional("verdict.json") != slim.to_json():
+                run.write("verdict.json", slim.to_json())
             for verdict in result.verdicts:
                 if verdict.certificate:
                     run.write(f"certificates/{verdict.checker}.json", msgspec.json.encode(verdict.certificate))
-            run.write("verdict.json", slim.to_json())
             with deadline_after(limit_s):
                 return slim, write_reports(run, slim)
         except StoreError as error:
-            sys.stderr.write(f"The result was not stored. {error}\n")
+            sys.stderr.write(f"Not all of the result was stored. {error}\n")
             with deadline_after(limit_s):
                 return slim, story_of(run, slim)
     except TimeIsUp:

@@ -42,19 +42,22 @@ MEASURES: Final = {
 """Fields of a record, and what the checker `statistics` calls them."""
 
 
-def remember(run: Run, plan: Plan, result: Result, story: Story, *, night: str = "") -> Record | None:
-    """Add a run to the index of its store; returns its record, None if the index cannot be written.
+def update_record(run: Run, plan: Plan, result: Result, story: Story) -> None:
+    """Rewrite the record in the directory of a run that was judged again. It keeps its night.
 
-    Args:
-        run: A directory `store/<family>/<run>`.
-        plan: The plan of the run.
-        result: The verdicts of all checkers.
-        story: The explanation of the result.
-        night: The date of the batch that it belongs to. A run that is judged again keeps its night.
+    Nothing outside that directory is written, since the run may lie anywhere.
     """
-    night = night or next((earlier.night for earlier in index.read_run(run.path)), "")
-    record = make_record(run, plan, result, story, night=night)
-    return record if add_to_index(run, [record]) else None
+    earlier = index.read_run(run.path)
+    if not earlier:
+        return
+    record = make_record(run, plan, result, story, night=earlier[-1].night)
+    try:
+        run.write(index.RECORD, record.to_line())
+    except StoreError as error:
+        sys.stderr.write(f"The run's record was not updated. {error}\n")
+        return
+    if (record.outcome, record.findings) != (earlier[-1].outcome, earlier[-1].findings):
+        sys.stderr.write("The verdict has changed. `splitbrain runs index` updates the store's index.\n")
 
 
 def add_to_index(run: Run, records: Sequence[Record]) -> bool:
