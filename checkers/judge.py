@@ -22,6 +22,7 @@ from splitbrain.checkers.coverage import NO_OPERATION, Coverage
 from splitbrain.checkers.protocol import Budget, Checker
 from splitbrain.checkers.statistics import Statistics
 from splitbrain.checkers.unknown_writes import without_explained
+from splitbrain.harness.base.output import encodable
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history import History
 from splitbrain.harness.history.circumstances import possible, struck
@@ -138,7 +139,9 @@ def stream_result(
         truncated: Why the history is incomplete, or "".
     """
     outcome, clause, reason = _decide_outcome(verdicts, counts)
-    result = Result(outcome, f"{clause}.", title, counts, tuple(verdicts), reason=reason, duration_ns=duration_ns)
+    result = Result(
+        outcome, f"{clause}.", encodable(title), counts, tuple(verdicts), reason=reason, duration_ns=duration_ns
+    )
     return msgspec.structs.replace(result, faults=_proofs(fault_windows(faults)), truncated=truncated)
 
 
@@ -164,7 +167,7 @@ def _result(history: History, verdicts: Sequence[Verdict], title: str, plan: Pla
     return Result(
         outcome=decision.outcome,
         headline=_write_run_headline(decision, windows) if plan else f"{decision.clause}.",
-        title=title,
+        title=encodable(title),
         counts=counts,
         verdicts=tuple(verdicts),
         reason=decision.reason,

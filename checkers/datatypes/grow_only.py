@@ -42,7 +42,7 @@ from splitbrain.checkers.datatypes.ranks import Placed, inversions, order
 from splitbrain.checkers.json_values import changed, thawed, token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_name, format_times, format_value, maybe_retried
-from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import NEVER
@@ -201,12 +201,14 @@ class GrowOnlyObject:
 
     def judge(self) -> list[Anomaly]:
         """List the anomalies. If there are none, set `order` or `why_not`."""
-        anomalies = [
-            *self._find_wrong_answers(),
-            *self._find_unexpected(),
-            *self._find_missing(),
-            *self._find_incomparable_reads(),
-        ]
+        anomalies: list[Anomaly] = []
+        rules = (self._find_wrong_answers, self._find_unexpected, self._find_missing, self._find_incomparable_reads)
+        try:
+            for rule in rules:
+                anomalies.extend(rule())  # keeps what came before a timeout
+        except TimeIsUp:
+            if not anomalies:
+                raise
         if not anomalies:
             placed = self._rank_calls()
             inverted = list(inversions(placed))

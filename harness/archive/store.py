@@ -32,6 +32,7 @@ import msgspec
 
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import StoreError, UsageError
+from splitbrain.harness.base.output import encodable
 from splitbrain.harness.base.passwords import hide
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history.files import HISTORY, PACKED, pack
@@ -188,7 +189,7 @@ class Run:
 
     def log(self, event: str, **facts: Any) -> None:
         """Append one line to log.jsonl, with the wall clock. A full disk must not abort the run."""
-        facts = {name: hide(fact) if isinstance(fact, str) else fact for name, fact in facts.items()}
+        facts = {name: encodable(hide(fact)) if isinstance(fact, str) else fact for name, fact in facts.items()}
         line = msgspec.json.encode({"at": clock.utc_now().isoformat(timespec="milliseconds"), "event": event, **facts})
         with contextlib.suppress(OSError, UsageError), self.file("log.jsonl").open("ab") as file:
             file.write(line + b"\n")

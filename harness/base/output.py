@@ -49,6 +49,15 @@ def lines(text: str) -> str:
     return ACTING.sub(lambda match: match[0] if match[0] in "\n\t" else _escape_as_json(match), text)
 
 
+def encodable(text: str) -> str:
+    """Escape what UTF-8 cannot hold: the bytes of a path that is no text.
+
+    >>> encodable("bad\\udcff")
+    'bad\\\\udcff'
+    """
+    return text.encode(errors="backslashreplace").decode()
+
+
 def _escape_as_json(match: re.Match[str]) -> str:
     number = ord(match.group())
     if number < 0x10000:

@@ -214,7 +214,7 @@ class MatrixCampaign(Campaign):
             runs=result.total.runs,
         )
         folder.write("matrix.json", msgspec.json.format(msgspec.json.encode(self.table), indent=1))
-        folder.write("matrix.html", render_matrix_page(self.table).encode())
+        folder.write("matrix.html", render_matrix_page(self.table).encode(errors="backslashreplace"))
         return list(matrix_records(folder, self.table))
 
     def _list_cases(self) -> Iterator[MatrixCase]:

@@ -63,7 +63,7 @@ def finish_night(night: str, made: Sequence[Run], gaps: Sequence[Gap], given: ar
     folder = Run(store / overview.NIGHTS)
     for suffix, content in (
         ("html", render_night(summary)),
-        ("md", formats.render_night_markdown(summary).encode()),
+        ("md", formats.render_night_markdown(summary).encode(errors="backslashreplace")),
         ("xml", formats.render_night_junit(summary)),
     ):
         folder.write(f"{night}.{suffix}", content)

@@ -252,7 +252,7 @@ class BugsCampaign(Campaign):
         violations = sum(len(alarms) for alarms in self._alarms.values())
         self.report = msgspec.structs.replace(report, bound=upper_bound(violations, violations + report.clean))
         folder.write("bugs.json", msgspec.json.format(msgspec.json.encode(self.report), indent=1))
-        folder.write("bugs.md", render_bugs_markdown(self.report).encode())
+        folder.write("bugs.md", render_bugs_markdown(self.report).encode(errors="backslashreplace"))
         return bug_records(folder, self.report)
 
     def _list_first_cases(self) -> Iterator[BugCase]:

@@ -9,7 +9,7 @@ from typing import Any, Final
 from splitbrain.harness.archive.receipts import write_exit_code
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import shutdown
-from splitbrain.harness.base.errors import SplitbrainError
+from splitbrain.harness.base.errors import SplitbrainError, StoreError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.history.verdict import FAILED
@@ -102,7 +102,9 @@ class CampaignResult:
         code = self.exit_code if exit_code is None else exit_code
         if self.is_interrupted:
             return 1 if code == 1 else 130
-        return code if self.error is None else self.error.exit_code
+        if self.error is None or (code == 1 and isinstance(self.error, StoreError)):  # a full disk hides no violation
+            return code
+        return self.error.exit_code
 
     def finish(self, exit_code: int | None = None) -> int:
         """End a command that has printed its results, and put its exit code on the receipt.
@@ -114,11 +116,11 @@ class CampaignResult:
             KeyboardInterrupt, SplitbrainError: The campaign ended early. After Ctrl-C, a violation still gives 1.
         """
         code = self.exit_code if exit_code is None else exit_code
+        if code == 1:
+            shutdown.exit_code = 1  # it stands, whatever fails from here on
         if self.receipt is not None and self.error is None:
             write_exit_code(self.receipt, code)
         if self.is_interrupted:
-            if code == 1:
-                shutdown.exit_code = 1
             raise KeyboardInterrupt
         if self.error is not None:
             raise self.error

@@ -29,6 +29,7 @@ import msgspec
 
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.base.errors import HistoryError
+from splitbrain.harness.base.output import encodable
 from splitbrain.harness.history import normalize
 from splitbrain.harness.history.files import NAMES, open_history, read_content, size_of
 from splitbrain.harness.history.header import Header
@@ -270,7 +271,7 @@ def line_of(lines: Iterable[bytes], first: int, position: int) -> int:
 
 def cut_off(path: Path, line: int, count: int) -> str:
     """Format `History.truncated` for the file `path` that ends inside `line`, after `count` complete events."""
-    return f"{path.name} was cut off inside line {line}; events kept: the {count} before it."
+    return f"{encodable(path.name)} was cut off inside line {line}; events kept: the {count} before it."
 
 
 def _parse_header(line: int, text: bytes) -> Header | None:

@@ -17,6 +17,7 @@ import msgspec
 
 from splitbrain.harness.archive.store import Run, open_run
 from splitbrain.harness.base.errors import BudgetError, HistoryError, UsageError
+from splitbrain.harness.base.output import encodable
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.files import size_of
 from splitbrain.harness.history.infer_model import DRAIN
@@ -198,7 +199,7 @@ def check_for_page(path: Path, progress: Progress) -> Checked:
 def undecided(path: Path, reason: str) -> Checked:
     """Return the inconclusive result for a history that could not be read or streamed."""
     counts, headline = Counts(0, 0, 0, 0), "The history could not be judged."
-    result = Result("inconclusive", headline, path.name, counts, (), reason=reason)
+    result = Result("inconclusive", headline, encodable(path.name), counts, (), reason=encodable(reason))
     return Checked(result, stories.story_without_history(result))
 
 

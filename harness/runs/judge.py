@@ -11,6 +11,7 @@ import msgspec
 from splitbrain.harness.archive.store import MISSING_LOG, Run
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import BudgetError, UsageError
+from splitbrain.harness.base.output import encodable
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import FAILED, Outcome, as_unknown
@@ -95,7 +96,7 @@ def result_of_failure(test: Test, failure: Failure) -> Result:
     """The result of a run that left nothing to judge."""
     from splitbrain.checkers.judge import failed_result
 
-    return failed_result(test.plan, failure.outcome, failure.reason, repeat_command_of(test))
+    return failed_result(test.plan, failure.outcome, encodable(failure.reason), repeat_command_of(test))
 
 
 def with_failure(result: Result, failure: Failure | None) -> Result:
@@ -106,7 +107,7 @@ def with_failure(result: Result, failure: Failure | None) -> Result:
     if failure is None:
         return result
     outcome = failure.outcome
-    reason = failure.reason
+    reason = encodable(failure.reason)
     if outcome == "infrastructure" and result.outcome == "violation":
         headline = f"{result.headline} Then the run failed."
         return msgspec.structs.replace(result, headline=headline, reason=reason)

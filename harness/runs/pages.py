@@ -62,7 +62,7 @@ def render_run_page(run: Run, result: Result, story: Story, stored: Stored) -> b
         shrunk=shrunk,
         wall_ns=stored.origin.wall_ns if stored.origin and not is_simulated else None,
     )
-    return render_html(content).encode()
+    return render_html(content).encode(errors="backslashreplace")
 
 
 def store_messages(run: Run, recording: Recording) -> None:
@@ -102,7 +102,7 @@ def write_history_page(
     commands = (("Judge it again", f"splitbrain check {shlex.join(arguments)}"),)
     trouble = "" if history else "The history was judged event by event, so that there is nothing to draw."
     content = Content(result, story, history, trouble, levels=judge_levels(result, history), commands=commands)
-    save_page(page, render_html(content).encode())
+    save_page(page, render_html(content).encode(errors="backslashreplace"))
 
 
 def save_page(page: Path, content: bytes) -> None:

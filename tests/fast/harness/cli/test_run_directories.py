@@ -64,7 +64,9 @@ def test_a_run_that_cannot_be_written_to_is_still_judged(run: Run, capsys: pytes
     assert main(["check", str(run.path)]) == 1
     output = capsys.readouterr()
     assert output.out.startswith("VIOLATION")
-    assert output.err == f"The result was not stored. {run.path}/verdict.json: cannot be written: Is a directory.\n"
+    assert (
+        output.err == f"Not all of the result was stored. {run.path}/verdict.json: cannot be written: Is a directory.\n"
+    )
 
 
 def test_a_violation_whose_history_is_damaged_is_not_compared(run: Run, capsys: pytest.CaptureFixture[str]) -> None:

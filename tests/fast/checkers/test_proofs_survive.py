@@ -1,0 +1,71 @@
+"""A violation that a checker has found counts, wherever its time runs out afterwards."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import pytest
+
+from splitbrain.checkers import finding
+from splitbrain.checkers.compose import check_here
+from splitbrain.checkers.datatypes import SetFull
+from splitbrain.checkers.datatypes.final_set import FinalSet
+from splitbrain.checkers.datatypes.grow_only import Grown
+from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.recheck import verify
+from splitbrain.checkers.sessions import Sessions
+from splitbrain.checkers.sessions import checker as sessions
+from splitbrain.checkers.transactions import Transactions, strong
+from splitbrain.checkers.transactions.registers import Registers
+from splitbrain.harness.base import deadline
+from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.op import Op
+
+Operation = tuple[str, Any]
+LOST: list[Operation] = [("add", 1), ("add", 2), ("add", 3), ("read", [])]
+STALE: list[Operation] = [("write", 1), ("write", 2), ("read", 1)]
+REPEATED: list[Operation] = [("txn", [[f, "x", value]]) for f, value in (("w", 1), ("w", 1), ("w", 2), ("r", 1))]
+FRACTURED: list[Operation] = [
+    ("txn", [["append", "x", 1], ["append", "y", 1]]),
+    ("txn", [["r", "x", [1]], ["r", "y", []]]),
+]
+
+
+def make_history(model: str, operations: Sequence[Operation]) -> History:
+    events: list[Op] = []
+    for f, value in operations:
+        events.append(Op(len(events), len(events), 0, "invoke", f, None, value))
+        events.append(Op(len(events), len(events), 0, "ok", f, None, value))
+    return History(Header(model=model), events)
+
+
+@pytest.mark.parametrize(
+    ("checker", "model", "operations", "owner", "step"),
+    [
+        (Transactions(), "rw-register", REPEATED, Registers, "judge"),
+        (Transactions(), "list-append", FRACTURED, strong, "components"),
+        (Sessions(), "session", STALE, sessions._Judge, "_decide"),
+        (SetFull(), "set-full", LOST, Grown, "_describe_missing"),
+        (FinalSet(), "set-final", LOST, finding, "secure"),
+    ],
+)
+def test_a_violation_stands_if_the_time_ends_right_after_it_was_found(
+    monkeypatch: pytest.MonkeyPatch, checker: Any, model: str, operations: list[Operation], owner: Any, step: str
+) -> None:
+    now_ns = 0
+    find = getattr(owner, step)
+
+    def find_slowly(*arguments: Any) -> Any:
+        nonlocal now_ns
+        found = find(*arguments)
+        now_ns = now_ns or 10**15
+        return found
+
+    monkeypatch.setattr(owner, step, find_slowly)
+    monkeypatch.setattr(deadline, "now_ns", lambda: now_ns)
+    history = make_history(model, operations)
+    verdict = check_here(history, checker, Budget(10.0))
+    assert now_ns, "the step was never reached"
+    assert verdict.answer == "invalid", verdict.reason
+    assert verify(history, verdict, checker) == []

@@ -1,0 +1,138 @@
+"""A weak setting excuses only what it explains, and a run is judged by what is promised."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from splitbrain.harness.archive.store import create_run
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.cli import planning
+from splitbrain.harness.runs import judge, stories
+from splitbrain.harness.runs.command import repeat_command
+from splitbrain.harness.runs.promises import find_promised, is_promised, may_kill_all, sort_anomalies
+from splitbrain.harness.runs.resolve import Test
+
+OWN = "--on running --addresses 127.0.0.1:1 --client ask --nemesis none"
+
+
+def parse(arguments: str) -> Test:
+    return planning.parse([*shlex.split(arguments), "--seed", "1"])[1]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "anomaly", "broken", "promised"),
+    [
+        ("--read follower", "stale-read", "linearizability", False),
+        ("--read follower", "lost-update", "linearizability", True),
+        ("--read follower", "lost-write", "durability", True),
+        ("--read follower -w set", "lost-element", "set-full", None),  # the last read may have been stale
+        ("--replication async", "lost-update", "linearizability", False),
+        ("--replication async", "garbage-read", "linearizability", True),
+        ("--replication async", "log-line", "log-pattern", None),
+        ("etcd --read serializable", "stale-read", "linearizability", False),
+        ("etcd --read serializable", "aborted-read", "linearizability", True),
+        ("postgres", "G1a", "snapshot-isolation transactions", True),
+        ("postgres", "lost-update", "parallel-snapshot-isolation transactions", False),
+        ("postgres", "causality-violation", "causal transactions", False),
+        ("postgres --isolation repeatable-read", "G-single", "parallel-snapshot-isolation transactions", True),
+        ("postgres --isolation repeatable-read", "G2-item", "serializable transactions", False),
+        ("postgres --isolation repeatable-read", "long-fork", "long-fork", True),
+        ("postgres --isolation repeatable-read --read replica", "long-fork", "long-fork", False),
+        ("postgres --isolation repeatable-read --read replica", "lost-update", "snapshot-isolation transactions", True),
+        ("kafka --isolation read-uncommitted", "aborted-read", "log-consistency", False),
+        ("kafka --isolation read-uncommitted", "lost-write", "durability log-consistency", True),
+        (OWN, "stale-read", "linearizability", None),
+        (f"{OWN} --promises linearizability", "stale-read", "linearizability", True),
+        (f"{OWN} --promises linearizability", "lost-write", "durability", None),
+    ],
+)
+def test_a_setting_excuses_only_the_anomalies_that_it_explains(
+    arguments: str, anomaly: str, broken: str, promised: bool | None
+) -> None:
+    assert is_promised(parse(arguments).plan, ["partition"], anomaly, broken.split()) is promised
+
+
+@pytest.mark.parametrize(
+    ("arguments", "level"),
+    [
+        ("postgres -w txn", "read-committed"),
+        ("postgres -w txn --isolation repeatable-read", "snapshot-isolation"),
+        ("postgres -w txn --isolation serializable", ""),
+        ("postgres --isolation repeatable-read --level serializable", "serializable"),
+        ("--level snapshot-isolation", "snapshot-isolation"),
+        (f"{OWN} --promises snapshot-isolation", "snapshot-isolation"),
+    ],
+)
+def test_transactions_are_judged_by_the_level_that_is_asked_for_or_else_promised(arguments: str, level: str) -> None:
+    test = parse(arguments)
+    assert test.workload.header(test.plan).level == level
+    assert planning.parse(shlex.split(repeat_command(test.plan))[2:])[1].plan == test.plan
+
+
+@pytest.mark.parametrize(
+    ("arguments", "promised"),
+    [
+        ("", "linearizability durability"),
+        ("--read follower", "durability"),
+        ("--replication async", ""),
+        ("--replication async --nemesis none", "linearizability durability"),
+        ("postgres -w txn", "transactions"),
+        ("postgres --level serializable", ""),
+        (OWN, "linearizability durability"),
+        (f"{OWN} --promises linearizability", "linearizability"),
+        (f"{OWN} --promises read-your-writes,monotonic-reads", "read-your-writes monotonic-reads"),
+        (f"{OWN} -w register --promises monotonic-reads,durability", "monotonic-reads durability"),
+    ],
+)
+def test_a_plan_says_which_of_its_guarantees_are_promised(arguments: str, promised: str) -> None:
+    assert find_promised(parse(arguments)) == set(promised.split())
+
+
+@pytest.mark.parametrize(
+    ("server", "promises", "expected"),
+    [("serve", (), False), ("serve {data}", (), True), ("serve", ("durability",), True), ("{data}", ("pram",), False)],
+)
+def test_all_nodes_are_killed_only_where_data_must_survive(
+    server: str, promises: tuple[str, ...], expected: bool
+) -> None:
+    test = parse(OWN)
+    plan = msgspec.structs.replace(test.plan, promises=promises, options={"server": server})
+    assert may_kill_all(Test(plan, test.system, test.workload, test.environment, ())) is expected
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("--promises linearisability", "no guarantee 'linearisability'"),
+        ("--level snapshot", "no isolation level 'snapshot'"),
+        ("-w register --level serializable", "add -w txn"),
+        ("-w counter --promises monotonic-reads", "tests none of"),
+    ],
+)
+def test_promises_that_cannot_be_tested_are_refused(arguments: str, message: str) -> None:
+    with pytest.raises(PlanError, match=message):
+        parse(arguments)
+
+
+@pytest.mark.parametrize(("expected_old", "is_bug"), [(3, False), (1, True)])
+def test_a_stale_read_does_not_hide_a_bad_update_of_the_same_key(
+    tmp_path: Path, expected_old: int, is_bug: bool
+) -> None:
+    test = parse("--read follower --nemesis none")
+    operations: list[tuple[str, Any]] = [("write", 1), ("write", 2), ("read", 1), ("write", 3)]
+    operations += [("cas", [expected_old, 4]), ("read", 4)]
+    lines: list[Any] = [test.workload.header(test.plan)]
+    for f, value in operations:
+        lines += [{"process": 0, "type": kind, "f": f, "key": "k", "value": value} for kind in ("invoke", "ok")]
+    run = create_run(tmp_path, test.plan)
+    run.history_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
+    result = judge.judge(test, run.path)
+    assert any(sort_anomalies(test, result).values()) is is_bug
+    assert ("does not promise" in result.headline) is not is_bug
+    why = stories.story_of(run, result).why
+    assert why is not None and why.promised is is_bug
