@@ -27,11 +27,8 @@ def render_page(template: str, scripts: Sequence[str] = (), *, connects: bool = 
     """
     style, script = read_assets("page.css", "runs.css"), bundle_scripts("shell", *scripts)
     policy = content_policy(style, script) + ("; connect-src 'self'" if connects else "")
-    return (
-        load_template(template)
-        .render(style=style, script=script, policy=policy, **values)
-        .encode(errors="backslashreplace")
-    )
+    page = load_template(template).render(style=style, script=script, policy=policy, **values)
+    return page.encode(errors="backslashreplace")  # a path may hold any bytes
 
 
 @cache

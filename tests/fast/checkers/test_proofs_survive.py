@@ -11,7 +11,7 @@ from splitbrain.checkers import finding
 from splitbrain.checkers.compose import check_here
 from splitbrain.checkers.datatypes import SetFull
 from splitbrain.checkers.datatypes.final_set import FinalSet
-from splitbrain.checkers.datatypes.grow_only import Grown
+from splitbrain.checkers.datatypes.grow_only import GrowOnlyObject
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.recheck import verify
 from splitbrain.checkers.sessions import Sessions
@@ -46,7 +46,7 @@ def make_history(model: str, operations: Sequence[Operation]) -> History:
         (Transactions(), "rw-register", REPEATED, Registers, "judge"),
         (Transactions(), "list-append", FRACTURED, strong, "components"),
         (Sessions(), "session", STALE, sessions._Judge, "_decide"),
-        (SetFull(), "set-full", LOST, Grown, "_describe_missing"),
+        (SetFull(), "set-full", LOST, GrowOnlyObject, "_describe_missing"),
         (FinalSet(), "set-final", LOST, finding, "secure"),
     ],
 )
