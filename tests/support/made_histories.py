@@ -31,7 +31,8 @@ class Story:
 
     def cas(self, process, old, new, version=None, end="ok", key="k", current=()):
         begin = self.event(process, "invoke", "cas", [old, new], key=key)
-        self.event(process, end, "cas", [old, new, *current], key=key, version=version)
+        error = "mismatch" if end == "fail" else None
+        self.event(process, end, "cas", [old, new, *current], key=key, version=version, error=error)
         return begin
 
     def read(self, process, value, version=None, end="ok", key="k", node=None, session=None):

@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.checkers import finding
 from splitbrain.checkers.compose import check_here
-from splitbrain.checkers.datatypes import SetFull
+from splitbrain.checkers.datatypes import AppendOnly
 from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.datatypes.grow_only import GrowOnlyObject
 from splitbrain.checkers.protocol import Budget
@@ -46,7 +46,7 @@ def make_history(model: str, operations: Sequence[Operation]) -> History:
         (Transactions(), "rw-register", REPEATED, Registers, "judge"),
         (Transactions(), "list-append", FRACTURED, strong, "components"),
         (Sessions(), "session", STALE, sessions._Judge, "_decide"),
-        (SetFull(), "set-full", LOST, GrowOnlyObject, "_describe_missing"),
+        (AppendOnly(), "list", [("append", 1), ("append", 2), ("read", [])], GrowOnlyObject, "_describe_missing"),
         (FinalSet(), "set-final", LOST, finding, "secure"),
     ],
 )
@@ -56,9 +56,9 @@ def test_a_violation_stands_if_the_time_ends_right_after_it_was_found(
     now_ns = 0
     find = getattr(owner, step)
 
-    def find_slowly(*arguments: Any) -> Any:
+    def find_slowly(*arguments: Any, **named: Any) -> Any:
         nonlocal now_ns
-        found = find(*arguments)
+        found = find(*arguments, **named)
         now_ns = now_ns or 10**15
         return found
 
