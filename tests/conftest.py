@@ -127,6 +127,13 @@ def actionlint_missing() -> str | None:
     return None if is_installed else "actionlint is not installed; .ci/run installs it"
 
 
+def strace_missing() -> str | None:
+    """Why processes of this machine cannot be traced, or None."""
+    from splitbrain.harness.environments.traced_files import why_no_tracing
+
+    return why_no_tracing() or None
+
+
 def etcd_missing() -> str | None:
     """Why etcd cannot run as a process of this machine, or None."""
     is_installed = shutil.which("etcd") and shutil.which("etcdctl")
@@ -190,6 +197,7 @@ MISSING: dict[str, Callable[[], str | None]] = {
     "user_namespaces": user_namespaces_missing,
     "actionlint": actionlint_missing,
     "etcd": etcd_missing,
+    "strace": strace_missing,
     "corpus": corpus_missing,
     "volume": volume_missing,
     "x86_64": x86_64_missing,

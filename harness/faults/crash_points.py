@@ -35,15 +35,15 @@ class CrashPoint:
     Attributes:
         armed_ns: From when on calls count, since the history began; None once the fault has happened.
         firing: Held while a node waits for the fault.
-        begun: Set when the nemesis begins to inject the fault.
-        ended: Set when it has finished, or has refused.
+        is_taken: Whether the nemesis has begun to inject the fault.
+        settled: Set when it has finished or refused that, or has turned to another fault, which may kill the server.
     """
 
     trigger: Trigger
     armed_ns: int | None
     firing: asyncio.Lock = field(default_factory=asyncio.Lock)
-    begun: asyncio.Event = field(default_factory=asyncio.Event)
-    ended: asyncio.Event = field(default_factory=asyncio.Event)
+    is_taken: bool = False
+    settled: asyncio.Event = field(default_factory=asyncio.Event)
 
 
 class CrashPoints:
@@ -95,12 +95,16 @@ class CrashPoints:
             return
         if op.type == "invoke":
             self._injecting = self._points.get(op.value["planned"])
-            if self._injecting is not None:
-                self._injecting.begun.set()
+            for point in self._points.values():
+                if point is self._injecting:
+                    point.is_taken = True
+                    point.settled.clear()
+                else:
+                    point.settled.set()
         elif self._injecting is not None:
             if op.type != "fail":
                 self._injecting.armed_ns = None
-            self._injecting.ended.set()
+            self._injecting.settled.set()
 
     async def _follow(self, node: str, is_over: asyncio.Event) -> None:
         armed: Mapping[int, Trigger] = {}
@@ -132,16 +136,16 @@ class CrashPoints:
         async with point.firing:
             if not self._is_armed(point):
                 return
-            point.begun.clear()
-            point.ended.clear()
+            point.is_taken = False
+            point.settled.clear()
             self._tell(TRIGGERED, {"planned": index, "node": node})
             if point.trigger.delay_s:
                 point.armed_ns = None
                 return
             with suppress(TimeoutError):
-                await asyncio.wait_for(point.begun.wait(), HOLD_S)
-            if point.begun.is_set():
-                await point.ended.wait()
+                await asyncio.wait_for(point.settled.wait(), HOLD_S)
+            if point.is_taken:
+                await point.settled.wait()
             if point.armed_ns is not None:
                 self._tell(WITHDRAWN, {"planned": index})
                 point.armed_ns = self._now_ns() + round(HOLD_S * 1e9)

@@ -196,7 +196,7 @@ class Controller:
                 await self._play(self._create_player(self.scenario, recorder, cluster, streams), interpreter, stop)
                 await self._finish(cluster, interpreter, recorder)
             else:
-                triggers = self._watch_triggers(faults, leader, cluster, recorder, interpreter)
+                triggers = self._watch_triggers(faults, leader, leaders, cluster, recorder, interpreter)
                 async with self._follow_leader(leaders, faults, recorder, interpreter):
                     await self._follow_workload(interpreter, faults, fault_nemesis, triggers, stop)
                 final_index = await self._finish(cluster, interpreter, recorder)
@@ -228,6 +228,7 @@ class Controller:
         self,
         faults: Sequence[PlannedFault],
         leader: str | None,
+        leaders: Leaders,
         cluster: Cluster,
         recorder: Recorder,
         interpreter: Interpreter,
@@ -252,7 +253,9 @@ class Controller:
                     await stack.enter_async_context(counting_file_calls(cluster, self.file_operations))
                 if cluster.files is not None:
                     announce = interpreter.announce
-                    points = CrashPoints(faults, cluster.files, announce, recorder.elapsed_ns, lambda: watch.leader)
+                    points = CrashPoints(
+                        faults, cluster.files, announce, recorder.elapsed_ns, lambda: leaders.leader or watch.leader
+                    )
                     recorder.listeners.append(points.on_event)
                     await stack.enter_async_context(points.armed(cluster.nodes))
                 yield watch

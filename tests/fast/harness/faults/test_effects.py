@@ -404,3 +404,36 @@ def test_a_repeating_fault_ends_with_the_run_even_if_it_is_not_lifted(kind: str)
 
     before, after = run_virtual(main())
     assert before == after
+
+
+class Stubborn(FakeMachines):
+    async def stop(self, node: str) -> bool:
+        await self.kill(node)
+        return node == "n2"
+
+
+def test_a_stop_that_ended_in_a_kill_says_so() -> None:
+    (start,), _ = run(Stubborn(), "start-stop", target="n1,n2")
+    assert start.value["detail"] == start.value["evidence"] == "n1 stopped, n2 did not exit when asked, and was killed"
+
+
+class Using(FakeMachines):
+    files: tuple[str, ...] = ()
+
+    async def used_files(self, node: str) -> tuple[str, ...]:
+        return self.files
+
+    async def corrupt(self, node: str, path: str, kind: str, amount: int, seed: int) -> str:
+        return path
+
+
+@pytest.mark.parametrize("kind", ["power", "disk-full", "corrupt"])
+def test_a_disk_fault_is_proven_only_where_the_server_uses_a_file(kind: str) -> None:
+    (start,), _ = run(Using(), f"start-{kind}", target="all")
+    assert not start.value["proven"]
+    assert "file in its data folder" in start.value["evidence"]
+    machines = Using()
+    machines.files = ("wal/log",)
+    (start,), _ = run(machines, f"start-{kind}", target="all")
+    assert start.value["proven"]
+    assert kind != "corrupt" or start.value["detail"].endswith(" wal/log")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import mmap
+import os
 import socket
 import struct
 from pathlib import Path
@@ -208,6 +210,23 @@ def test_bits_are_turned_where_it_is_said(tmp_path: Path) -> None:
     assert found["file"] == "log"
     assert [place for place, byte in enumerate(data) if byte] == found["places"]
     assert [bin(data[place]).count("1") for place in found["places"]] == [1, 1, 1]
+
+
+def test_space_that_is_only_reserved_is_not_what_gets_damaged(tmp_path: Path) -> None:
+    (tmp_path / "wal").write_bytes(b"abcdef" + bytes(3 * disk_tool.BLOCK_BYTES))
+    assert max(disk_tool.damage(tmp_path, "wal", "bitflip", 3, seed=5)["places"]) < 6
+    assert disk_tool.damage(tmp_path, "wal", "truncate", 4, seed=1)["places"] == [2]
+
+
+def test_only_open_mapped_and_written_files_count_as_used(tmp_path: Path) -> None:
+    for name in ("from-image", "open", "mapped", "written"):
+        (tmp_path / name).write_text("data")
+        os.utime(tmp_path / name, ns=(0, 200 if name == "written" else 50))
+    (tmp_path / "empty").touch()
+    with (tmp_path / "mapped").open("rb") as file:
+        mapped = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)
+    with mapped, (tmp_path / "open").open():
+        assert disk_tool.find_used(tmp_path, 100, [os.getpid()]) == ["mapped", "open", "written"]
 
 
 def test_a_file_is_cut_by_so_many_bytes_and_not_below_none(tmp_path: Path) -> None:

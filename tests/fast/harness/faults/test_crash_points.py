@@ -1,0 +1,151 @@
+"""Crash points: how a held server meets the nemesis, what the history says, and what an environment cannot show."""
+
+import asyncio
+
+import pytest
+
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.environments.docker.node_image.file_calls import FileCall, Reports
+from splitbrain.harness.faults.blind_spots import describe_blind_spots
+from splitbrain.harness.faults.catalogue import validate_faults
+from splitbrain.harness.faults.crash_points import HOLD_S, CrashPoints
+from splitbrain.harness.faults.schedule.script import TRIGGERED, WITHDRAWN
+from splitbrain.harness.history.faults import fault_windows
+from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.interfaces.environment_kind import Environment
+from splitbrain.harness.interfaces.protocols import CRASH_POINTS
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.script import NUMBERS, PlannedFault, Trigger
+from splitbrain.harness.runs.execute import execute_in_scratch
+from splitbrain.harness.runs.resolve import resolve
+from tests.support.fake_machines import run_virtual
+
+AT_RENAME = PlannedFault(kind="kill", at_s=1.0, target="there", after=Trigger("rename"))
+
+
+class BusyFiles:
+    """Servers that reach every armed crash point at once."""
+
+    def __init__(self):
+        self.held = {}
+
+    async def watch(self, node, points):
+        self.held[node] = list(points)
+        return list(points)
+
+
+def follow(nemesis, fault=AT_RENAME):
+    """Run `nemesis(points, files)` beside the crash points; returns (seconds, f, node) of each announcement."""
+    announced = []
+    files = BusyFiles()
+
+    async def main():
+        loop = asyncio.get_running_loop()
+        began_s = loop.time()
+        points = CrashPoints([fault], files, announced.append, lambda: int((loop.time() - began_s) * 1e9), lambda: "n2")
+        async with points.armed(["n1", "n2"]):
+            await nemesis(points, files)
+
+    run_virtual(main())
+    assert not any(files.held.values())
+    return [(round(op.time / 1e9, 1), op.f, op.value.get("node")) for op in announced]
+
+
+def start(points, index):
+    op = Op(process=NEMESIS, type="invoke", f="start-kill", value={"planned": index})
+    points.on_event(op)
+    return op
+
+
+def test_a_server_is_held_until_its_fault_has_struck_and_the_point_fires_once():
+    async def nemesis(points, files):
+        await asyncio.sleep(1.1)
+        op = start(points, 0)
+        await asyncio.sleep(4 * HOLD_S)
+        assert files.held == {"n1": [0], "n2": [0]}
+        points.on_event(op.ok())
+        await asyncio.sleep(3)
+
+    assert follow(nemesis) == [(1.0, TRIGGERED, "n1")]
+
+
+def test_a_busy_nemesis_loses_the_server_and_gets_a_later_call():
+    async def nemesis(points, files):
+        await asyncio.sleep(1.7)
+        assert not any(files.held.values())
+        await asyncio.sleep(0.4)
+        points.on_event(start(points, 0).ok())
+
+    at_leader = PlannedFault(kind="kill", at_s=1.0, after=Trigger("rename", "leader"))
+    assert follow(nemesis, at_leader) == [(1.0, TRIGGERED, "n2"), (1.5, WITHDRAWN, None), (2.0, TRIGGERED, "n2")]
+
+
+@pytest.mark.parametrize("index", [0, 7], ids=["refused", "another fault comes first"])
+def test_a_fault_that_cannot_strike_at_its_call_waits_for_the_next(index):
+    async def nemesis(points, files):
+        await asyncio.sleep(1.1)
+        points.on_event(start(points, index).fail("no-target"))
+        await asyncio.sleep(0.2)
+
+    assert follow(nemesis) == [(1.0, TRIGGERED, "n1"), (1.1, WITHDRAWN, None)]
+
+
+def in_hex(path):
+    return '"' + "".join(f"\\x{byte:02x}" for byte in path.encode()) + '"'
+
+
+def test_interleaved_reports_of_strace_are_told_apart():
+    reports = Reports("/data", NUMBERS)
+    renamed = FileCall("rename", "wal/#.log")
+    assert list(reports.read(f"14    rename({in_hex('/data/x')}, {in_hex('/data/wal/07.log')}")) == [
+        ("14", renamed, "before")
+    ]
+    assert list(reports.read(f" <unfinished ...>\n15    unlink({in_hex('/database/a')}")) == []
+    assert list(reports.read(f") = 0\n15    open({in_hex('/data/a')}, O_RDONLY) = 3\n")) == []
+    assert list(reports.read("14    <... rename resumed>)  = 0\n")) == [("14", renamed, "after")]
+    assert list(reports.read(f"15    unlink({in_hex('/data/a')}) = -1 ENOENT (No such file or directory)\n")) == [
+        ("15", FileCall("remove", "a"), "before")
+    ]
+
+
+def test_a_simulated_run_counts_its_file_calls_and_strikes_at_one_of_them():
+    fields = {"nodes": 3, "time_limit_s": 1.5, "quiet_s": 0.2, "rate": 40.0, "seed": 1}
+    calm = execute_in_scratch(resolve(fields | {"nemesis": (), "watch_files": True}))
+    counts = [operation.count for operation in calm.file_operations]
+    assert counts == sorted(counts)
+    commonest = calm.file_operations[-1]
+    assert commonest.event == "sync"
+
+    faults = []
+    for file in (commonest.file, "no-such-file"):
+        trigger = Trigger("sync", file=file, when="after")
+        faults.append(PlannedFault(kind="kill", at_s=0.5, duration_s=0.1, target="there", after=trigger))
+    (window,) = fault_windows(execute_in_scratch(resolve(fields | {"faults": faults})).history.events)
+    assert window.start_ns >= 0.5e9
+    assert window.detail == f"{window.nodes[0]}, just after `{commonest.file}` is synced"
+
+
+def test_a_crash_point_is_refused_where_servers_cannot_be_traced():
+    plan = Plan(on="ssh", faults=(AT_RENAME,))
+    with pytest.raises(PlanError, match="The ssh environment has no crash points"):
+        validate_faults(plan, {"processes"})
+    with pytest.raises(PlanError, match="install strace"):
+        validate_faults(plan, {"processes", CRASH_POINTS}, {CRASH_POINTS: "install strace"})
+
+
+class Laptop(Environment):
+    name = "laptop"
+    faults = frozenset({"net", "processes", "disks", CRASH_POINTS})
+
+    def refused(self, options):
+        return None
+
+    def lacking(self, options):
+        return {} if options else {"power": "no disks; run as root"}
+
+
+def test_the_bugs_that_cannot_show_are_named_with_a_remedy():
+    power, clock = describe_blind_spots(Laptop(), {})
+    assert power == "A missing fsync cannot show here: no disks; run as root."
+    assert "wrong clock" in clock and "--on docker" in clock
+    assert describe_blind_spots(Laptop(), {"root": True}) == [clock]
