@@ -15,10 +15,11 @@ from typing import Any, Final, NamedTuple
 import msgspec
 import numpy as np
 
-from splitbrain.checkers.answers import malformed_answers
 from splitbrain.checkers.availability import Availability, fault_measures
 from splitbrain.checkers.compose import check_all
-from splitbrain.checkers.coverage import NO_OPERATION, Coverage
+from splitbrain.checkers.coverage import Activity, Coverage, find_commonest, write_reason
+from splitbrain.checkers.evidence import Evidence, weigh_claims
+from splitbrain.checkers.exits import check_servers
 from splitbrain.checkers.protocol import Budget, Checker
 from splitbrain.checkers.statistics import Statistics
 from splitbrain.checkers.unknown_writes import without_explained
@@ -30,7 +31,8 @@ from splitbrain.harness.history.effects import faults_of
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED, Op
 from splitbrain.harness.history.operations import FAIL, INFO, OK, Operations
-from splitbrain.harness.history.result import Counts, FaultHits, FaultProof, Result
+from splitbrain.harness.history.result import Claim, Counts, ErrorCount, FaultHits, FaultProof, Result
+from splitbrain.harness.history.servers import Servers
 from splitbrain.harness.history.verdict import Outcome, Verdict, flat
 from splitbrain.harness.plan import Plan, Thresholds
 
@@ -52,7 +54,7 @@ def judge_history(history: History, checkers: Sequence[Checker], budget: Budget,
     verdicts = [
         without_explained(history, verdict) for verdict in check_all(history, [*checkers, Statistics()], budget)
     ]
-    return _result(history, verdicts, title)
+    return _result(history, verdicts, title, faults_of(history))
 
 
 def judge_run(
@@ -62,6 +64,7 @@ def judge_run(
     budget: Budget,
     repeat: str,
     *,
+    servers: Servers | None,
     unchecked: Sequence[str] = (),
     unread_logs: Sequence[str] = (),
     scripted: bool = False,
@@ -74,18 +77,11 @@ def judge_run(
         checkers: the checkers of the guarantees.
         budget: the time for all checkers together.
         repeat: the command that repeats the run.
+        servers: what the harness saw of the servers; None if that is missing.
         unchecked: guarantees that the workload is usually judged by, and this run is not.
         unread_logs: nodes whose log could not be read.
         scripted: whether a scenario supplied the main phase.
     """
-    coverage = Coverage(
-        faults=_kinds_that_must_happen(plan),
-        nodes=plan.nodes,
-        time_limit_s=plan.time_limit_s,
-        sessions=plan.workload == "session" and plan.nodes > 1 and not scripted,
-        scripted=scripted,
-        unread_logs=tuple(unread_logs),
-    )
     bounds = plan.thresholds
     if plan.nemesis or bounds != Thresholds():
         availability = Availability(
@@ -94,20 +90,48 @@ def judge_run(
             unavailable_s_max=bounds.unavailable_s_max,
         )
         checkers = [*checkers, availability]
-    verdicts = check_all(history, [*checkers, Statistics(), coverage], budget)
-    if (malformed := malformed_answers(history)) is not None:
-        verdicts = [malformed, *verdicts]
-    result = _result(history, verdicts, f"{short_name(plan.system)} / {plan.workload} on {plan.on}", plan)
-    headline = result.headline
+    verdicts = check_all(history, [*checkers, Statistics()], budget)
+    evidence = Evidence(history=history, plan=plan, servers=servers, unread_logs=unread_logs, is_scenario=scripted)
+    if servers is not None and (failed := check_servers(servers, evidence.faults)) is not None:
+        verdicts.append(failed)
+    claims = weigh_claims(evidence)
+    errors = find_commonest(evidence.errors)
+    verdicts.append(_sum_up_claims(claims, errors, evidence))
+
+    title = f"{short_name(plan.system)} / {plan.workload} on {plan.on}"
+    result = _result(history, verdicts, title, evidence.faults, plan)
+    sentences = [result.headline]
+    if result.outcome == "valid":
+        sentences += [f"{gap.caveat.capitalize()}." for claim in claims for gap in claim.gaps if gap.caveat]
     if unchecked:
-        headline += f" {_format_guarantees(unchecked)} {'was' if len(unchecked) < 2 else 'were'} not checked."
-    return msgspec.structs.replace(result, headline=headline, repeat=repeat)
+        sentences.append(f"{_format_guarantees(unchecked)} {'was' if len(unchecked) < 2 else 'were'} not checked.")
+    return msgspec.structs.replace(
+        result,
+        headline=" ".join(sentences),
+        repeat=repeat,
+        claims=claims,
+        errors=errors if result.outcome == "untested" else (),
+    )
 
 
-def _kinds_that_must_happen(plan: Plan) -> tuple[str, ...]:
-    """The kinds of faults that a plan requires. Faults with a trigger are not required, since it may never fire."""
-    timed = {fault.kind for fault in plan.faults or () if fault.is_timed}
-    return tuple(sorted(timed)) or plan.nemesis
+def _sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], evidence: Evidence) -> Verdict:
+    """The verdict on the test itself. "valid" means that it was meaningful, and says nothing about the system."""
+    name = Coverage.info.name
+    counts = {
+        "faults": len(evidence.faults),
+        "faults_proven": sum(fault.proven for fault in evidence.faults),
+        "operations_during_faults": evidence.during_faults,
+        "changes_of_leader": evidence.changes_of_leader or 0,
+        "malformed_answers": evidence.misfits.total(),
+        "nodes_that_answered": len(evidence.answering),
+    }
+    gaps = [gap for claim in claims for gap in claim.gaps if not gap.is_tolerated]
+    if gaps:
+        reason = write_reason(gaps, errors)
+        summary = " ".join(gap.detail for gap in gaps)
+        return Verdict(name, "unknown", summary, counts=counts, reason=reason, role="coverage")
+    summary = " ".join(claim.shown for claim in claims if claim.shown)
+    return Verdict(name, "valid", summary, counts=counts, role="coverage")
 
 
 def _write_run_headline(decision: _Decision, faults: Sequence[FaultWindow]) -> str:
@@ -116,6 +140,10 @@ def _write_run_headline(decision: _Decision, faults: Sequence[FaultWindow]) -> s
         return f"{decision.clause}. No faults were injected."
     if decision.outcome not in ("valid", "violation"):
         return f"{decision.clause}."
+    if decision.outcome == "valid":
+        faults = [fault for fault in faults if fault.had_effect]
+    if not faults:
+        return f"{decision.clause}. No fault took effect."
     kinds = Counter(fault.kind for fault in faults)
     if len(kinds) <= KINDS_NAMED_MAX:
         last = [*kinds.values()][-1]
@@ -126,7 +154,14 @@ def _write_run_headline(decision: _Decision, faults: Sequence[FaultWindow]) -> s
 
 
 def stream_result(
-    verdicts: Sequence[Verdict], title: str, counts: Counts, faults: Sequence[Op], *, duration_ns: int, truncated: str
+    verdicts: Sequence[Verdict],
+    title: str,
+    counts: Counts,
+    faults: Sequence[Op],
+    *,
+    activity: Activity,
+    duration_ns: int,
+    truncated: str,
 ) -> Result:
     """Build the result of a history that was judged event by event.
 
@@ -135,10 +170,13 @@ def stream_result(
         title: The title of the result.
         counts: The operations by outcome.
         faults: The events of the nemesis.
+        activity: What the operations tried and achieved.
         duration_ns: The time of the last event.
         truncated: Why the history is incomplete, or "".
     """
-    outcome, clause, reason = _decide_outcome(verdicts, counts)
+    gaps = list(activity.find_gaps())
+    lack = write_reason(gaps, find_commonest(activity.errors)) if gaps else ""
+    outcome, clause, reason = _decide_outcome(verdicts, lack)
     result = Result(
         outcome, f"{clause}.", encodable(title), counts, tuple(verdicts), reason=reason, duration_ns=duration_ns
     )
@@ -159,10 +197,12 @@ def failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) -> Res
     return Result(outcome, headline, title, Counts(0, 0, 0, 0), (), reason=reason, plan=data, repeat=repeat)
 
 
-def _result(history: History, verdicts: Sequence[Verdict], title: str, plan: Plan | None = None) -> Result:
+def _result(
+    history: History, verdicts: Sequence[Verdict], title: str, windows: Sequence[FaultWindow], plan: Plan | None = None
+) -> Result:
     counts = count(history.operations)
-    decision = _decide_outcome(verdicts, counts)
-    windows = faults_of(history)
+    lack = "" if plan else Coverage().check(history, Budget()).reason  # the claims of a run include this
+    decision = _decide_outcome(verdicts, lack)
     interrupted, ended = _ended_early(history)
     return Result(
         outcome=decision.outcome,
@@ -245,7 +285,8 @@ class _Decision(NamedTuple):
     reason: str = ""
 
 
-def _decide_outcome(verdicts: Sequence[Verdict], counts: Counts) -> _Decision:
+def _decide_outcome(verdicts: Sequence[Verdict], lack: str) -> _Decision:
+    """`lack` says why the history itself proves nothing; "" if it does."""
     broken = [verdict for verdict in verdicts if verdict.answer == "invalid"]
     if broken:
         named = [anomaly.guarantee for verdict in flat(broken) for anomaly in verdict.anomalies]
@@ -256,9 +297,8 @@ def _decide_outcome(verdicts: Sequence[Verdict], counts: Counts) -> _Decision:
     for verdict in verdicts:
         if verdict.role == "coverage" and verdict.answer == "unknown":
             return _Decision("untested", "This run proves nothing", verdict.reason or verdict.summary)
-    if not counts.ok:
-        reason = f"None of the {counts.operations:,} operations succeeded." if counts.operations else NO_OPERATION
-        return _Decision("untested", "This history proves nothing", reason)
+    if lack:
+        return _Decision("untested", "This history proves nothing", lack)
     undecided = [verdict for verdict in verdicts if verdict.answer == "unknown" and verdict.role != "advisory"]
     if undecided:
         names = _format_guarantees([verdict.checker for verdict in undecided])

@@ -1,12 +1,13 @@
-"""Log pattern: no node logged a line that means a crash, such as "panic" or a segmentation fault.
+"""Log pattern: no node logged a line that means a crash, of a thread or a child process, for example.
 
     LogPattern(folder=run.path / "nodes")         folder/<node>/<any file>
 
-PATTERN matches lines that mean a crash in any product. Products add their own (`interfaces.system`): `crash_log`
-matches other lines that mean one, and `healthy_log` lines that do not, whatever they look like. Tracebacks are not
-included, as many servers log one whenever a peer is away.
+A server that exits is found by `exits.py`. PATTERN is for crashes that it survives, and matches whole reports of
+runtimes, never a word: `panicked: false` is no crash. Products add their own patterns
+(`interfaces.system`): `crash_log` matches other lines that mean one, and `healthy_log` lines that do not, whatever they
+look like. Tracebacks are not included, as many servers log one whenever a peer is away.
 
-    nodes/n1/server.log:17: panic: index out of range          a node panicked
+    nodes/n1/server.log:17: panic: runtime error: index out of range          a node panicked
 
 Node logs are not part of a history, so the checker gets the folder to which the run collected them. Without it, the
 answer is "unknown". Files are read line by line, up to LINE_BYTES_MAX of each line. Links are not followed.
@@ -29,11 +30,19 @@ from splitbrain.checkers.wording import format_count
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
 
-PATTERN: Final = (
-    r"\bpanic(?:ked)?\b|\bfatal error\b|\bassertion\b.*\bfailed\b"
-    r"|\bsegmentation fault\b|\bSIGSEGV\b|\bdata race\b"
+PATTERN: Final = "|".join(
+    (
+        r"\bpanic: runtime error: ",  # Go
+        r"\bhttp: panic serving \S+: ",
+        r"^WARNING: DATA RACE\s*$",
+        r"\bthread '[^']*' (?:\(\d+\) )?panicked at ",  # Rust
+        r"\bAssertion `.*' failed\.",  # C
+        r"\bPANIC:  \S|\bwas terminated by signal (?:6|11)\b",  # PostgreSQL
+        r"==\d+== ?(?:ERROR|WARNING): \w+Sanitizer: ",
+        r"\bSegmentation fault +\(core dumped\)|^Segmentation fault\s*$",  # a shell, about its child
+    )
 )
-"""Matches lines that mean a crash in any product. Case is ignored."""
+"""Matches the reports of a crash that runtimes print. Case is ignored."""
 LINE_BYTES_MAX: Final = 64 * 1024
 SHOWN_MAX: Final = 100
 LINE_SHOWN_MAX: Final = 300
@@ -58,6 +67,7 @@ class LogPattern:
         folder: Has one subfolder for each node; None if no logs were collected.
         pattern: A case-insensitive regular expression for lines that mean a crash.
         healthy: A regular expression for exceptions to `pattern`, or "".
+        excused: The nodes that were right to stop, as under a disk fault. Their logs are not searched.
     """
 
     info = CheckerInfo(
@@ -71,6 +81,7 @@ class LogPattern:
     folder: Path | None = None
     pattern: str = PATTERN
     healthy: str = ""
+    excused: frozenset[str] = frozenset()
 
     def check(self, history: History, budget: Budget) -> Verdict:
         """Search all files."""
@@ -88,6 +99,8 @@ class LogPattern:
             if problem or budget.spent():
                 problem = problem or f"the time ran out after {counts['files']:,} files"
                 break
+            if path.relative_to(self.folder).parts[0] in self.excused:
+                continue
             counts["files"] += 1
             try:
                 problem = self._search(path, matcher, counts, anomalies, budget)

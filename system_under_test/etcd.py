@@ -177,8 +177,6 @@ class Etcd(sb.KeyValue, sb.Elastic):
         "elected": "became leader at term",
         "deposed": "stepped down|lost leader",
     }
-    # A member of version 3.5 panics when it is removed from the cluster. That is not a crash.
-    healthy_log = r"failed to find local ID in cluster members|\.Panic\("
 
     options = (READ, SNAPSHOT_COUNT)
     # By default, a short run ends before the first snapshot. So a hunt also tries a small interval.

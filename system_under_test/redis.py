@@ -209,6 +209,7 @@ class Redis(sb.KeyValue):
 
     options = (REPLICATION, FSYNC)
     has_versions = False
+    only_leader_answers = True
     promises = PROMISES
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> dict[str, sb.Start]:

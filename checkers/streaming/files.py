@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
+from splitbrain.checkers.coverage import STATUSES, Activity
 from splitbrain.checkers.datatypes.counter_stream import StreamingCounter
 from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.judge import stream_result
@@ -29,6 +30,8 @@ from splitbrain.harness.history.result import Counts, Result
 from splitbrain.harness.history.streaming import EventStream, StreamError
 from splitbrain.harness.history.verdict import Answer, Verdict, as_unknown
 
+ERRORS_MAX: Final = 1000
+"""How many different errors are counted."""
 MODELS: Final[dict[str, Callable[[Header], StreamingChecker]]] = {
     "session": StreamingSessions,
     "register": StreamingRegister,
@@ -55,7 +58,7 @@ def check_stream(path: Path, changes: Mapping[str, Any] | None = None, budget: B
         problem = f"it is of the model {model}, and only {', '.join(MODELS)} can be" if model else "no --model is given"
         raise StreamError(problem)
     checker = MODELS[model](stream.header)
-    tally, unread = _Tally(), ""
+    tally, unread = _Tally(stream.header), ""
     for events in stream:
         if budget is not None and budget.spent():
             unread = f"the budget of {budget.seconds:g} s was spent after {tally.events:,} events"
@@ -76,6 +79,7 @@ def check_stream(path: Path, changes: Mapping[str, Any] | None = None, budget: B
         path.name,
         tally.counts(),
         tally.faults,
+        activity=tally.activity,
         duration_ns=tally.last_ns,
         truncated=stream.truncated,
     )
@@ -96,7 +100,8 @@ def _mark_incomplete(verdict: Verdict, why: str) -> Verdict:
 class _Tally:
     """Counts events and collects faults for the result."""
 
-    def __init__(self) -> None:
+    def __init__(self, header: Header) -> None:
+        self.activity = Activity.before(header)
         self.events = 0
         self.ended = {"invoke": 0, "ok": 0, "fail": 0, "info": 0}
         self.faults: list[Op] = []
@@ -109,6 +114,10 @@ class _Tally:
             self.faults.append(op)
         else:
             self.ended[op.type] += 1
+            if op.type != "invoke":  # no model that is streamed has transactions, so the argument does not matter
+                self.activity.take(op.f, STATUSES[op.type], None, op.value)
+            if op.error and (op.error in self.activity.errors or len(self.activity.errors) < ERRORS_MAX):
+                self.activity.errors[op.error] += 1
         self.last_ns = op.time or self.last_ns
 
     def counts(self) -> Counts:

@@ -27,6 +27,7 @@ import msgspec
 
 from splitbrain.harness.archive.marks import Mark
 from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Configuration, Record, finding_id
+from splitbrain.harness.history.verdict import are_enough_decided
 
 State = Literal["new", "open", "flaky", "untested", "resolved", "known"]
 STATES: Final[tuple[State, ...]] = ("new", "open", "flaky", "untested", "resolved", "known")
@@ -125,6 +126,11 @@ class _Combination:
     failures: dict[str, dict[bool, _Failures]] = field(default_factory=dict)
     """By anomaly, then by whether the system allows it. That depends on the faults that happened in each run."""
 
+    def is_untested(self, night: int) -> bool:
+        """Whether it ran in this night, but most of its runs proved nothing."""
+        runs = sum(record.runs for record in self.runs.get(night, ()))
+        return bool(self.runs.get(night)) and not are_enough_decided(self.decided(night), runs)
+
     def decided(self, night: int) -> int:
         return sum(record.decided for record in self.runs.get(night, ()))
 
@@ -201,12 +207,12 @@ def _triage_combination(
             # The one that failed last; within a night, an allowed failure must not hide a broken promise.
             yield max(candidates, key=lambda finding: (finding.last, finding.state in URGENT))
     newest = len(nights) - 1
-    if combination.runs.get(newest) and not combination.decided(newest):
+    if combination.is_untested(newest):
         begun = newest
-        while combination.runs.get(begun - 1) and not combination.decided(begun - 1):
+        while combination.is_untested(begun - 1):
             begun -= 1
         # By seed, because runs of one second have no order, and shards must give the same summary as the whole.
-        example = max(reversed(combination.runs[newest]), key=lambda record: record.seed or 0)
+        example = max(reversed(combination.runs[newest]), key=lambda record: (not record.decided, record.seed or 0))
         yield Triaged(
             state="untested",
             configuration=example.configuration,

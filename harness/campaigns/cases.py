@@ -86,7 +86,7 @@ class Case(Generic[Facts]):
     """One run to make.
 
     Attributes:
-        name: Its configuration. Cases of one name are counted together, and at least one of them must be decided.
+        name: Its configuration. Cases of one name are counted together, and at least half of them must be decided.
         plan: What to run.
         expect: What the configuration should show.
         base_image: For docker: the image that node images are built from.

@@ -116,9 +116,6 @@ class MatrixCase(Case[RunReport]):
 
 
 def _report_run(finished: FinishedRun, judged: Sequence[str]) -> RunReport:
-    from splitbrain.checkers.coverage import Coverage
-    from splitbrain.checkers.protocol import Budget
-
     plan = finished.plan
     result = finished.result
     history = finished.history
@@ -130,11 +127,12 @@ def _report_run(finished: FinishedRun, judged: Sequence[str]) -> RunReport:
     unexplained = finished.malfunctions()  # a broken guarantee takes others with it, but excuses no crash
     if not any(answers.get(guarantee) == "invalid" for guarantee in judged):
         unexplained += [verdict for verdict in result.verdicts if verdict.answer == "invalid"]
-    coverage = Coverage(faults=plan.nemesis, nodes=plan.nodes)
+    # A configuration that sends every read to the leader is tested, too, although its sessions never hop.
+    gaps = [gap for claim in result.claims if claim.name != "sessions" for gap in claim.gaps]
     return RunReport(
         seed=plan.seed,
         outcome=result.outcome,
-        tested=history is not None and coverage.check(history, Budget(60.0)).answer == "valid",
+        tested=bool(result.claims) and all(gap.is_tolerated for gap in gaps),
         reason=result.reason,
         answers=answers,
         sentences=sentences,

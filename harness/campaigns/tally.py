@@ -12,7 +12,7 @@ from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import SplitbrainError, StoreError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
 from splitbrain.harness.campaigns.statistics import describe_rate
-from splitbrain.harness.history.verdict import FAILED
+from splitbrain.harness.history.verdict import FAILED, are_enough_decided
 from splitbrain.reports.text import counted
 
 URGENCY: Final = (0, 2, 255, 1)
@@ -94,7 +94,7 @@ class CampaignResult:
 
     @property
     def exit_code(self) -> int:
-        """1 for a surprise; else 255 if a run failed; else 2 if a configuration proved nothing; else 0."""
+        """1 for a surprise; else 255 if a run failed; else 2 if most runs of a configuration proved nothing; else 0."""
         return most_urgent(*(_exit_code(expect, tally) for (_, expect), tally in self.configurations.items()))
 
     def final_exit_code(self, exit_code: int | None = None) -> int:
@@ -143,6 +143,6 @@ def _exit_code(expect: Expect, tally: Tally) -> int:
         return 0  # a system that is broken on purpose may also hang
     if any(tally.outcomes[outcome] for outcome in FAILED):
         return 255
-    if expect is Expect.SHOWS or not tally.decided:
+    if expect is Expect.SHOWS or not are_enough_decided(tally.decided, tally.runs):
         return 2
     return 0

@@ -55,6 +55,8 @@ STAT_BYTES = 4096
 NOBODY = 65534
 CANNOT_START = 127
 """The exit status for a command that cannot be started, as in a shell."""
+KEEPER_KILLED = -1
+"""Stands for the exit status of a program whose keeper was killed."""
 SYSTEM_PATH = ("/usr/local/sbin", "/usr/sbin", "/sbin")
 """Where distributions keep servers. A user's PATH often lacks these folders."""
 SIGNALS = {"kill": signal.SIGKILL, "pause": signal.SIGSTOP, "resume": signal.SIGCONT}
@@ -222,6 +224,23 @@ def strike(keeper: int, number: signal.Signals) -> None:
     raise TimeoutError(f"{number.name} did not work on the server's processes {' '.join(map(str, left))}")
 
 
+def kill_orphans(log: Path) -> None:
+    """Kill what is left of a program whose keeper was killed: all that write to its log, and their descendants."""
+    log = log.resolve()
+    for _ in range(TRIES):
+        orphans = set()
+        for process in PROC.glob("[0-9]*"):
+            with contextlib.suppress(OSError):
+                if log in ((process / "fd/1").readlink(), (process / "fd/2").readlink()):
+                    orphans |= {int(process.name), *descendants(int(process.name))}
+        if not orphans:
+            return
+        for pid in orphans:
+            with contextlib.suppress(OSError):
+                os.kill(pid, signal.SIGKILL)
+        time.sleep(PAUSE_S)
+
+
 def act(keeper: int, action: str) -> None:
     """Kill, stop, pause or resume all processes of a keeper."""
     if action != "stop":
@@ -344,8 +363,10 @@ def format_exit(name: str) -> str:
     wait_for_keeper(name)
     exit_file = RUN_FOLDER / f"{name}.exit"
     recorded = exit_file.read_text() if exit_file.exists() else ""
-    code = recorded or 128 + signal.SIGKILL  # the keeper itself was killed
-    return f"{code}\n{read_tail(LOG_FOLDER / f'{name}.log')}"
+    log = LOG_FOLDER / f"{name}.log"
+    if not recorded:
+        kill_orphans(log)
+    return f"{recorded or KEEPER_KILLED}\n{read_tail(log)}"
 
 
 def write_pid_file(name: str) -> None:

@@ -4,7 +4,7 @@
 one exits, and restarts those that are expected to exit. Each environment has a subclass that says how.
 
     NEW ──start──▶ RUNNING ──kill, stop──▶ DOWN ──start──▶ RUNNING
-                      └──exits by itself──▶ DOWN, or with `Start.restarts`: RESTART_PENDING ──▶ RUNNING
+                      └──exits by itself──▶ DOWN, or if that is normal: RESTART_PENDING ──▶ RUNNING
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from splitbrain.harness.base.calls import call
 from splitbrain.harness.base.clock import wall_ns
 from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.base.passwords import make_password
+from splitbrain.harness.history.servers import ServerExit, quote_log
 from splitbrain.harness.interfaces.product_protocol import SERVER, Members, Start, is_listening
 from splitbrain.harness.interfaces.protocols import Cluster, Net, ProcessState
 from splitbrain.harness.interfaces.system import System
@@ -39,8 +40,6 @@ QUICK_EXITS_MAX: Final = 10
 """After this many exits in a row, each within QUICK_EXIT_S of its start, a program is not started again."""
 KILLED: Final = 137
 """The exit status after SIGKILL."""
-LINES: Final = 4
-"""The number of log lines in a message."""
 LOG: Final = logging.getLogger("servers")
 
 
@@ -49,7 +48,7 @@ class Exit:
     """How a program ended.
 
     Attributes:
-        code: Its exit status; 128 plus the number of the signal that killed it.
+        code: Its exit status; 128 plus the number of the signal that killed it; negative if its keeper was killed.
         log: The end of its log.
     """
 
@@ -93,7 +92,9 @@ class Program:
     @property
     def will_be_restarted(self) -> bool:
         """Whether the harness starts it again if it has exited."""
-        return self.start.restarts and self.phase in (ExpectedState.RUNNING, ExpectedState.RESTART_PENDING)
+        if self.phase is ExpectedState.RUNNING:
+            return self.start.restarts
+        return self.phase is ExpectedState.RESTART_PENDING
 
 
 class SupervisedNode(ABC):
@@ -105,6 +106,7 @@ class SupervisedNode(ABC):
         members: The cluster that the node belongs to; set by `start_nodes`.
         programs: By name, in the order in which they start.
         first_launch_ns: The wall clock when a program was first started; 0 before that.
+        exits: Every exit that the harness had not asked for.
         watch_s: How often to poll for programs that have exited, in seconds.
     """
 
@@ -130,6 +132,7 @@ class SupervisedNode(ABC):
         self.first_launch_ns = 0
         self.members = Members(())
         self.programs = {program: Program(program) for program in system.programs}
+        self.exits: list[ServerExit] = []
         self.system = system
         self._options = options
         self._first_start = Start(())
@@ -200,6 +203,12 @@ class SupervisedNode(ABC):
         """Say which programs do not run, with their exit status and last log lines; None if all run."""
         reasons = [await self._describe_absence(program) for program in self.programs.values()]
         return "; ".join(filter(None, reasons)) or None
+
+    async def notice_exits(self) -> None:
+        """Look for exits now, without waiting for `watch`."""
+        async with self._lock:
+            for program in self.programs.values():
+                await self._notice_exit(program)
 
     def select(self, program: str) -> list[Program]:
         """The program of that name; all programs for ""."""
@@ -276,6 +285,9 @@ class SupervisedNode(ABC):
             program.phase = ExpectedState.RUNNING
             program.launched_s = asyncio.get_running_loop().time()
             program.failure = ""
+            for ending in self.exits:
+                if ending.title == program.title and ending.back_s is None:
+                    ending.back_s = program.launched_s
             if start.ready_port and program is not programs[-1]:
                 await self._wait_for_port(program)
                 if not start.restarts and await self._find_exit(program.name) is not None:
@@ -322,6 +334,7 @@ class SupervisedNode(ABC):
         async with self._lock:
             programs = [each for each in self.select(program) if each.phase is not ExpectedState.NEW]
             for each in programs:
+                await self._notice_exit(each)  # afterwards, an exit could not be told from our signal
                 each.phase = ExpectedState.DOWN
             await self._signal_all(programs, action)
 
@@ -341,9 +354,26 @@ class SupervisedNode(ABC):
         ending = await self._find_exit(program.name)
         if ending is None:
             return
-        if asyncio.get_running_loop().time() - program.launched_s > QUICK_EXIT_S:
+        now_s = asyncio.get_running_loop().time()
+        is_declared = ending.code in self.system.normal_exits and self.members.formed
+        self.exits.append(
+            ServerExit(
+                node=self.name,
+                title=program.title,
+                code=ending.code if ending.code >= 0 else None,
+                last_lines=quote_log(ending.log),
+                out_of_memory=ending.out_of_memory,
+                is_normal=is_declared or program.start.restarts,
+                started_s=program.launched_s,
+                noticed_s=now_s,
+            )
+        )
+        if now_s - program.launched_s > QUICK_EXIT_S:
             program.quick_exits = 0
-        self._count_failure(program, _describe_exit(program, ending))
+        if is_declared:
+            program.phase = ExpectedState.RESTART_PENDING
+        else:
+            self._count_failure(program, _describe_exit(program, ending))
         await self._write_to_log(program.name, f"splitbrain: {program.title} exited with code {ending.code}")
 
     def _count_failure(self, program: Program, description: str) -> None:
@@ -374,15 +404,14 @@ class SupervisedNode(ABC):
         if program.failure:
             return f"{self.name}: {program.failure}"
         ending = await self._find_exit(program.name)
-        return "" if ending is None else f"{self.name}: {_describe_exit(program, ending)}"
+        if ending is None or (ending.code in self.system.normal_exits and self.members.formed):
+            return ""
+        return f"{self.name}: {_describe_exit(program, ending)}"
 
 
 def _describe_exit(program: Program, ending: Exit) -> str:
-    lines = [line.strip() for line in ending.log.splitlines() if line.strip()]
-    own_lines = [line for line in lines if not line.startswith("splitbrain: ")]
-    last = " / ".join(own_lines[-LINES:]) or "its log is empty"
     why = ", out of memory" if ending.out_of_memory else ""
-    return f"{program.title} exited with code {ending.code}{why}: {last}"
+    return f"{program.title} exited with code {ending.code}{why}: {quote_log(ending.log)}"
 
 
 @asynccontextmanager
@@ -477,3 +506,9 @@ class SupervisedCluster(Cluster, Generic[NodeType]):
 
     async def exited(self, node: str) -> str | None:
         return await self.by_name[node].exited()
+
+    def list_exits(self) -> list[ServerExit]:
+        return [ending for node in self.by_name.values() for ending in node.exits]
+
+    async def notice_exits(self, node: str) -> None:
+        await self.by_name[node].notice_exits()

@@ -5,6 +5,8 @@ clock. If the environment can count the servers' own encounters, the event that 
 
     {"fault": "port-1", ..., "reached": false, "evidence": ["6 links probed, all pass again", "no packet ... met it"]}
 
+A fault that nothing met, but that was too short to expect it, has `"unmet": true` instead.
+
 Limits: overlapping link faults share one count. If a server is down when the fault is lifted, the fault may have killed
 it, so a count of zero is not reported.
 """
@@ -37,6 +39,14 @@ class CountsEncounters(Protocol):
         """The total for these nodes so far; None if no countable fault is active on them."""
 
 
+@runtime_checkable
+class CountsConnectionPackets(Protocol):
+    """A network that can tell some of the servers' packets from our probes."""
+
+    async def count_connection_packets(self) -> int:
+        """How many packets of established TCP connections the cuts in force have dropped."""
+
+
 class Encounters:
     """Counts the encounters during one fault.
 
@@ -57,16 +67,30 @@ class Encounters:
         self._count = await self._read_count(nodes)
         self._injected_s = asyncio.get_running_loop().time()
 
-    async def until_now(self, nodes: Sequence[str]) -> tuple[bool, str] | None:
-        """Whether the fault, which is about to be lifted, reached the servers, and the evidence; None if unknown."""
+    async def until_now(self, nodes: Sequence[str]) -> tuple[bool | None, str] | None:
+        """Whether the fault, which is about to be lifted, reached the servers, and the evidence; None if not counted.
+
+        The answer is None, too, if nothing met the fault, but it was too short to expect that.
+        """
         before, now = self._count, await self._read_count(nodes)
         if self._interface is None or before is None or now is None:
             return None
         if now > before:
             return True, self._interface.encounter.format(f"{now - before:,}")
-        if now < before or self._is_early() or not await self._are_all_running(nodes):
+        if now < before or not await self._are_all_running(nodes):
             return None  # now < before: another link fault reset the counter
-        return False, self._interface.no_encounter
+        if count := await self._count_connection_packets():
+            return True, self._interface.encounter.format(f"{count:,}")
+        return None if self._is_early() else False, self._interface.no_encounter
+
+    async def _count_connection_packets(self) -> int:
+        """What met the fault while it was being probed. TCP may not send that again before the fault is lifted."""
+        if not isinstance(self._interface, CountsConnectionPackets):
+            return 0
+        try:
+            return await self._interface.count_connection_packets()
+        except InfrastructureError:  # an unreachable node is reported elsewhere
+            return 0
 
     def _is_early(self) -> bool:
         """Whether it is too early to expect an encounter: TCP retransmits with exponential backoff."""
@@ -87,11 +111,12 @@ class Encounters:
         return {*await asyncio.gather(*map(self._cluster.processes.state, nodes))} <= {"running"}
 
 
-def with_evidence(value: Mapping[str, Any], reached: tuple[bool, str]) -> dict[str, Any]:
+def with_evidence(value: Mapping[str, Any], reached: tuple[bool | None, str]) -> dict[str, Any]:
     """Add the result of `Encounters.until_now` to the value of the event that lifts a fault."""
     evidence = value.get("evidence", [])
+    outcome = {"unmet": True} if reached[0] is None else {"reached": reached[0]}
     return {
         **value,
-        "reached": reached[0],
+        **outcome,
         "evidence": [*([evidence] if isinstance(evidence, str) else evidence), reached[1]],
     }

@@ -22,7 +22,6 @@ from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Cluster, RunsPrograms
-from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import THERE, PlannedFault, split_target
 from splitbrain.harness.randomness.streams import Streams
@@ -240,8 +239,3 @@ def lifting_order(kind: FaultKind) -> tuple[bool, bool, bool, bool]:
     because they need a leader.
     """
     return "freezes" not in kind.needs, not kind.holds, kind.slot != "cut", kind.slot == "members"
-
-
-def situation_of(system: System, cluster: Cluster) -> Look:
-    """Return a function that asks the system who leads the cluster."""
-    return lambda: system.situation(cluster)

@@ -1,12 +1,10 @@
-"""Finds faults that had no effect on the product, whatever their own evidence says.
-
-    list(without_effect(faults_of(history)))
-    ["pause-1 did not stop n1: it answered the operation 'read' 1.20 s after the injection began."]
+"""Compares the evidence of each fault with what the servers did.
 
 - A node that is dead or paused sends no answers. So a successful operation that such a node took and answered while
   the fault was certainly in force refutes the fault's evidence.
-- If the environment counts how often servers ran into a fault (`harness.faults.encounters`), at least one fault of each
-  kind must have reached them. It is fine if one cut link was never used, but not if none was used.
+- A server that has exited is "stopped" after a kill, too. Such a kill hit nothing.
+
+`checkers/evidence.py` decides what that means for the run.
 
 Limits: operations that do not name the node that answered refute nothing, and a fault of one program cannot be
 refuted.
@@ -14,7 +12,7 @@ refuted.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -23,36 +21,40 @@ import numpy as np
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.operations import OK
+from splitbrain.harness.history.servers import ServerExit
 
 SILENCING: Final = frozenset({"kill", "stop", "power", "pause", "freeze", "corrupt"})
 """Kinds of faults that keep a node's server from answering until they are lifted."""
+OF_PROCESSES: Final = frozenset({"kill", "stop", "power", "pause", "freeze", "restart"})
+"""Kinds of faults that need a living server."""
 
 
-def faults_of(history: History) -> list[FaultWindow]:
-    """The faults of a history in order of injection, each with the operation that refutes it, if there is one."""
-    return [
-        replace(window, refutation=refutation, evidence=(*window.evidence, refutation))
-        if (refutation := _find_refutation(history, window))
-        else window
-        for window in fault_windows(history.fault_events)
-    ]
+def faults_of(history: History, exits: Sequence[ServerExit] = ()) -> list[FaultWindow]:
+    """The faults of a history in order of injection, each with what speaks against its evidence."""
+    faults = []
+    for fault in fault_windows(history.fault_events):
+        if refutation := _find_refutation(history, fault):
+            faults.append(replace(fault, refutation=refutation, evidence=(*fault.evidence, refutation)))
+        elif exits and _has_hit_nothing(history, fault, exits):
+            sentence = f"{', '.join(fault.nodes)} had exited already"
+            faults.append(replace(fault, hit_nothing=True, evidence=(sentence, *fault.evidence)))
+        else:
+            faults.append(fault)
+    return faults
 
 
-def without_effect(faults: Iterable[FaultWindow]) -> Iterator[str]:
-    """Yield a sentence for each kind of fault that was refuted or never reached the servers."""
-    kinds: dict[str, list[FaultWindow]] = {}
-    for fault in faults:
-        kinds.setdefault(fault.kind, []).append(fault)
-    for kind, same_kind in kinds.items():
-        refuted = [fault.refutation for fault in same_kind if fault.refutation]
-        if refuted:
-            more = f" The same holds for {len(refuted) - 1} more faults." if len(refuted) > 1 else ""
-            yield f"{refuted[0]}{more}"
-            continue
-        reached = [fault.reached for fault in same_kind]
-        if False in reached and True not in reached:  # None means unknown, as for very short faults
-            missed = next(fault for fault in reversed(same_kind) if fault.reached is False)
-            yield f"No fault of the kind {kind} reached the servers: {missed.evidence[-1]}."
+def _has_hit_nothing(history: History, fault: FaultWindow, exits: Sequence[ServerExit]) -> bool:
+    if fault.kind not in OF_PROCESSES or not fault.nodes:
+        return False
+    began_s = fault.start_ns / 1e9
+    injected_s = (history.events[fault.certain_from].time or 0) / 1e9  # the injection itself may notice the exit
+    down = set()
+    for ending in exits:
+        is_back = ending.back_s is not None and ending.back_s < began_s
+        is_aimed_at = ending.title in ("the server", f"the program {fault.program}")
+        if is_aimed_at and ending.started_s < began_s and ending.noticed_s <= injected_s and not is_back:
+            down.add(ending.node)
+    return down.issuperset(fault.nodes)
 
 
 def _find_refutation(history: History, fault: FaultWindow) -> str:

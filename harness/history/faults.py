@@ -7,7 +7,8 @@ the completion says what was done, and gives the evidence:
      "proven": true, "evidence": "n3 did not receive what n1 sent, probed 12 ms after the cut."}
 
 The completion of the stop carries the same "fault". A window opens when the injection was *invoked* and closes when
-the lifting *completed*: in between the fault may have been in force, outside it certainly was not.
+the lifting *completed*: in between the fault may have been in force, outside it certainly was not. A scenario
+does not wait for the probes of a cut, so its stop gives their result: "was_in_force".
 
     >>> fault_windows([])
     []
@@ -52,6 +53,10 @@ class FaultWindow:
         lifted_proven: whether evidence says that it was lifted.
         evidence: sentences, injection first.
         reached: whether the servers ran into it; None if that isn't counted (`harness.faults.encounters`).
+        is_unmet: whether the servers' encounters with it were counted, and there was none. If it was too short to
+            expect one, `reached` is None all the same.
+        lifting_ns: when the first attempt to lift it began; 0 if there was none.
+        hit_nothing: whether the servers that it was to end or to pause had all exited already.
         certain_from, certain_until: event indices of the completed injection and of the attempt to lift it: between
             them it was in force. None: never lifted.
         refutation: a sentence that refutes the evidence, from `harness.history.effects`; else "".
@@ -76,11 +81,15 @@ class FaultWindow:
     refutation: str = ""
     program: str = ""
     crash_point: str = ""
+    is_unmet: bool = False
+    lifting_ns: int = 0
+    hit_nothing: bool = False
 
     @property
     def had_effect(self) -> bool:
         """Whether the injection is proven, and nothing shows that the system was unaffected."""
-        return self.injected_proven and self.reached is not False and not self.refutation
+        is_in_vain = self.reached is False or self.is_unmet or self.hit_nothing
+        return self.injected_proven and not is_in_vain and not self.refutation
 
     @property
     def proven(self) -> bool:
@@ -185,7 +194,10 @@ def _complete_lifting(
         window,
         stop_ns=op.time if done else None,
         stop_index=op.index if done else None,
+        injected_proven=window.injected_proven or fields.get("was_in_force") is True,
         lifted_proven=proven,
+        lifting_ns=window.lifting_ns or invocation.time or 0,
+        is_unmet=fields.get("unmet") is True or fields.get("reached") is False,
         certain_until=window.certain_until or invocation.index,
         reached=reached if isinstance(reached := fields.get("reached"), bool) else None,
         refutation=_text(fields.get("refutation")),

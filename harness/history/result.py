@@ -1,7 +1,7 @@
 """The result of a run, as stored in `verdict.json`. Its schema is docs/verdict.schema.json.
 
-It depends only on the plan and the history, so judging a stored run again gives the same bytes. Wall-clock times go to
-`log.jsonl` instead.
+It depends only on the plan and on what the run recorded, so judging a stored run again gives the same bytes.
+Wall-clock times go to `log.jsonl` instead.
 """
 
 from __future__ import annotations
@@ -79,6 +79,46 @@ class Counts(msgspec.Struct, frozen=True):
     running: int = 0
 
 
+class Gap(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Evidence that a claim about a run lacks; see `checkers/evidence.py`.
+
+    Attributes:
+        detail: A sentence about what is not shown.
+        advice: A sentence about what to change.
+        is_tolerated: Whether the run can be valid all the same.
+        caveat: For a tolerated gap that belongs in the headline, a clause such as "no change of leader was tested".
+    """
+
+    detail: str
+    advice: str = ""
+    is_tolerated: bool = False
+    caveat: str = ""
+
+
+class Claim(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Something that a run is meant to show, besides the guarantees.
+
+    Attributes:
+        name: What it is about, such as "faults" or "recovery".
+        shown: The claim in words, with its figures; "" if it is not shown.
+        gaps: What it lacks; empty if it is shown.
+    """
+
+    name: str
+    shown: str = ""
+    gaps: tuple[Gap, ...] = ()
+
+
+class ErrorCount(msgspec.Struct, frozen=True):
+    """How many operations ended with one error."""
+
+    error: str
+    count: int
+
+    def __str__(self) -> str:
+        return f'"{self.error}" ({self.count:,})'
+
+
 class Result(msgspec.Struct, frozen=True):
     """The judgement of one run or of one history file.
 
@@ -94,6 +134,8 @@ class Result(msgspec.Struct, frozen=True):
         faults: every fault with its proof, in order.
         coverage: Every circumstance in which the plan's faults, or those that were injected, can hit; empty if there
             were none, or if the circumstances are unknown.
+        claims: what the run has and has not shown, which is how strong the result is; empty for a foreign history.
+        errors: for an untested run, the three commonest errors of its operations.
         verdicts: one per checker, in the order they were asked.
         interrupted: whether a user ended the run early.
         truncated: a sentence when the history was cut off, the run was interrupted, or the system didn't recover before
@@ -112,6 +154,8 @@ class Result(msgspec.Struct, frozen=True):
     repeat: str = ""
     faults: tuple[FaultProof, ...] = ()
     coverage: tuple[FaultHits, ...] = ()
+    claims: tuple[Claim, ...] = ()
+    errors: tuple[ErrorCount, ...] = ()
     truncated: str = ""
     interrupted: bool = False
 
@@ -119,6 +163,11 @@ class Result(msgspec.Struct, frozen=True):
     def exit_code(self) -> int:
         """0 valid, 1 violation, 2 inconclusive or untested, 255 infrastructure or harness, 130 interrupted."""
         return INTERRUPTED_CODE if self.interrupted and self.outcome != "violation" else EXIT_CODES[self.outcome]
+
+    @property
+    def gaps(self) -> list[Gap]:
+        """What the claims lack, tolerated or not."""
+        return [gap for claim in self.claims for gap in claim.gaps]
 
     def to_json(self) -> bytes:
         """Canonical JSON with the exit code in it."""

@@ -165,6 +165,16 @@ Outcome = Literal["valid", "violation", "inconclusive", "untested", "infrastruct
 FAILED: Final = ("infrastructure", "harness")
 """The outcomes of runs that could not be completed."""
 
+
+def are_enough_decided(decided: int, runs: int) -> bool:
+    """Whether a series of runs is evidence: at least half of them must be valid or a violation.
+
+    >>> are_enough_decided(4, 8), are_enough_decided(1, 8), are_enough_decided(0, 0)
+    (True, False, False)
+    """
+    return decided > 0 and 2 * decided >= runs
+
+
 EXIT_CODES: Final[dict[Outcome, int]] = {
     "valid": 0,
     "violation": 1,

@@ -21,6 +21,7 @@ from typing import Any, Final, Literal, Protocol, runtime_checkable
 import msgspec
 
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.servers import ServerExit
 from splitbrain.harness.interfaces.product_protocol import Image, Members
 from splitbrain.harness.plan.script import FileOperation, Trigger
 from splitbrain.harness.randomness.streams import Random, Streams
@@ -358,6 +359,13 @@ class Cluster:
     async def exited(self, node: str) -> str | None:
         """The exit code and last log lines of a node's programs that do not run; None if all run, or nobody knows."""
         return None
+
+    def list_exits(self) -> list[ServerExit] | None:
+        """Every exit that the harness has noticed and had not asked for; None if this environment cannot see exits."""
+        return None
+
+    async def notice_exits(self, node: str) -> None:
+        """Return once `list_exits` has all exits of this node that have happened."""
 
     def log_tail(self, node: str) -> str:
         """The end of a server's log; "" if it cannot be read during the run. Called from another thread."""

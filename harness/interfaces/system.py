@@ -19,7 +19,7 @@ import asyncio
 import copy
 import logging
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import MappingProxyType
@@ -106,8 +106,12 @@ class System:
         executables: What must be installed for local and ssh: names on PATH, or absolute paths, which may be globs.
         search_path: Folders that local and ssh search before PATH. They may be globs, and `{version}` is filled in.
         patience: How long the system may take to start, to elect and to recover.
-        crash_log: Regular expression of log lines that mean a crash, besides generic ones such as "panic".
+        crash_log: Regular expression of log lines that mean a crash, besides the reports of common runtimes.
         healthy_log: Regular expression of log lines that look like a crash but are harmless.
+        normal_exits: Exit statuses with which a server may end by itself. The harness starts it again. Any other exit
+            is a violation (`checkers/exits.py`).
+        only_leader_answers: Whether clients are served by the leader alone. If not, a run with faults in which only one
+            node ever answered is untested.
         events: Regular expressions of log lines, by the name of the event that they announce ("elected", "deposed").
             Triggers wait for them, and reports show them (`reports/story/logs.py`).
         options: The system's own options.
@@ -138,6 +142,8 @@ class System:
     patience: Patience = Patience()
     crash_log: str = ""
     healthy_log: str = ""
+    normal_exits: Collection[int] = ()
+    only_leader_answers: bool = False
     events: Mapping[str, str] = EMPTY
     options: tuple[Option, ...] = ()
     varies: Mapping[str, Sequence[Setting]] = EMPTY

@@ -13,7 +13,7 @@ import re
 import shlex
 import subprocess
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final, Self
@@ -39,6 +39,7 @@ INIT_COMMAND_S: Final = 30.0
 INIT_LINES: Final = 5
 """How many lines of a failed init command are quoted."""
 COMMAND_OPTIONS: Final = ("server", "init_command", "ready_command", "leader_command")
+STATUSES: Final = range(256)
 CANNOT_RUN: Final = (126, 127)
 """Exit statuses of a shell that cannot find or execute a program."""
 
@@ -98,6 +99,8 @@ class OwnServer(System):
         Option("init_command", "", "forms the cluster: runs once, when every port is open; placeholders as for n1"),
         Option("ready_command", "", "succeeds once a node is ready; empty: when its port is open"),
         Option("leader_command", "", "prints the name or the address of the leader; empty: it is inferred"),
+        Option("only_leader_answers", False, "whether clients are served by the leader alone"),
+        Option("normal_exits", "", "exit statuses that are no finding, such as 0,75, or any; the server is restarted"),
     )
     settings: Mapping[str, Any] = {option.name: option.default for option in options}
     _current_folder = ""  # set if the servers run on this machine
@@ -123,6 +126,8 @@ class OwnServer(System):
         system = copy.copy(self)
         system.settings = settings
         system.ports = {"client": int(settings["server_port"]) or DEFAULT_PORT}
+        system.only_leader_answers = bool(settings["only_leader_answers"])
+        system.normal_exits = _parse_statuses(settings["normal_exits"])
         if not needs_image and not environment_traits(plan.on).is_remote:
             system._current_folder = str(Path.cwd())
         system.files()
@@ -213,6 +218,15 @@ class OwnServer(System):
             return missing
         leader, output = await self._ask_for_leader(cluster)
         return "" if leader else f"--leader-command must print the name or address of one node, but gave {output!r}"
+
+
+def _parse_statuses(text: str) -> Collection[int]:
+    if text == "any":
+        return STATUSES
+    words = text.replace(",", " ").split()
+    if not all(word.isdecimal() and int(word) in STATUSES for word in words):
+        raise PlanError(f"--normal-exits must be numbers from 0 to 255, such as 0,75, or any; not {text!r}.")
+    return frozenset(map(int, words))
 
 
 async def _why_not_ready(command: str, node: str, addresses: Addresses) -> str:

@@ -59,6 +59,7 @@ class Sql(KeyValue):
     operations = KeyValue.operations | {"txn"}
     options: tuple[Option, ...] = SQL_OPTIONS
     has_versions = False
+    only_leader_answers = True
     reads_ranges = True
     refusals: Sequence[str] = ("40", "25", "23", "42", "55")
     begin: Sequence[str] = ("BEGIN ISOLATION LEVEL {level}",)

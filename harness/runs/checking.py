@@ -341,10 +341,19 @@ def _judge(history: History, options: CheckOptions, budget: Budget, run: Run | N
         # The options ask another question than the run did. So its workload need not be installed, and the
         # guarantees of that workload and the system's promises are left out.
         plan = run.plan()
-        logs, unread = judge.find_log_checkers(run, plan, find_system(plan.system))
+        logs, unread = judge.find_log_checkers(run, plan, find_system(plan.system), history)
         checkers += logs
         scripted = run.file(FILE).is_file()
-        result = judge_run(history, plan, checkers, budget, repeat="", unread_logs=unread, scripted=scripted)
+        result = judge_run(
+            history,
+            plan,
+            checkers,
+            budget,
+            repeat="",
+            servers=judge.read_servers(run),
+            unread_logs=unread,
+            scripted=scripted,
+        )
         result = judge.with_failure(result, judge.read_failure(run))
     if not history.header.splitbrain and _blames_null(history, result):
         result = msgspec.structs.replace(result, reason=NULL_MAY_BE_UNKNOWN)

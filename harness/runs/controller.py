@@ -30,7 +30,7 @@ from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.faults.crash_points import CrashPoints, counting_file_calls
 from splitbrain.harness.faults.fault import end_repeated
 from splitbrain.harness.faults.leaders import Leaders
-from splitbrain.harness.faults.nemesis import FaultNemesis, situation_of
+from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.schedule.drawing import draw_faults
 from splitbrain.harness.faults.schedule.overtime import WithOvertime
 from splitbrain.harness.faults.schedule.pacing import EpisodeScript
@@ -59,6 +59,7 @@ from splitbrain.harness.runs.observer import Observer, find_steering
 from splitbrain.harness.runs.quiet import wait_until_caught_up
 from splitbrain.harness.runs.scenario.language import Scenario
 from splitbrain.harness.runs.scenario.play import Playback, Player
+from splitbrain.harness.runs.server_watch import ServerWatch
 
 if TYPE_CHECKING:
     from splitbrain.workloads.protocol import Workload
@@ -168,7 +169,8 @@ class Controller:
         faults = draw_faults(self.plan, streams)
         has_episodes = any(fault.episode for fault in faults)
         elected = self.system.events.get(ELECTED, "") if has_episodes else ""
-        leaders = Leaders(cluster, situation_of(self.system, cluster), elected)  # in time to read the first election
+        servers = ServerWatch(self.system, cluster)
+        leaders = Leaders(cluster, servers.situation, elected)  # in time to read the first election
         async with _deadline("set up", self.patience.start_s + 5.0):
             await self.system.wait_ready(cluster, self.settings, self.patience.start_s)
             if identity := await self.system.identity(cluster):
@@ -189,6 +191,7 @@ class Controller:
         if self.watch is not None:
             recorder.listeners.append(lambda op: self._look_for_violation(op, stop))
         self.started_ns = self.environment.now_ns()
+        servers.begin()
         self.run.log("history", clock_ns=self.started_ns)  # relates the times of the nodes' logs to the history
         interpreter = self._create_interpreter(recorder, cluster, fault_nemesis, streams)
         try:
@@ -201,7 +204,9 @@ class Controller:
                     await self._follow_workload(interpreter, faults, fault_nemesis, triggers, stop)
                 final_index = await self._finish(cluster, interpreter, recorder)
                 self.exact = exact_plan(self.plan, faults, recorder.events, final_index)
+            await servers.look_at_the_end(recorder)
         finally:
+            servers.write(self.run)
             await interpreter.close()
             if self.abandoned:
                 recorder.record(
@@ -370,6 +375,7 @@ class Controller:
                 await self.system.wait_ready(cluster, self.settings, patience_s)
         except (InfrastructureError, OSError, TimeoutError) as error:
             why = str(error) or f"it did not say why within {patience_s:g} s"
+            why = why.rstrip(".") + "."
             why += await _describe_stopped_servers(cluster)
             recorder.record(Op(process=NEMESIS, type="info", f=NOT_WELL, value=why))
 

@@ -13,7 +13,10 @@ from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import BudgetError, UsageError
 from splitbrain.harness.base.output import encodable
 from splitbrain.harness.history import History
+from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.result import Result
+from splitbrain.harness.history.servers import FILE as SERVERS_FILE
+from splitbrain.harness.history.servers import Servers, parse_servers
 from splitbrain.harness.history.verdict import FAILED, Outcome, as_unknown
 from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
 from splitbrain.harness.plan import Plan
@@ -75,7 +78,8 @@ def read_and_judge(
         return None, result_of_failure(test, failure or Failure("harness", "The run recorded no history."))
     budget = budget or Budget(plan.check_budget_s)
     history = read_within(budget, run.history_path, read_history, run.history_path)
-    logs, unread = find_log_checkers(run, plan, test.system)
+    servers = read_servers(run)
+    logs, unread = find_log_checkers(run, plan, test.system, history)
     checkers = [*test.checkers, *logs]
     unchecked = find_unchecked(test)
     result = judge_run(
@@ -84,6 +88,7 @@ def read_and_judge(
         checkers,
         budget,
         repeat_command_of(test),
+        servers=servers,
         unchecked=unchecked,
         unread_logs=unread,
         scripted=test.scenario is not None,
@@ -224,12 +229,18 @@ def find_unchecked(test: Test) -> list[str]:
     return unchecked
 
 
-def find_log_checkers(run: Run, plan: Plan, system: System) -> tuple[list[Any], list[str]]:
+def read_servers(run: Run) -> Servers | None:
+    """What the harness saw of the servers; None if the file is missing or damaged."""
+    return parse_servers(run.read_optional(SERVERS_FILE))
+
+
+def find_log_checkers(run: Run, plan: Plan, system: System, history: History) -> tuple[list[Any], list[str]]:
     """The checker of the nodes' logs, if there are any, and the nodes whose log is missing.
 
     Raises:
         UsageError: One of the logs is a symbolic link, which could point outside the run directory.
     """
+    from splitbrain.checkers.exits import find_nodes_that_may_crash
     from splitbrain.checkers.log_pattern import PATTERN, LogPattern
 
     folder = run.file("nodes")
@@ -240,4 +251,5 @@ def find_log_checkers(run: Run, plan: Plan, system: System) -> tuple[list[Any], 
     if len(unread) == len(files):
         return [], unread
     pattern = f"{PATTERN}|{system.crash_log}" if system.crash_log else PATTERN
-    return [LogPattern(folder=folder, pattern=pattern, healthy=system.healthy_log)], unread
+    excused = find_nodes_that_may_crash(read_servers(run), fault_windows(history.fault_events))
+    return [LogPattern(folder=folder, pattern=pattern, healthy=system.healthy_log, excused=excused)], unread

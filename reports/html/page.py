@@ -35,6 +35,7 @@ from splitbrain.reports.rows import dependencies, has_times, rows_of
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.logs import Line
 from splitbrain.reports.story.structure import Group, LogLine, Moment
+from splitbrain.reports.strength import list_shown
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
@@ -111,6 +112,7 @@ def render_html(content: Content) -> str:
     example = _find_story_finding(all_findings, story)
     cycle = draw_cycle(example.anomaly, history.operations) if example and history and story.links else None
     decisive = [moment.operation for moment in story.moments if moment.decisive and moment.operation is not None]
+    gaps = [gap for gap in result.gaps if not gap.is_tolerated] if result.outcome == "untested" else []
     return load_template("template.html").render(
         outcome=result.outcome,
         word=_WORDS.get(result.outcome, word(result).lower()).capitalize(),
@@ -119,8 +121,12 @@ def render_html(content: Content) -> str:
         title=inert(result.title, 200),
         seed=f"seed {name_text(result.plan['seed'], 24)}" if "seed" in result.plan else "",
         story=story,
-        lead=story.summary if story.summary else "" if story.groups else _describe_exposure(result),
-        notes=[inert(note, 4000) for note in (result.reason, result.truncated) if note],
+        lead="" if gaps else story.summary,
+        notes=[inert(note, 4000) for note in ("" if gaps else result.reason, result.truncated) if note],
+        gaps=[inert(gap.detail, 800) for gap in gaps],
+        errors=[(inert(error.error, 200), error.count) for error in result.errors],
+        advice=[inert(advice, 400) for advice in dict.fromkeys(gap.advice for gap in gaps)],
+        shown=list_shown(result),
         facts=_list_facts(content),
         steps=_format_moments(story.moments),
         why=_mark_up(story.why.text, option=story.why.option) if story.why else "",
@@ -136,10 +142,10 @@ def render_html(content: Content) -> str:
         undecided=[
             (_format_title(inert(verdict.checker, 60)), summary_of(verdict))
             for verdict in result.verdicts
-            if verdict.answer == "unknown"
+            if verdict.answer == "unknown" and not (gaps and verdict.role == "coverage")
         ],
         untested=story.untested,
-        levels=_describe_levels(content),
+        levels=None if gaps else _describe_levels(content),
         commands=content.commands,
         versions=content.versions,
         is_simulated=environment_traits(result.plan.get("on")).is_simulated,
@@ -177,15 +183,6 @@ def _format_title(text: str) -> str:
 
 
 # ── the first screen ─────────────────────────────────────────────────────────────────────────────────────────────────
-
-
-def _describe_exposure(result: Result) -> str:
-    """For a valid run, say how many operations ran during faults."""
-    if result.outcome != "valid" or not result.plan:
-        return ""
-    during = next((verdict.counts.get("operations_during_faults", 0) for verdict in result.verdicts[::-1]), 0)
-    active = counted(len(result.faults), "fault was", "faults were")
-    return f"{counted(during, 'operation')} ran while {active} active." if during else ""
 
 
 def _list_facts(content: Content) -> Iterator[tuple[str, str]]:

@@ -260,7 +260,7 @@ class Story(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         tried: what experiments showed about the cause, as sentences; empty if none were made.
         groups: all anomalies by kind, the most serious first.
         tested: what was looked for and not found: one for each checker that promises something.
-        untested: circumstances in which no fault struck, by kind of fault.
+        untested: what never happened, in sentences.
     """
 
     schema: int = 1

@@ -30,8 +30,8 @@ from splitbrain.reports.story.nodes import node_rows
 from splitbrain.reports.story.relations import Relations, deletion_of
 from splitbrain.reports.story.structure import Group, Link, Moment, NodeRow, Passed, Shown, Story, Why
 from splitbrain.reports.story.why import why_found
+from splitbrain.reports.strength import list_untested
 from splitbrain.reports.summary import findings, summary_of
-from splitbrain.reports.terminal.coverage import coverage_lines
 from splitbrain.reports.text import count_text, inert
 
 _WITHOUT_FINDING: Final = {
@@ -76,11 +76,14 @@ def tell(result: Result, known: Known) -> Story:
     operations = known.history.operations if known.history is not None else None
     groups = group_anomalies(result, operations, nodes, known.lost_writes)
     tested = tuple(_list_passed_checks(result))
-    untested = tuple(f"{line.kind}: {line.never}" for line in coverage_lines(result) if line.never)
+    untested = tuple(list_untested(result))
     if not groups:
         headline = _WITHOUT_FINDING.get(result.outcome) or inert(result.headline, 200)
         if result.outcome == "valid" and result.plan and not result.faults:
             headline += ", but no fault was injected"
+        caveats = [inert(gap.caveat, 100) for gap in result.gaps if gap.caveat]
+        if result.outcome == "valid" and result.faults and caveats:
+            headline += f", but {' and '.join(caveats)}"
         if result.outcome == "untested" and not result.plan:
             headline = "This history proves nothing"
         summary = inert(result.headline, 600)

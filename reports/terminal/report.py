@@ -30,6 +30,7 @@ from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.reports.levels import weakest_broken
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.picture import ASCII, UNICODE, draw, draw_run
+from splitbrain.reports.strength import list_shown
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
@@ -230,13 +231,35 @@ class _Block:
             cause = f", {groups[0].cause}" if len(groups) == 1 and groups[0].cause else ""
             yield from self._wrap_labelled("found", ", ".join(group.text for group in groups) + cause, most=2)
             return
-        for index, passed in enumerate(self.story.tested[:4]):
-            text = f"{passed.checker}: {passed.summary}"
-            yield from self._wrap_labelled("checked" if index == 0 else "", text, most=1)
-        if self.result is not None and self.result.plan:
-            yield from self._wrap_labelled("faults", fault_summary(self.result), most=1)
-        if self.story.untested:
-            yield from self._wrap_labelled("not hit", "; ".join(self.story.untested), most=2)
+        assert self.result is not None
+        result = self.result
+        if self._lacks_evidence():
+            yield from self._list_gaps()
+        else:
+            for index, passed in enumerate(self.story.tested[:4]):
+                text = f"{passed.checker}: {passed.summary}"
+                yield from self._wrap_labelled("checked" if index == 0 else "", text, most=1)
+        if shown := list_shown(result):
+            yield from self._wrap_labelled("shown", " ".join(shown), most=4)
+        elif result.plan and not result.claims:
+            yield from self._wrap_labelled("faults", fault_summary(result), most=1)
+        if self.story.untested and not self._lacks_evidence():
+            yield from self._wrap_labelled("limits", " ".join(self.story.untested), "yellow", most=3)
+
+    def _lacks_evidence(self) -> bool:
+        """Whether the run is untested because of gaps in its claims, which say more than its reason."""
+        assert self.result is not None
+        return self.result.outcome == "untested" and any(not gap.is_tolerated for gap in self.result.gaps)
+
+    def _list_gaps(self) -> Iterator[Text]:
+        """What an untested run lacks, its commonest errors, and what to change."""
+        assert self.result is not None
+        gaps = [gap for gap in self.result.gaps if not gap.is_tolerated]
+        yield from self._wrap_labelled("why", inert(" ".join(gap.detail for gap in gaps), 800), "yellow", most=4)
+        for index, error in enumerate(self.result.errors):
+            yield from self._wrap_labelled("errors" if index == 0 else "", inert(str(error), 200), most=1)
+        advice = dict.fromkeys(gap.advice for gap in gaps)
+        yield from self._wrap_labelled("change", inert(" ".join(advice), 600), "bold", most=3)
 
     def why(self) -> list[Text]:
         """Say whether the configuration promises the broken guarantee."""
@@ -268,7 +291,7 @@ class _Block:
             yield from self._wrap_labelled("tested", inert(named, 300), most=1)
         if self.run is not None and (failures := self.run.client_failures()):
             yield from self._wrap_labelled("clients", inert(failures, 600), "yellow", most=7)
-        if self.result.reason:
+        if self.result.reason and not self._lacks_evidence():
             yield from self._wrap_labelled("why", inert(self.result.reason, 600), "yellow", most=4)
         if self.result.truncated:
             yield from self._wrap_labelled("note", inert(self.result.truncated, 300), "yellow", most=2)

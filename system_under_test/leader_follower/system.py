@@ -103,6 +103,7 @@ class LeaderFollower(System):
     bugs = BUGS
     bug_settings = MappingProxyType({name: setting.as_fields() for name, setting in SETTINGS.items()})
     events = EVENTS
+    only_leader_answers = True  # unless followers serve reads
     crash_log = r"Traceback \(most recent call last\)|\bAssertionError\b"
 
     def recipe(self) -> Recipe:

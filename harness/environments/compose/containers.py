@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 from functools import partial
 from itertools import compress
@@ -20,6 +20,7 @@ from docker import DockerClient
 
 from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.environments.compose.exits import LAG_S, ExitWatch
 from splitbrain.harness.environments.compose.guard import STOP_S
 from splitbrain.harness.environments.docker.containers import run_labels
 from splitbrain.harness.environments.docker.control import Control
@@ -31,6 +32,7 @@ from splitbrain.harness.environments.docker.paths import ThreadedRemote, enter, 
 from splitbrain.harness.environments.docker.rules import Faults
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.supervised import KILLED
+from splitbrain.harness.history.servers import ServerExit
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
 from splitbrain.harness.interfaces.protocols import Cluster, Net, Processes, ProcessState
 
@@ -177,19 +179,24 @@ class UserProcesses:
         stopped: The nodes that were killed or stopped, and not started again.
     """
 
-    def __init__(self, containers: Mapping[str, UserContainer], threads: Threads, net: HelperNet) -> None:
+    def __init__(
+        self, containers: Mapping[str, UserContainer], threads: Threads, net: HelperNet, watch: ExitWatch
+    ) -> None:
+        self._watch = watch
         self._containers, self._threads, self._net = containers, threads, net
         self._starting = asyncio.Lock()
         self.stopped: set[str] = set()
 
     async def kill(self, node: str) -> None:
         """Send SIGKILL. The engine then ignores the container's restart policy."""
+        await self._expect_exit(node)
         await self._ask(node, "kill")
         self.stopped.add(node)
 
     async def stop(self, node: str) -> bool:
         """Send SIGTERM, and SIGKILL after STOP_S."""
         was_up = await self.state(node) != "stopped"
+        await self._expect_exit(node)
         await self._ask(node, "stop", timeout=STOP_S)
         self.stopped.add(node)
         state = (await self._threads.run(self._containers[node].inspect))["State"]
@@ -214,6 +221,10 @@ class UserProcesses:
         state = (await self._threads.run(self._containers[node].inspect))["State"]
         return "paused" if state["Paused"] else "running" if state["Running"] else "stopped"
 
+    async def _expect_exit(self, node: str) -> None:
+        if await self.state(node) != "stopped":
+            self._watch.expect(node)
+
     async def _ask(self, node: str, action: str, **arguments: Any) -> None:
         await self._threads.run(partial(self._containers[node].ask, action, **arguments))
 
@@ -222,7 +233,12 @@ class ComposeCluster(Cluster):
     """Containers that the user has started."""
 
     def __init__(
-        self, client: DockerClient, containers: Mapping[str, UserContainer], ports: Mapping[str, int], run_id: str
+        self,
+        client: DockerClient,
+        containers: Mapping[str, UserContainer],
+        ports: Mapping[str, int],
+        run_id: str,
+        normal_exits: Collection[int],
     ) -> None:
         self.nodes, self.key_prefix = tuple(containers), f"{run_id}-"
         self.members = members_at(dict.fromkeys(containers, ("", ports["client"])), ports)
@@ -230,7 +246,10 @@ class ComposeCluster(Cluster):
         self.faulty_port = ports.get("peer", ports["client"])
         self.threads = Threads()
         self.helpers = HelperNet(containers, self.threads, self.members)
-        processes = UserProcesses(containers, self.threads, self.helpers)
+        nodes_by_id = {container.container: node for node, container in containers.items()}
+        self.watch = ExitWatch(client, nodes_by_id, normal_exits, self._restart)
+        self._restarts: list[asyncio.Task[None]] = []
+        processes = UserProcesses(containers, self.threads, self.helpers, self.watch)
         self.offline = processes.stopped
         self.net: Net | None = self.helpers
         self.processes: Processes | None = processes
@@ -239,6 +258,22 @@ class ComposeCluster(Cluster):
     def address(self, node: str) -> tuple[str, int]:
         """The container's own address, which this machine reaches."""
         return self._containers[node].address, self._port
+
+    def list_exits(self) -> list[ServerExit]:
+        return self.watch.exits
+
+    async def notice_exits(self, node: str) -> None:
+        await asyncio.sleep(LAG_S)
+
+    async def stop_watching(self) -> None:
+        """Restart no more containers, and wait for those that are starting."""
+        await asyncio.to_thread(self.watch.close)
+        await asyncio.gather(*self._restarts, return_exceptions=True)  # a failure shows as a stopped server
+
+    def _restart(self, node: str) -> None:
+        assert self.processes is not None
+        if node not in self.offline:
+            self._restarts.append(asyncio.create_task(self.processes.start(node)))
 
     async def collect_logs(self, folder: Path) -> None:
         """Write what each container logged during the run to `folder/<node>/server.log`."""

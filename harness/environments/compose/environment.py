@@ -96,12 +96,13 @@ class ComposeEnvironment(Environment):
             ports = dict(system.ports)
             if options.get("server_port") == 0:  # neither a product nor the user has named the port
                 ports["client"] = _find_exposed_port(entries[nodes[0]])
-            cluster = ComposeCluster(client, containers, ports, run_id)
+            cluster = ComposeCluster(client, containers, ports, run_id, system.normal_exits)
             guard = start_guard([entry["Id"] for entry in entries.values()])
             try:
                 await cluster.helpers.refresh()
                 yield cluster
             finally:
+                await cluster.stop_watching()
                 await cluster.threads.settled()
                 await asyncio.gather(*(asyncio.to_thread(container.end_helper) for container in containers.values()))
                 cluster.threads.close()

@@ -33,6 +33,7 @@ from splitbrain.harness.environments.docker.rules import (
     SAVE,
     CountsPackets,
     Faults,
+    connection_packets,
     find_blocked,
     find_traffic,
     packets,
@@ -189,6 +190,10 @@ class IptablesNet(CountsPackets):
 
         await self._control.everywhere(self._control.nodes, read)
         return links
+
+    async def count_connection_packets(self) -> int:
+        queries = (self._control.check(node, SAVE, repeatable=True) for node in self._control.nodes)
+        return sum(map(connection_packets, await asyncio.gather(*queries)))
 
     async def _apply_netem(self, shapes: dict[Cut, LinkShape]) -> None:
         """Replace the netem shapes on all affected senders."""

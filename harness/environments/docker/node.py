@@ -27,7 +27,8 @@ from splitbrain.harness.environments.docker.kept_log import KeptLog
 from splitbrain.harness.environments.docker.node_image import DATA_FOLDER, FILE_CALLS, TRACER_STATE
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import DATA, Volume
-from splitbrain.harness.environments.supervised import LINES, Action, Exit, Files, SupervisedNode
+from splitbrain.harness.environments.supervised import Action, Exit, Files, SupervisedNode
+from splitbrain.harness.history.servers import LAST_LINES
 from splitbrain.harness.interfaces.product_protocol import Start
 from splitbrain.harness.interfaces.protocols import ProcessState
 from splitbrain.harness.interfaces.system import System
@@ -235,7 +236,7 @@ class DockerNode(SupervisedNode):
         if not details or details["State"]["Running"]:
             return None
         try:
-            log = await self._on_thread(self._read_log, details["Id"], LINES)
+            log = await self._on_thread(self._read_log, details["Id"], LAST_LINES)
         except FAILURES as error:
             log = f"its log cannot be read: {plain(error)}"
         state = details["State"]

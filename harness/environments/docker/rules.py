@@ -86,6 +86,15 @@ def find_traffic(saved: str) -> dict[str, Traffic]:
     return {address: Traffic(packets=int(count), bytes=int(size)) for count, size, address in counters}
 
 
+def connection_packets(saved: str) -> int:
+    """Sum the counters of the rules that drop packets of established connections.
+
+    >>> connection_packets("[3:180] -A SPLITBRAIN -s 172.18.0.2/32 -p tcp -m tcp ! --tcp-flags SYN,ACK SYN -j DROP")
+    3
+    """
+    return sum(map(int, re.findall(rf"^\[(\d+):\d+\] -A {CHAIN} .* ! --tcp-flags ", saved, re.MULTILINE)))
+
+
 def rules(faults: Faults, node: str, addresses: Mapping[str, Sequence[str]]) -> bytes:
     """Input of iptables-restore for one node: both of its chains as a whole.
 
@@ -116,6 +125,7 @@ def _format_table(name: str, chain: Iterable[str]) -> bytes:
 def _blocking_rules(faults: Faults, node: str, addresses: Mapping[str, Sequence[str]]) -> Iterator[str]:
     for source, destination in sorted(faults.cut):
         for address in addresses[source] if destination == node else ():
+            yield f"-s {address} -p tcp ! --syn -j DROP"  # only for its counter: no probe matches it
             yield f"-s {address} -j DROP"
     for source, destination in sorted(faults.reset):
         for address in addresses[source] if destination == node else ():

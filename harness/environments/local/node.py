@@ -90,8 +90,10 @@ class LocalNode(SupervisedNode):
 
     def end_all(self) -> None:
         """Kill every program and reap its keeper."""
-        for keeper in self.keepers.values():
+        for program, keeper in self.keepers.items():
             _end(keeper)
+            if keeper.returncode < 0:
+                server.kill_orphans(self.logs[program])
 
     def list_processes(self, program: str = "") -> list[int]:
         """The pids of a program's processes; of all programs for ""."""
@@ -192,6 +194,8 @@ class LocalNode(SupervisedNode):
         code = self.keepers[program].poll()
         if code is None:
             return None
+        if code < 0:  # the keeper itself was killed, so nothing supervises its program any more
+            await asyncio.to_thread(server.kill_orphans, self.logs[program])
         return Exit(code=code, log=server.read_tail(self.logs[program]))
 
     async def _write_to_log(self, program: str, line: str) -> None:

@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from splitbrain.harness.environments.simulation.fault_interfaces import SimClocks, SimDisks, SimNet, SimProcesses
 from splitbrain.harness.environments.simulation.node import SimNode
+from splitbrain.harness.history.servers import ServerExit
 from splitbrain.harness.interfaces.protocols import Clocks, Cluster, Cut, Disks, Net, Processes, Simulated
+from splitbrain.harness.interfaces.system import System
 
 if TYPE_CHECKING:
     from splitbrain.harness.environments.simulation.loop import SimLoop
@@ -33,6 +35,8 @@ class SimCluster(Cluster):
             return system.program(machine, addresses, options)
 
         self._hosts = {name: SimNode(loop, name, program) for name in names}
+        for host in self._hosts.values():
+            host.normal_exits = system.normal_exits if isinstance(system, System) else ()
         self._loop = loop
         self.net: Net | None = SimNet(loop)
         self.processes: Processes | None = SimProcesses(self._hosts)
@@ -61,6 +65,9 @@ class SimCluster(Cluster):
 
     def observe(self, node: str) -> Mapping[str, Any]:
         return self._hosts[node].observe()
+
+    def list_exits(self) -> list[ServerExit]:
+        return [ending for host in self._hosts.values() for ending in host.exits]
 
     def log_tail(self, node: str) -> str:
         return "".join(self._hosts[node].lines[-1:])

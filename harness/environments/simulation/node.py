@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextvars import copy_context
 from typing import TYPE_CHECKING, Any, Final
 
@@ -22,6 +22,7 @@ from splitbrain.harness.environments.simulation.disk import SimDisk
 from splitbrain.harness.environments.simulation.handles import SimTask
 from splitbrain.harness.environments.simulation.process import CURRENT, Process, When
 from splitbrain.harness.environments.simulation.trouble import MachineDisk, Trouble
+from splitbrain.harness.history.servers import LAST_LINES, ServerExit, quote_log
 from splitbrain.harness.interfaces.protocols import Disk, Machine, ProcessState
 from splitbrain.harness.randomness.streams import Random
 
@@ -52,6 +53,7 @@ class Life:
 
     def __init__(self, process: Process) -> None:
         self.process = process
+        self.started_s = 0.0
         self.main: SimTask | None = None
         self.dead_tasks: list[SimTask] = []
         self.strike: Callable[[], None] | None = None
@@ -63,6 +65,8 @@ class SimNode:
 
     Attributes:
         lines: The log.
+        exits: Every end of the server that no fault caused.
+        normal_exits: The exit statuses after which it is started again.
         clock, monotonic: The wall clock and the monotonic clock.
         disk, trouble: The disk and its current failures.
         cpu_share: The server's CPU limit as a fraction of a core; 0 for no limit.
@@ -74,6 +78,8 @@ class SimNode:
         self.loop = loop
         self.name = name
         self.lines: list[str] = []
+        self.exits: list[ServerExit] = []
+        self.normal_exits: Collection[int] = ()
         world = loop.world
         stream = loop.streams.stream(f"clock/{name}")
         drift_ppm = _draw_signed(stream, world.drift_ppm)
@@ -150,6 +156,9 @@ class SimNode:
         random: Random = loop.streams.stream(f"node/{self.name}/{len(self._lives)}")
         process = Process(self.name, loop.next_sequence(), self.log, self.clock.wall_ns, random, self.monotonic)
         life = Life(process)
+        life.started_s = loop.virtual_ns / 1e9
+        if self.exits and self.exits[-1].back_s is None:
+            self.exits[-1].back_s = life.started_s
         self._lives.append(life)
         self._log_event("started")
         context = copy_context()
@@ -165,12 +174,33 @@ class SimNode:
         """Run the program. When it returns, its remaining tasks die with it."""
         try:
             await self._program(machine)
+            code = 0
             message = "the server ended by itself"
+        except SystemExit as error:
+            code = error.code if isinstance(error.code, int) else int(error.code is not None)
+            message = f"the server ended: SystemExit: {error}"
         except Exception as error:
+            code = 1
             message = f"the server ended: {type(error).__name__}: {error}"
         if life.process.state != "dead":
             self._log_event(message)
             self._end(life, quietly=False)
+            self._record_exit(life, code)
+
+    def _record_exit(self, life: Life, code: int) -> None:
+        loop = self.loop
+        ending = ServerExit(
+            node=self.name,
+            code=code,
+            last_lines=quote_log("\n".join(self.lines[-LAST_LINES:])),
+            is_normal=code in self.normal_exits,
+            started_s=life.started_s,
+            noticed_s=loop.virtual_ns / 1e9,
+        )
+        self.exits.append(ending)
+        if ending.is_normal:
+            self._to_restart = life
+            loop.call_at_ns(loop.virtual_ns + RESTART_NS, self._restart, (life,), loop.kernel_context)
 
     def pause(self) -> None:
         """SIGSTOP."""
@@ -267,7 +297,7 @@ class SimNode:
             self._update_effect_hook()
 
     def _restart(self, life: Life) -> None:
-        """Restart after a recovery crash, unless a fault has taken the node down in the meantime."""
+        """Restart after a recovery crash or a normal exit, unless a fault has taken the node down in the meantime."""
         if self._to_restart is life:
             self._to_restart = None
             self.start()

@@ -105,7 +105,7 @@ class SshNode(SupervisedNode):
 
     async def _find_exit(self, program: str) -> Exit | None:
         code, _, log = (await self._ask("exit", program)).partition("\n")
-        return Exit(code=int(code), log=log) if code.isdecimal() else None
+        return Exit(code=int(code), log=log) if code.removeprefix("-").isdecimal() else None
 
     async def _write_to_log(self, program: str, line: str) -> None:
         await self._ask("note", program, line)

@@ -15,10 +15,12 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from splitbrain.harness.base.errors import InfrastructureError, PlanError
+from splitbrain.harness.faults.fault import Evidence
+from splitbrain.harness.faults.process import prove_state
 from splitbrain.harness.history.answers import AnswerCheck
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.interfaces.protocols import Client, Cluster, Cut
+from splitbrain.harness.interfaces.protocols import Client, Clocks, Cluster, Cut, ProcessState
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.runs.scenario.language import Scenario, ScenarioError, Step
 
@@ -45,6 +47,15 @@ LIFTING_STEPS: Final = {
     "clock": "reset clock",
 }
 """For each kind of fault: the step that lifts it after the last line. No scenario can say "reset clock"."""
+STATES: Final[dict[str, ProcessState]] = {
+    "kill": "stopped",
+    "power off": "stopped",
+    "pause": "paused",
+    "start": "running",
+    "resume": "running",
+}
+"""The state of a server that proves each step."""
+CLOCK_TOLERANCE_NS: Final = 50_000_000
 OUTCOMES: Final = {"ok": "done", "fail": "refused", "info": "unknown"}
 
 
@@ -90,6 +101,7 @@ class Player:
     _turns: dict[str, asyncio.Lock] = field(default_factory=dict)
     _names: dict[str, str] = field(default_factory=dict)
     _cuts: set[Cut] = field(default_factory=set)
+    _probes: dict[str, tuple[set[Cut], asyncio.Task[list[bool]]]] = field(default_factory=dict)
     _offsets_ns: dict[str, int] = field(default_factory=dict)
     _running: list[asyncio.Task[None]] = field(default_factory=list)
     _acknowledged: dict[str, int] = field(default_factory=dict)
@@ -113,6 +125,10 @@ class Player:
                     self._leave_if_stopped()
                     await self._run_step(step)
             await self._join()
+        except BaseException:
+            for _, probing in self._probes.values():  # nothing will heal the cuts
+                probing.cancel()
+            raise
         finally:
             for task in self._running:
                 task.cancel()
@@ -292,41 +308,84 @@ class Player:
             self._active_faults = [each for each in self._active_faults if each not in faults]
         f = f"{'start' if begins else 'stop'}-{faults[0]['kind'] if faults else kind}"
         self.recorder.record(Op(process=NEMESIS, f=f))
-        await self._apply_fault(step, node)
-        for fault in faults:
-            self.recorder.record(Op(process=NEMESIS, type="ok", f=f, value=fault))
+        if kind == "partition":
+            completions = await (self._cut(step, node, faults[0]) if begins else self._heal(step, faults))
+        else:
+            evidence = await self._apply_fault(step, node)
+            completions = [{**fault, "proven": evidence.proven, "evidence": evidence.text} for fault in faults]
+        for value in completions:
+            self.recorder.record(Op(process=NEMESIS, type="ok", f=f, value=value))
 
-    async def _apply_fault(self, step: Step, node: str) -> None:
+    async def _apply_fault(self, step: Step, node: str) -> Evidence:
         cluster = self.cluster
         match step.kind:
-            case "cut" | "cut off" | "heal":
-                await self._cut(step, node)
             case "clock":
                 clocks = _require(cluster.clocks, step)
                 offset_ns = await clocks.offset_ns(node)
                 self._offsets_ns.setdefault(node, offset_ns)
-                await clocks.set_offset_ns(node, offset_ns + int(step.words["amount"]) * 1_000_000)
+                return await _set_clock(clocks, node, offset_ns, offset_ns + int(step.words["amount"]) * 1_000_000)
             case "reset clock":
-                await _require(cluster.clocks, step).set_offset_ns(node, self._offsets_ns[node])
+                clocks = _require(cluster.clocks, step)
+                return await _set_clock(clocks, node, await clocks.offset_ns(node), self._offsets_ns[node])
             case "power off":
                 await _require(cluster.disks, step).power_off(node)
             case _:
                 await getattr(_require(cluster.processes, step), step.kind)(node)
+        return await prove_state(_require(cluster.processes, step), [node], STATES[step.kind])
 
-    async def _cut(self, step: Step, node: str) -> None:
+    async def _cut(self, step: Step, node: str, fault: dict[str, Any]) -> list[dict[str, Any]]:
+        """Cut links. They are probed in the background, because the next step may have to beat a timeout."""
         net = _require(self.cluster.net, step)
         others = [other for other in self.cluster.nodes if other != node]
-        if step.kind == "heal":
-            self._cuts.clear()
-        elif step.kind == "cut off":
-            self._cuts |= {(node, other) for other in others}
+        if step.kind == "cut off":
+            cuts = {(node, other) for other in others}
         else:
             other = step.words["other"]
             ends = others if other == "all" else [self._node(other)]
             if ends == [node]:
                 raise ScenarioError(f"Line {step.line}: both names mean {node}, and a node cannot be cut from itself.")
-            self._cuts |= {cut for end in ends for cut in ((node, end), (end, node))}
-        await (net.cut(sorted(self._cuts)) if self._cuts else net.heal())
+            cuts = {cut for end in ends for cut in ((node, end), (end, node))}
+        self._cuts |= cuts
+        await net.cut(sorted(self._cuts))
+        self._probes[fault["fault"]] = cuts, asyncio.create_task(self._probe(cuts))
+        return [fault]
+
+    async def _heal(self, step: Step, faults: list[dict[str, Any]]) -> list[dict[str, Any]]:
+        """Heal all links, and return each fault with what the probes found before and after."""
+        before = []
+        for fault in faults:
+            cuts, probing = self._probes[fault["fault"]]
+            before.append(await probing or await self._probe(cuts))  # a node may have had no power at first
+        self._cuts.clear()
+        await _require(self.cluster.net, step).heal()
+        after = await asyncio.gather(*(self._probe(self._probes.pop(fault["fault"])[0]) for fault in faults))
+        completions = []
+        for fault, while_cut, healed in zip(faults, before, after, strict=True):
+            evidence = [
+                f"while cut, {sum(while_cut)} of {len(while_cut)} probed links passed",
+                f"afterwards, {sum(healed)} of {len(healed)} did",
+            ]
+            was_in_force = bool(while_cut) and not any(while_cut)
+            is_healed = bool(healed) and all(healed)
+            completions.append({**fault, "was_in_force": was_in_force, "proven": is_healed, "evidence": evidence})
+        return completions
+
+    async def _probe(self, links: set[Cut]) -> list[bool]:
+        """Whether each link passes. Links that cannot be probed are left out."""
+        assert self.cluster.net is not None
+        dark = {fault["nodes"][0] for fault in self._active_faults if fault["kind"] == "power"}
+        dark.update(self.cluster.offline)
+        probes = [self.cluster.net.reaches(*link) for link in sorted(links) if dark.isdisjoint(link)]
+        answers = await asyncio.gather(*probes, return_exceptions=True)  # a later step may take a node away
+        return [answer for answer in answers if isinstance(answer, bool)]
+
+
+async def _set_clock(clocks: Clocks, node: str, before_ns: int, wanted_ns: int) -> Evidence:
+    """Set the offset of a clock, and read it back."""
+    await clocks.set_offset_ns(node, wanted_ns)
+    actual_ns = await clocks.offset_ns(node)
+    tolerance_ns = max(CLOCK_TOLERANCE_NS, abs(wanted_ns - before_ns) // 2)
+    return Evidence(f"{node} is off by {actual_ns / 1e6:+.0f} ms", proven=abs(actual_ns - wanted_ns) <= tolerance_ns)
 
 
 def _require(interface: Any, step: Step) -> Any:

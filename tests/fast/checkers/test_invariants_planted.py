@@ -317,7 +317,7 @@ def search_logs(folder, **options):
 
 def test_lines_that_a_product_calls_healthy_are_no_crash(tmp_path):
     (tmp_path / "n1").mkdir()
-    (tmp_path / "n1" / "server.log").write_text("panic: I was removed\n")
+    (tmp_path / "n1" / "server.log").write_text("panic: runtime error: I was removed\n")
     assert search_logs(tmp_path).answer == "invalid"
     assert search_logs(tmp_path, healthy="i was REMOVED").answer == "valid"
     assert search_logs(tmp_path, healthy="(").answer == "unknown"
@@ -327,12 +327,12 @@ def test_a_panic_in_a_node_log_is_found_with_its_line(tmp_path):
     (tmp_path / "n1").mkdir()
     (tmp_path / "n2" / "deep").mkdir(parents=True)
     (tmp_path / "n1" / "out.log").write_text("started\nno panicking here\n")
-    (tmp_path / "n2" / "deep" / "err.log").write_bytes(b"\xff\xfe\nPANIC: index out of range\n")
+    (tmp_path / "n2" / "deep" / "err.log").write_bytes(b"\xff\xfe\npanic: runtime error: index out of range\n")
     verdict = search_logs(tmp_path)
     assert verdict.answer == "invalid"
     [anomaly] = verdict.anomalies
     assert anomaly.certificate["line"] == 2
-    assert "Node n2" in anomaly.sentence and "PANIC: index out of range" in anomaly.sentence
+    assert "Node n2" in anomaly.sentence and "runtime error: index out of range" in anomaly.sentence
     assert still_there(tmp_path, anomaly)
     (tmp_path / "n2" / "deep" / "err.log").write_bytes(b"\n\nfine\n")
     assert not still_there(tmp_path, anomaly)
@@ -344,16 +344,43 @@ def test_the_product_says_which_lines_mean_a_crash(tmp_path):
     """Patroni logs a traceback whenever etcd is away, and goes on."""
     (tmp_path / "n1").mkdir()
     log = tmp_path / "n1" / "out.log"
-    log.write_text("ERROR: get_cluster\nTraceback (most recent call last):\nPANIC: recovering\nbackend was killed\n")
+    log.write_text(
+        "ERROR: get_cluster\nTraceback (most recent call last):\npanic: runtime error: recovering\nbackend was killed\n"
+    )
     assert [entry.certificate["line"] for entry in search_logs(tmp_path).anomalies] == [3]
-    assert search_logs(tmp_path, healthy="^panic: recovering").answer == "valid"
+    assert search_logs(tmp_path, healthy="error: recovering").answer == "valid"
     [anomaly] = search_logs(tmp_path, pattern="backend was", healthy="recovering").anomalies
     assert anomaly.certificate["line"] == 4
     assert still_there(tmp_path, anomaly)
 
 
+@pytest.mark.parametrize(
+    "line",
+    [
+        "panicked: false",
+        "panic: off",
+        "settings: on-corruption=panic",
+        "installing a handler for SIGSEGV",
+        "assertions failed: 0",
+        "exit on fatal error: yes",
+        "dump core on segmentation fault",
+        "data race detector: off",
+    ],
+)
+def test_a_word_in_a_log_is_no_crash(tmp_path, line):
+    (tmp_path / "n1.log").write_text(f"{line}\n")
+    assert search_logs(tmp_path).answer == "valid"
+
+
+def test_the_log_of_a_node_that_was_right_to_stop_is_not_searched(tmp_path):
+    (tmp_path / "n1").mkdir()
+    (tmp_path / "n1" / "out.log").write_text("thread 'wal' panicked at src/wal.rs:7: no space left\n")
+    assert search_logs(tmp_path, excused=frozenset({"n2"})).answer == "invalid"
+    assert search_logs(tmp_path, excused=frozenset({"n1"})).answer == "valid"
+
+
 def test_a_very_long_line_counts_as_one_line(tmp_path):
-    (tmp_path / "n1.log").write_bytes(b"x" * 300_000 + b"\npanic\n")
+    (tmp_path / "n1.log").write_bytes(b"x" * 300_000 + b"\nSegmentation fault\n")
     verdict = search_logs(tmp_path)
     assert (verdict.counts["lines"], verdict.anomalies[0].certificate["line"]) == (2, 2)
 

@@ -13,6 +13,7 @@ from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.history.servers import Servers
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, Trigger
@@ -56,6 +57,15 @@ def busy_history(count=20):
     return history(*events)
 
 
+def judge_as_run(recorded, plan, checkers, repeat="", **options):
+    """Judge a history as that of a run which reached its end, and whose servers all ran."""
+    events = list(recorded.events)
+    if all(op.f != "final-reads" for op in events):
+        events.append(Op(len(events), events[-1].time, NEMESIS, "info", "final-reads"))
+    servers = Servers(exits=(), states=dict.fromkeys(plan.node_names(), "running"), events=len(events))
+    return judge_run(history(*events), plan, checkers, Budget(10), repeat, servers=servers, **options)
+
+
 def judge(*checkers):
     return judge_history(busy_history(), checkers, Budget(10), "a file")
 
@@ -78,14 +88,15 @@ def test_the_worst_answer_decides(checkers, outcome, code):
 @pytest.mark.parametrize("checker", [VALID, UNKNOWN])
 def test_a_history_without_operations_judges_nothing(checker):
     result = judge_history(history(), [checker], Budget(10), "a file")
-    assert (result.outcome, result.exit_code, result.reason) == ("untested", 2, "The history has no operation.")
+    assert (result.outcome, result.exit_code) == ("untested", 2)
+    assert result.reason.startswith("The history has no operation.")
 
 
 def test_a_history_without_a_success_proves_nothing():
     events = [op if op.type == "invoke" else op.fail("unreachable") for op in busy_history().events]
     result = judge_history(history(*events), [VALID], Budget(10), "a file")
     assert (result.outcome, result.exit_code) == ("untested", 2)
-    assert result.reason == "None of the 20 operations succeeded."
+    assert result.reason.startswith('None of the 20 operations succeeded. Commonest errors: "unreachable" (20).')
     assert judge_history(history(*events), [INVALID], Budget(10), "a file").outcome == "violation"
 
 
@@ -117,9 +128,9 @@ def test_an_undecided_check_says_why():
 
 
 def test_a_run_without_its_faults_is_untested_not_valid():
-    result = judge_run(busy_history(), Plan(nemesis=("kill",)), [VALID], Budget(10), "again")
+    result = judge_as_run(busy_history(), Plan(nemesis=("kill",)), [VALID], "again")
     assert (result.outcome, result.exit_code) == ("untested", 2)
-    assert result.reason == "No kill was injected."
+    assert result.reason == "No kill was injected. Raise --time-limit, or try another --target."
 
 
 def test_a_listed_fault_that_waits_for_an_event_need_not_happen_where_others_do():
@@ -135,14 +146,14 @@ def test_a_listed_fault_that_waits_for_an_event_need_not_happen_where_others_do(
     late = PlannedFault(kind="pause", after=Trigger(event="elected", count=99))
 
     def outcome(*faults):
-        return judge_run(happened, Plan(faults=faults), [VALID], Budget(10), "").outcome
+        return judge_as_run(happened, Plan(faults=faults), [VALID], "").outcome
 
     assert (outcome(kill), outcome(kill, late), outcome(kill, pause)) == ("valid", "valid", "untested")
     assert outcome(late) == "untested", "then nothing happened that the plan asks for"
 
 
 def test_a_violation_counts_even_in_an_untested_run():
-    result = judge_run(busy_history(), Plan(nemesis=("kill",)), [INVALID], Budget(10), "again")
+    result = judge_as_run(busy_history(), Plan(nemesis=("kill",)), [INVALID], "again")
     assert result.outcome == "violation"
 
 
@@ -166,7 +177,7 @@ def test_the_result_lists_faults_with_their_evidence():
         if (f, type_) == ("start-kill", "ok"):
             events.append(Op(len(events), 1000 + len(events), 7, "invoke", "read", "k"))
             events.append(Op(len(events), 1000 + len(events), 7, "ok", "read", "k", 1))
-    result = judge_run(history(*events), Plan(nemesis=("kill",)), [VALID], Budget(10), "again")
+    result = judge_as_run(history(*events), Plan(nemesis=("kill",)), [VALID], "again")
     (proof,) = result.faults
     assert (proof.fault, proof.nodes, proof.proven) == ("kill-1", ("n1",), True)
     assert proof.evidence == ("n1 stopped", "n1 running")
@@ -175,14 +186,14 @@ def test_the_result_lists_faults_with_their_evidence():
 
 def test_the_headline_says_when_there_were_no_faults_and_what_was_not_checked():
     plan = Plan(nemesis=())
-    result = judge_run(busy_history(), plan, [VALID], Budget(10), "again", unchecked=["linearizability"])
+    result = judge_as_run(busy_history(), plan, [VALID], "again", unchecked=["linearizability"])
     assert result.headline == "Says held. No faults were injected. Linearizability was not checked."
-    assert judge_run(busy_history(), plan, [INVALID], Budget(10), "").headline.endswith("No faults were injected.")
+    assert judge_as_run(busy_history(), plan, [INVALID], "").headline.endswith("No faults were injected.")
 
 
 def test_a_log_that_could_not_be_read_leaves_a_run_untested():
-    result = judge_run(busy_history(), Plan(nemesis=()), [VALID], Budget(10), "again", unread_logs=["n2"])
-    assert (result.outcome, result.reason) == ("untested", "The log of n2 could not be read.")
+    result = judge_as_run(busy_history(), Plan(nemesis=()), [VALID], "again", unread_logs=["n2"])
+    assert (result.outcome, result.reason) == ("untested", "The log of n2 could not be read. Run it again, to its end.")
 
 
 def test_operations_are_counted_by_how_they_ended():
@@ -213,10 +224,10 @@ def test_an_interrupted_run_says_so():
     events = [*busy_history().events]
     events.append(Op(len(events), 2_500_000_000, NEMESIS, "info", "interrupted", None, "the main phase ended early"))
     events.append(Op(len(events), 2_600_000_000, NEMESIS, "info", "final-reads"))
-    result = judge_run(history(*events), Plan(nemesis=()), [VALID], Budget(10), "again")
+    result = judge_as_run(history(*events), Plan(nemesis=()), [VALID], "again")
     assert result.truncated == "The run was interrupted after 2.5 s. The verdict covers the operations up to then."
     assert (result.outcome, result.exit_code) == ("valid", 130)
-    broken = judge_run(history(*events), Plan(nemesis=()), [INVALID], Budget(10), "again")
+    broken = judge_as_run(history(*events), Plan(nemesis=()), [INVALID], "again")
     assert (broken.outcome, broken.exit_code) == ("violation", 1)
 
 

@@ -3,13 +3,25 @@
 import pytest
 
 from splitbrain.checkers.coverage import Coverage
+from splitbrain.checkers.evidence import Evidence, weigh_claims
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL
+from splitbrain.harness.history.servers import Servers
+from splitbrain.harness.plan import Plan
 from tests.support.made_histories import Story
 
 
-def judge(story, **expected):
-    return Coverage(**expected).check(story.history(), Budget(10))
+def weigh(story, *, faults=(), nodes=1, workload="register", only_leader_answers=False, **evidence):
+    plan = Plan(nemesis=faults, nodes=nodes, workload=workload, time_limit_s=1000)
+    states = dict.fromkeys(plan.node_names(), "running")
+    servers = Servers(exits=(), states=states, events=len(story.events), only_leader_answers=only_leader_answers)
+    return {claim.name: claim for claim in weigh_claims(Evidence(story.history(), plan, servers, **evidence))}
+
+
+def lacks(name, story, **expected):
+    """What keeps the run from being valid, as far as one claim goes."""
+    claim = weigh(story, **expected).get(name)
+    return "" if claim is None else " ".join(gap.detail for gap in claim.gaps if not gap.is_tolerated)
 
 
 def add_writes(story, seconds, end="ok"):
@@ -30,57 +42,122 @@ def covered_story():
     return story
 
 
-def test_a_run_with_full_coverage_is_valid():
-    verdict = judge(covered_story(), faults=("partition",), sessions=True)
-    assert (verdict.answer, verdict.reason) == ("valid", "")
-    assert verdict.summary == "3 operations ran while faults were active (1 of 1 proven)."
-    assert verdict.counts == {
-        "faults": 1,
-        "faults_proven": 1,
-        "operations_during_faults": 3,
-        "reads_after_own_write": 2,
-        "reads_after_hop": 2,
-    }
+def test_a_run_with_all_its_evidence_says_how_strong_it_is():
+    story = covered_story()
+    add_writes(story, 2)
+    story.event(NEMESIS, "info", FINAL_READS)
+    claims = weigh(story, faults=("partition",), nodes=3, workload="session")
+    assert [claim.shown or claim.gaps[0].detail for claim in claims.values()] == [
+        "24 of 24 operations succeeded.",
+        "1 of 1 fault took effect; 3 operations ran during faults.",
+        "No change of leader was seen: nothing says who leads.",
+        "All 3 nodes answered.",
+        "2 reads followed the session's write on another node.",
+        "The cluster was healthy at the end.",
+        "No server exited unasked.",
+    ]
 
 
 # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def test_a_history_without_operations_proves_nothing():
-    assert judge(Story()).reason == "The history has no operation."
+    assert lacks("operations", Story()) == "The history has no operation."
 
 
 def test_a_history_without_a_success_proves_nothing():
     story = Story()
     add_writes(story, 1, end="fail")
-    assert judge(story, faults=("kill",)).reason == "None of the 10 operations succeeded."
+    assert lacks("operations", story, faults=("kill",)) == "None of the 10 operations succeeded."
 
 
 @pytest.mark.parametrize("end", ["fail", "info"])
 def test_a_kind_of_operation_that_never_succeeded_was_not_tested(end):
     story = Story()
-    story.read(1, 5)
-    story.write(1, 5, end=end)
-    verdict = judge(story)
-    assert (verdict.answer, verdict.reason) == ("unknown", "None of the 1 operations 'write' succeeded.")
+    add_writes(story, 2)
+    story.event(1, "invoke", "cas", [1, 2])
+    story.event(1, end, "cas", [1, 2])
+    assert lacks("operations", story) == "None of the 1 operations 'cas' succeeded."
 
 
-@pytest.mark.parametrize(("end", "reason"), [("fail", "None of the 1 transactions that write succeeded."), ("ok", "")])
-def test_transactions_that_only_read_prove_nothing(end, reason):
+def test_the_floor_is_twenty_successes_before_the_final_reads_and_a_scenario_has_none():
+    def run(seconds):
+        story = Story()
+        add_writes(story, seconds)
+        story.event(NEMESIS, "info", FINAL_READS)
+        for _ in range(30):
+            story.read(1, 5)
+        return story
+
+    assert lacks("operations", run(1.9)) == "Only 19 operations succeeded before the final reads; a run needs 20."
+    assert lacks("operations", run(2.0)) == ""
+    assert lacks("operations", run(0.1), is_scenario=True) == ""
+
+
+NO_READ = "No read succeeded, of 1 that were tried."
+NO_WRITE = "No write succeeded or was seen, of 1 that were tried."
+
+
+@pytest.mark.parametrize(
+    ("operations", "reason"),
+    [
+        ([("write", 1, "ok"), ("read", None, "fail")], NO_READ),
+        ([("write", 1, "ok"), ("read", None, "fail"), ("cas", [1, 2], "ok")], ""),
+        ([("enqueue", 1, "ok"), ("dequeue", None, "info")], NO_READ),
+        ([("txn", [["w", "x", 1]], "ok"), ("txn", [["r", "x", None]], "fail")], NO_READ),
+        ([("write", 1, "fail"), ("read", None, "ok")], NO_WRITE),
+        ([("write", 1, "info"), ("read", None, "ok")], NO_WRITE),
+        ([("write", 1, "info"), ("read", 1, "ok")], ""),
+        ([("write", 0, "info"), ("read", 0, "ok")], ""),
+        ([("increment", 1, "info"), ("read", 0, "ok")], NO_WRITE),
+        ([("add", 1, "info"), ("read", [], "ok")], NO_WRITE),
+        ([("txn", [["append", "x", 1]], "info"), ("txn", [["r", "x", []]], "ok")], NO_WRITE),
+        ([("txn", [["append", "x", 1]], "info"), ("txn", [["r", "x", [1]]], "ok")], ""),
+        ([("write", 1, "ok")], ""),
+        ([("read", None, "ok")], ""),
+    ],
+)
+def test_a_history_must_have_read_and_written_if_it_tried(operations, reason):
+    story = Story(model="counter" if operations[0][0] == "increment" else "register")
+    for process, (f, value, end) in enumerate(operations):
+        story.event(process, "invoke", f, value)
+        story.event(process, end, f, value)
+    assert Coverage().check(story.history(), Budget(10)).reason.partition(" Remove")[0] == reason
+
+
+def test_an_untested_history_quotes_its_three_commonest_errors():
     story = Story()
-    for steps, how in ([["w", "x", 1]], end), ([["r", "x", None]], "ok"):
-        story.event(1, "invoke", "txn", steps)
-        story.event(1, how, "txn", steps)
-    assert judge(story).reason == reason
+    for error, count in (("rare", 1), ("refused", 4), ("mismatch", 9), ("no leader", 2), ("busy", 3)):
+        for _ in range(count):
+            story.event(1, "invoke", "read")
+            story.event(1, "fail", "read", error=error)
+    assert Coverage().check(story.history(), Budget(10)).reason == (
+        'None of the 19 operations succeeded. Commonest errors: "refused" (4), "busy" (3), "no leader" (2).'
+        " Remove the cause of the errors."
+    )
+
+
+# ── nodes ────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def test_under_faults_more_than_one_node_must_answer_unless_only_the_leader_does():
+    story = Story()
+    story.write(1, 5, node="n1")
+    story.read(1, 5, node="n2", end="fail")
+    assert lacks("nodes", story, faults=("kill",), nodes=3) == "Only n1 of the 3 nodes ever answered."
+    assert lacks("nodes", story, nodes=3) == ""
+    assert lacks("nodes", story, faults=("kill",), nodes=1) == ""
+    [gap] = weigh(story, faults=("kill",), nodes=3, only_leader_answers=True)["nodes"].gaps
+    assert (gap.is_tolerated, gap.caveat) == (True, "no change of leader was tested")
 
 
 # ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def test_each_kind_of_fault_that_was_asked_for_must_happen():
-    assert judge(covered_story(), faults=("partition", "kill")).reason == "No kill was injected."
-    assert judge(covered_story(), faults=("partition",)).answer == "valid"
-    assert judge(covered_story()).answer == "valid"
+    assert lacks("faults", covered_story(), faults=("partition", "kill")) == "No kill was injected."
+    assert lacks("faults", covered_story(), faults=("partition",)) == ""
+    assert lacks("faults", covered_story()) == ""
 
 
 def test_a_fault_without_a_target_does_not_count():
@@ -88,7 +165,7 @@ def test_a_fault_without_a_target_does_not_count():
     story.read(1, 5)
     story.event("nemesis", "invoke", "start-kill")
     story.event("nemesis", "info", "start-kill", error="no-target: nobody is leader now")
-    assert judge(story, faults=("kill",)).reason == "No kill was injected (no-target: nobody is leader now)."
+    assert lacks("faults", story, faults=("kill",)) == "No kill was injected (no-target: nobody is leader now)."
 
 
 def test_an_unproven_fault_does_not_count():
@@ -96,7 +173,7 @@ def test_an_unproven_fault_does_not_count():
     story.fault("start", proven=False)
     story.read(1, 5)
     story.fault("stop")
-    assert judge(story, faults=("partition",)).reason == "There is no evidence that partition-1 took effect."
+    assert lacks("faults", story, faults=("partition",)) == "There is no evidence that partition-1 took effect."
 
 
 def test_an_unproven_lifting_does_not_count():
@@ -104,7 +181,20 @@ def test_an_unproven_lifting_does_not_count():
     story.fault("start")
     story.read(1, 5)
     story.fault("stop", proven=False)
-    assert judge(story, faults=("partition",)).reason == "There is no evidence that partition-1 was lifted."
+    assert lacks("faults", story, faults=("partition",)) == "There is no evidence that partition-1 was lifted."
+
+
+def test_one_unproven_fault_among_many_does_not_make_a_run_untested():
+    def run(proven):
+        story = Story()
+        for is_proven in [False] + [True] * proven:
+            story.fault("start", proven=is_proven)
+            story.read(1, 5)
+            story.fault("stop")
+        return story
+
+    assert lacks("faults", run(8), faults=("partition",)) == "There is no evidence that partition-1 took effect."
+    assert weigh(run(9), faults=("partition",))["faults"].shown.startswith("9 of 10 faults took effect")
 
 
 def test_a_fault_during_which_no_operation_ran_tested_nothing():
@@ -113,7 +203,7 @@ def test_a_fault_during_which_no_operation_ran_tested_nothing():
     story.fault("start")
     story.fault("stop")
     story.read(1, 5)
-    assert judge(story, faults=("partition",)).reason == "No operation ran during a fault."
+    assert lacks("faults", story, faults=("partition",)) == "No operation ran during a fault."
 
 
 def test_an_operation_that_spans_a_fault_counts_as_running_during_it():
@@ -122,7 +212,7 @@ def test_an_operation_that_spans_a_fault_counts_as_running_during_it():
     story.event(2, "invoke", "read")
     story.fault("start")
     story.fault("stop")
-    assert judge(story, faults=("partition",)).answer == "valid"
+    assert lacks("faults", story, faults=("partition",)) == ""
 
 
 # ── service ──────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -142,8 +232,8 @@ def outage(before_s, down_s, after_s):
 
 
 def test_a_cluster_that_is_dead_until_the_final_reads_was_not_tested():
-    verdict = judge(outage(0.5, 20, 0), faults=("kill",), nodes=1)
-    assert verdict.reason == "No operation succeeded in the last 20.4 of the 20.8 s before the final reads."
+    reason = lacks("operations", outage(0.5, 20, 0), faults=("kill",), nodes=1)
+    assert reason.endswith("No operation succeeded in the last 20.4 of the 20.8 s before the final reads.")
 
 
 def test_a_cluster_that_serves_for_a_moment_between_long_outages_was_not_tested():
@@ -152,19 +242,19 @@ def test_a_cluster_that_serves_for_a_moment_between_long_outages_was_not_tested(
     add_writes(story, 9, end="fail")
     add_writes(story, 0.2)
     story.event(NEMESIS, "info", FINAL_READS)
-    assert "No operation succeeded for 18." in judge(story).reason
+    assert "No operation succeeded for 18." in lacks("operations", story)
 
 
 @pytest.mark.parametrize("lengths", [(2, 9, 0), (12, 11, 0), (3, 6, 3), (1, 4, 1)])
 def test_a_cluster_that_is_down_for_a_while_was_tested(lengths):
-    assert judge(outage(*lengths), faults=("kill",), nodes=1).reason == ""
+    assert lacks("operations", outage(*lengths), faults=("kill",), nodes=1) == ""
 
 
 def test_a_majority_that_is_left_alone_must_serve():
     reason = "No operation succeeded in 12.2 s of faults that left a majority of the nodes alone."
-    assert judge(outage(8, 12, 8), nodes=3).reason == reason
-    assert judge(outage(8, 12, 8), nodes=2).reason == ""
-    assert judge(outage(8, 4, 8), nodes=3).reason == "", "it may take some time to replace a leader"
+    assert lacks("operations", outage(8, 12, 8), nodes=3) == reason
+    assert lacks("operations", outage(8, 12, 8), nodes=2) == ""
+    assert lacks("operations", outage(8, 4, 8), nodes=3) == "", "it may take some time to replace a leader"
 
 
 # ── recovery ─────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -185,10 +275,10 @@ def final_reads(*ends, not_well=False):
 
 
 def test_each_key_must_be_read_at_the_end():
-    assert judge(final_reads("ok", "ok")).reason == ""
-    assert judge(final_reads("ok", "fail", "info")).reason == "2 of 3 final reads never succeeded."
-    assert judge(final_reads("fail", "fail")).reason.endswith("None of the 2 final reads succeeded.")
-    assert judge(final_reads("ok", not_well=True)).reason == "", "it was slow to recover, and did"
+    assert lacks("recovery", final_reads("ok", "ok")) == ""
+    assert lacks("recovery", final_reads("ok", "fail", "info")) == "2 of 3 final reads never succeeded."
+    assert lacks("recovery", final_reads("fail", "fail")).endswith("None of the 2 final reads succeeded.")
+    assert lacks("recovery", final_reads("ok", not_well=True)) == "", "it was slow to recover, and did"
 
 
 def test_a_cluster_that_never_recovered_was_not_tested():
@@ -199,13 +289,13 @@ def test_a_cluster_that_never_recovered_was_not_tested():
     story.event(NEMESIS, "info", FINAL_READS)
     story.event(1, "invoke", "acquire")
     story.event(1, "fail", "acquire", error="unreachable")
-    assert judge(story).reason == "The cluster did not recover."
+    assert lacks("recovery", story) == "The cluster did not recover."
 
 
 def test_a_run_that_was_interrupted_twice_has_no_final_reads():
     story = covered_story()
     story.event(NEMESIS, "info", INTERRUPTED, "the main phase ended early")
-    assert judge(story).reason == "The run ended before the final reads."
+    assert lacks("recovery", story) == "The run ended before the final reads."
 
 
 # ── sessions and logs ────────────────────────────────────────────────────────────────────────────────────────────────
@@ -217,7 +307,7 @@ def test_sessions_that_never_change_nodes_test_nothing():
     story.read(1, 5, node="n1")
     story.read(1, 5, node="n1")
     story.read(2, 5, node="n2")
-    assert judge(story, sessions=True).reason == (
+    assert lacks("sessions", story, nodes=3, workload="session") == (
         "No session read what it had written from another node than took the write."
         " No session read one key from two different nodes."
     )
@@ -228,18 +318,18 @@ def test_where_nodes_are_unknown_every_read_counts_as_a_hop():
     story.write(1, 5)
     story.read(1, 5)
     story.read(1, 5)
-    assert judge(story, sessions=True).answer == "valid"
+    assert lacks("sessions", story, nodes=3, workload="session") == ""
 
 
 def test_a_log_that_could_not_be_read_is_named():
-    assert judge(covered_story(), unread_logs=("n2", "n3")).reason == "The log of n2, n3 could not be read."
+    assert lacks("servers", covered_story(), unread_logs=("n2", "n3")) == "The log of n2, n3 could not be read."
 
 
 def test_a_run_of_reads_alone_proves_nothing():
     story = Story()
     story.read(1, None)
     story.event(NEMESIS, "info", FINAL_READS, None)
-    assert judge(story).reason == "Nothing was written."
+    assert lacks("operations", story).startswith("Nothing was written.")
 
 
 def test_empty_polls_do_not_hide_a_dead_cluster():
@@ -253,6 +343,6 @@ def test_empty_polls_do_not_hide_a_dead_cluster():
     story.event(NEMESIS, "info", FINAL_READS)
     story.event(2, "invoke", "drain", ["k"])
     story.event(2, "fail", "drain", ["k"])
-    reason = judge(story).reason
+    reason = lacks("operations", story)
     assert "No operation succeeded in the last 20" in reason
-    assert "None of the 1 final reads succeeded." in reason
+    assert "None of the 1 final reads succeeded." in lacks("recovery", story)

@@ -52,7 +52,8 @@ def test_every_report_shows_coverage_gaps_and_figures() -> None:
     page = render_html(Content(RESULT, tell(RESULT, Known())))
     assert f"kill never: {GAPS}" in markdown
     assert "| leader; steady | 0.50 s | 1.25 s | 2.00 s | 40 % |" in markdown
-    assert f"kill: {GAPS}" in page
+    assert "No fault began during an election." in page
+    assert "No fault hit the leader" not in page
     assert "<td>1.25 s</td>" in page
     assert f"never: {GAPS}" in junit
     assert "recovery 1.25 s" in junit

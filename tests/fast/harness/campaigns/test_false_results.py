@@ -24,7 +24,7 @@ from splitbrain.system_under_test.leader_follower.client import StoreClient
 from tests.support import ROOT
 from tests.support.campaigns import make_cases_here, make_here
 
-SHORT = "--nodes 3 --time-limit 0.3 --quiet-period 0.2 --rate 60 -c 3 --nemesis none"
+SHORT = "--nodes 3 --time-limit 0.3 --quiet-period 0.2 --rate 150 -c 3 --nemesis none"
 STALE_READ = ROOT / "examples" / "scenarios" / "stale-read.txt"
 WRONG_ARROW = "A wrong arrow\nwrite x=1 by alice -> done\nread x by bob -> 2\nexpect nothing broken\n"
 
@@ -44,7 +44,7 @@ def panicking(monkeypatch):
     program = system.program
 
     def panic(self, machine, addresses, options):
-        machine.log("panic: index out of range")
+        machine.log("panic: runtime error: index out of range")
         return program(self, machine, addresses, options)
 
     monkeypatch.setattr(system, "program", panic)
@@ -64,7 +64,7 @@ def suite_of(path):
 @pytest.mark.usefixtures("panicking")
 def test_a_crash_breaks_a_table_although_it_has_no_column(capsys):
     assert main(["run", "--matrix", "--only", "quorum at rest", "--runs", "1", "--time-limit", "0.3"]) == 1
-    assert "panic: index out of range" in " ".join(capsys.readouterr().out.split())
+    assert "panic: runtime error: index out of range" in " ".join(capsys.readouterr().out.split())
     assert [[found.promised for found in record.findings] for record in index.read(Path("store"))] == [[True]]
     assert list(Path("store").glob("matrix-*/2*/runs/*/2*/plan.json"))  # `make_here` brings back no other file
 

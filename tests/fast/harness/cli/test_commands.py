@@ -97,7 +97,7 @@ def test_a_model_that_cannot_be_inferred_is_asked_for(tmp_path, capsys):
 
 
 def test_a_history_that_was_cut_off_is_judged_and_says_so(tmp_path, capsys):
-    assert main(["check", save(tmp_path, GOOD[:-20]), "--json"]) == 0
+    assert main(["check", save(tmp_path, GOOD + '{"index":4,"time":40,"proc'), "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["truncated"]
 
 

@@ -103,7 +103,9 @@ def test_a_small_history_has_its_known_answer(events, code, message, tmp_path, c
 
 def test_a_read_of_null_can_be_declared_unknown(tmp_path):
     path = tmp_path / "history"
-    path.write_text("".join(json.dumps(event) + "\n" for event in [*operation(0, "write", 1), *read(1, None)]))
+    events = [*operation(0, "write", 1), *read(1, None), *read(2, 1)]
+    path.write_text("".join(json.dumps(event) + "\n" for event in events))
+    assert main(["check", str(path)]) == 1
     assert main(["check", str(path), "--nil-reads", "unknown"]) == 0
     assert main(["check", str(path), "--nil-reads", "unknown", "--stream", "--model", "register"]) == 0
 

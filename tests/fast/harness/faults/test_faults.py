@@ -5,7 +5,7 @@ import pytest
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.faults.catalogue import find_fault, validate_faults, validate_names
 from splitbrain.harness.faults.fault import FaultContext
-from splitbrain.harness.faults.nemesis import FaultNemesis, situation_of
+from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.targets import Scene
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -282,7 +282,7 @@ def test_an_injection_records_the_nodes_their_roles_and_the_phase():
 
 def test_without_a_leader_command_an_injection_names_no_role_and_no_phase():
     cluster, plan = FakeCluster(), Plan(nemesis=("kill",), nodes=3, target="n1")
-    nemesis = FaultNemesis(plan, [PlannedFault(kind="kill")], cluster, situation_of(OwnServer(), cluster))
+    nemesis = FaultNemesis(plan, [PlannedFault(kind="kill")], cluster, lambda: OwnServer().situation(cluster))
     kill = idle_time.run(nemesis.invoke(Op(process=NEMESIS, f="start-kill", value={"planned": 0})))
     assert kill.value["proven"]
     assert not {"roles", "phase"} & set(kill.value)

@@ -6,9 +6,11 @@ from typing import Any
 
 import pytest
 
+from splitbrain.checkers.evidence import Evidence, weigh_claims
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.effects import faults_of, without_effect
+from splitbrain.harness.history.effects import faults_of
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.plan import Plan
 
 
 def fault(kind: str, number: int, between: list[Op], **lifted: Any) -> list[Op]:
@@ -32,7 +34,10 @@ def history(*events: Op) -> History:
 
 
 def reasons(*events: Op) -> list[str]:
-    return list(without_effect(faults_of(history(*events))))
+    kinds = tuple({op.value["kind"] for op in events if op.process == NEMESIS and op.value})
+    claims = weigh_claims(Evidence(history(*events), Plan(nemesis=kinds), None))
+    [gaps] = [claim.gaps for claim in claims if claim.name == "faults"]
+    return [gap.detail for gap in gaps if gap.detail != "No operation ran during a fault."]
 
 
 @pytest.mark.parametrize("kind", ["kill", "stop", "power", "pause", "freeze", "corrupt"])
@@ -48,7 +53,7 @@ def test_a_node_that_answers_while_it_is_silenced_refutes_the_fault(kind: str) -
 
 def test_several_refuted_faults_of_a_kind_share_one_sentence() -> None:
     [reason] = reasons(*fault("pause", 1, operation()), *fault("pause", 2, operation()))
-    assert reason.endswith("The same holds for 1 more faults.")
+    assert reason.endswith("The same holds for 1 more fault.")
 
 
 def test_failed_operations_and_answers_of_other_nodes_refute_nothing() -> None:
@@ -79,6 +84,13 @@ def test_a_kind_of_fault_is_ineffective_only_if_none_reached_the_servers() -> No
 
 def test_a_fault_of_which_nothing_is_known_does_not_excuse_those_that_missed() -> None:
     missed = {"reached": False, "evidence": ["no packet met it"]}
-    [reason] = reasons(*fault("port", 1, [], **missed), *fault("port", 2, []))
+    reason, _ = reasons(*fault("port", 1, [], **missed), *fault("port", 2, []))
     assert reason == "No fault of the kind port reached the servers: no packet met it."
     assert reasons(*fault("port", 1, []), *fault("port", 2, [])) == []
+
+
+def test_short_cuts_that_nothing_met_are_no_test_if_there_was_no_other_fault() -> None:
+    unmet = fault("partition", 1, [], unmet=True)
+    assert reasons(*unmet) == ["The only faults were network faults, and no packet of a server met them."]
+    assert reasons(*unmet, *fault("kill", 2, [])) == []
+    assert reasons(*unmet, *fault("partition", 2, [], reached=True)) == []

@@ -14,6 +14,8 @@ from splitbrain.harness.runs import judge, keep, stories
 from splitbrain.harness.runs.judge import Failure
 from splitbrain.harness.runs.resolve import resolve, resolve_stored
 
+EMPTY = History(Header(), ())
+
 
 @pytest.fixture
 def run(tmp_path):
@@ -24,12 +26,12 @@ def test_a_node_without_a_log_is_named(run):
     for node, file in (("n1", "server.log"), ("n2", MISSING_LOG), ("n3", "server.log"), ("n3", MISSING_LOG)):
         (run.path / "nodes" / node).mkdir(parents=True, exist_ok=True)
         (run.path / "nodes" / node / file).write_text("hello\n")
-    checkers, unread = judge.find_log_checkers(run, Plan(nodes=4), System())
+    checkers, unread = judge.find_log_checkers(run, Plan(nodes=4), System(), EMPTY)
     assert (len(checkers), unread) == (1, ["n2", "n3", "n4"])
 
 
 def test_a_run_whose_logs_were_not_collected_has_no_checker_for_them(run):
-    assert judge.find_log_checkers(run, Plan(nodes=2), System()) == ([], ["n1", "n2"])
+    assert judge.find_log_checkers(run, Plan(nodes=2), System(), EMPTY) == ([], ["n1", "n2"])
 
 
 @pytest.mark.parametrize(
@@ -44,9 +46,9 @@ def test_a_run_whose_logs_were_not_collected_has_no_checker_for_them(run):
 def test_the_system_of_a_run_says_which_log_lines_mean_a_crash(run, system, lines):
     (run.path / "nodes" / "n1").mkdir(parents=True)
     (run.path / "nodes" / "n1" / "server.log").write_text(
-        "Traceback (most recent call last):\nterminated by signal 6\npanic: etcd is away\n"
+        "Traceback (most recent call last):\nterminated by signal 6\npanic: runtime error: etcd is away\n"
     )
-    [checker], _ = judge.find_log_checkers(run, Plan(), type("Logging", (System,), system)())
+    [checker], _ = judge.find_log_checkers(run, Plan(), type("Logging", (System,), system)(), EMPTY)
     verdict = checker.check(History(Header(), ()), Budget(10))
     assert [anomaly.certificate["line"] for anomaly in verdict.anomalies] == lines
 

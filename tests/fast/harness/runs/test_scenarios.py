@@ -90,7 +90,7 @@ expect nothing broken
 
 def test_a_scenario_in_which_nothing_succeeds_proves_nothing(tmp_path, capsys):
     code, printed = play(tmp_path, capsys, DEAD_CLUSTER)
-    assert code == 2 and "✓" not in printed and "'write' succeeded" in printed
+    assert code == 2 and "✓" not in printed and "No write succeeded" in printed
     assert open_run(tmp_path / "store" / "latest").result().outcome == "untested"
 
 

@@ -18,6 +18,7 @@ from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.controller import Controller
+from splitbrain.harness.runs.judge import read_servers
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.workloads.register import WORKLOAD
 from tests.support import idle_time
@@ -288,7 +289,9 @@ def test_a_cluster_that_answers_nothing_after_the_last_fault_was_not_tested(make
     controller.observers = [KillingObserver()]
     controller.execute()
     plan = controller.plan
-    result = judge_run(read_history(controller.run.history_path), plan, [], Budget(10), "")
+    result = judge_run(
+        read_history(controller.run.history_path), plan, [], Budget(10), "", servers=read_servers(controller.run)
+    )
     assert result.outcome == "untested"
     assert "final reads succeeded" in result.reason
 
@@ -312,7 +315,7 @@ def test_a_system_that_has_not_recovered_is_still_read_and_the_result_notes_it(m
     assert any(op.f == "read" and op.type == "ok" for op in history.events[index:])
     assert controller.observers[0].phases == PHASES
     plan = controller.plan
-    result = judge_run(history, plan, WORKLOAD.checkers(plan), Budget(10), "")
+    result = judge_run(history, plan, WORKLOAD.checkers(plan), Budget(10), "", servers=read_servers(controller.run))
     assert result.outcome == "valid"
     assert "had not recovered when the final reads began" in result.truncated
     assert "n3 was still behind n1" in result.truncated

@@ -44,7 +44,9 @@ def test_rules_replace_the_chain_as_a_whole() -> None:
         queued=frozenset({("n2", "n1"), ("n1", "n3")}),
     )
     assert rules(faults, "n1", addresses).decode().split("\n")[2:-2] == [
+        "-A SPLITBRAIN -s 10.0.0.2 -p tcp ! --syn -j DROP",
         "-A SPLITBRAIN -s 10.0.0.2 -j DROP",
+        "-A SPLITBRAIN -s 10.0.0.3 -p tcp ! --syn -j DROP",
         "-A SPLITBRAIN -s 10.0.0.3 -j DROP",
         "-A SPLITBRAIN -s 10.0.0.2 -p tcp -j REJECT --reject-with tcp-reset",
         "-A SPLITBRAIN -s 10.0.0.2 -j DROP",
@@ -65,7 +67,7 @@ def test_a_fault_of_one_kind_leaves_those_of_others_in_force(nodes: MemoryNodes)
     run(net.shape({("n1", "n2"): LinkShape(delay_ms=5)}))
     run(net.clog([("n3", "n2")]))
     assert nodes.queues["n2"] == {"10.0.0.1": {"delay_ms": 5.0}, "10.0.0.3": {"hold": True}}
-    assert [len(nodes.rules[node]) for node in NODES] == [0, 5, 1]
+    assert [len(nodes.rules[node]) for node in NODES] == [0, 6, 1]
     run(net.shape({}))
     assert nodes.queues["n2"] == {"10.0.0.3": {"hold": True}}
     run(net.heal())

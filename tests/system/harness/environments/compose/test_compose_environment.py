@@ -135,3 +135,20 @@ def test_a_container_that_cannot_start_does_not_keep_the_others_down() -> None:
     client.api.start.side_effect = [docker.errors.APIError("port is taken"), None]
     assert len(restore(client, ["a", "b"])) == 1
     client.api.start.assert_called_with("b")
+
+
+def test_only_an_exit_that_the_harness_did_not_ask_for_is_listed(project: Any) -> None:
+    client, options, containers = project
+
+    async def main() -> Any:
+        async with ComposeEnvironment(None).cluster(Sleeper(), ("n1", "n2"), options, RUN_ID) as cluster:
+            assert cluster.processes is not None
+            await cluster.processes.kill("n1")
+            client.api.kill(containers["b"])
+            async with asyncio.timeout(60):
+                while not cluster.list_exits():
+                    await cluster.notice_exits("n2")
+            return cluster.list_exits()
+
+    [ending] = asyncio.run(main())
+    assert (ending.node, ending.code, ending.last_lines) == ("n2", 137, "started")

@@ -191,3 +191,15 @@ def test_a_missing_executable_is_named_and_nothing_is_left(tmp_path: Path, decla
     with pytest.raises(InfrastructureError, match=r"^counting needs `no-such-server`, which is not installed on this"):
         asyncio.run(main())
     assert list(tmp_path.glob("splitbrain/*")) == []
+
+
+def test_a_server_whose_keeper_is_killed_is_ended_and_not_blamed(up: Up) -> None:
+    keepers = {node: next(iter(up.cluster.by_name[node].keepers.values())) for node in ("n1", "n2")}
+    orphans = server.descendants(keepers["n1"].pid)
+    keepers["n1"].kill()
+    server.strike(keepers["n2"].pid, signal.SIGKILL)
+    for node, keeper in keepers.items():
+        keeper.wait(60)
+        up.do(up.cluster.notice_exits(node))
+    assert [(ending.node, ending.code) for ending in up.cluster.list_exits()] == [("n1", None), ("n2", 137)]
+    assert all(server.stat(pid)[:1] in ([], ["Z"]) for pid in orphans)

@@ -1,0 +1,598 @@
+"""The evidence that each claim about a run needs, compared with what was recorded.
+
+    claims = weigh_claims(Evidence(history, plan, servers))
+
+`NEEDS` lists the evidence by claim. Each need yields a `Gap` for whatever it does not find, and a claim with a gap is
+not shown. "The guarantees held" needs all of these claims: one gap makes the run untested, whatever the checkers say.
+The exception is a gap that is tolerated. It says what a valid run did not test.
+
+    kill n1 n2 n3 at 0.1 s … start them at 20 s, final reads succeed        untested: nothing succeeded for 19.9 of 20 s
+
+Limits: a fault that left no trace in the product counts as long as its evidence says that it took effect.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final
+
+import numpy as np
+import numpy.typing as npt
+
+from splitbrain.checkers.coverage import FIX_ERRORS, Activity, count_errors
+from splitbrain.checkers.exits import describe_exit, find_excuse, may_stay_down
+from splitbrain.checkers.statistics import OUTAGE_S
+from splitbrain.checkers.wording import format_count, format_times
+from splitbrain.harness.history import History, Operations
+from splitbrain.harness.history.answers import MALFORMED
+from splitbrain.harness.history.effects import faults_of
+from splitbrain.harness.history.faults import FaultWindow
+from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NOT_WELL
+from splitbrain.harness.history.operations import INFO, NEVER, OK
+from splitbrain.harness.history.result import Claim, Gap
+from splitbrain.harness.history.servers import FILE, RUNNING, ServerExit, Servers
+from splitbrain.harness.plan import Plan
+
+SUCCESSES_MIN: Final = 20
+"""The floor: how many operations must succeed before the final reads."""
+DOWN_SHARE_MAX: Final = 0.9
+"""How much of the time before the final reads a cluster may be down, in outages of `OUTAGE_S` or more."""
+DOWN_LAST_SHARE_MAX: Final = 0.5
+"""The largest share of that time for an outage that lasts until the end and exceeds `PATIENCE_S`."""
+PATIENCE_S: Final = 10.0
+"""How long a cluster may take to recover from a fault, or a majority of its nodes to go on during faults."""
+UNPROVEN_SHARE_MAX: Final = 0.1
+"""Among many overlapping faults, one may hide the evidence of another."""
+READS: Final = ("read", "txn", "contains", "drain")
+"""Operations that must succeed among the final reads. Others may be refused, as when a queue is empty."""
+LOCAL: Final = ("assign", "subscribe", "poll")
+"""Operations of a log's consumers. They can succeed without a server, so they don't show that the cluster serves."""
+NETWORK: Final = frozenset(
+    {"partition", "reset", "port", "clog", "swizzle", "latency", "loss", "bandwidth"}
+    | {"packet", "packet-reorder", "packet-duplicate", "packet-corrupt"}
+)
+MILDER: Final = "Try a shorter --duration, a longer --interval, or another --target."
+LONGER: Final = "Raise --duration, and check that the servers use what the fault breaks."
+RUN_AGAIN: Final = "Run it again, to its end."
+
+Rows = npt.NDArray[np.bool_]
+"""A selection of operations."""
+
+
+@dataclass(frozen=True)
+class Evidence:
+    """What was recorded for a run, and what was expected of it.
+
+    Attributes:
+        servers: What the harness saw of the servers; None if that is missing or damaged.
+        unread_logs: The nodes whose log could not be read.
+        is_scenario: Whether a scenario decided what happens. It needs only its own steps to succeed.
+    """
+
+    history: History
+    plan: Plan
+    servers: Servers | None
+    unread_logs: Sequence[str] = ()
+    is_scenario: bool = False
+
+    @property
+    def operations(self) -> Operations:
+        return self.history.operations
+
+    @property
+    def exits(self) -> Sequence[ServerExit]:
+        return () if self.servers is None else self.servers.exits or ()
+
+    @cached_property
+    def faults(self) -> list[FaultWindow]:
+        return faults_of(self.history, self.exits)
+
+    @cached_property
+    def final(self) -> Rows:
+        """The final reads."""
+        marker = self.find_marker(FINAL_READS)
+        return self.operations.invoke > (NEVER if marker is None else marker)
+
+    @cached_property
+    def served(self) -> Rows:
+        """The operations that show that the cluster served."""
+        local = [code for code, f in enumerate(self.operations.fs) if f in LOCAL]
+        served: Rows = (self.operations.status == OK) & ~np.isin(self.operations.f, local)
+        return served
+
+    @cached_property
+    def during_faults(self) -> int:
+        """How many operations ran while a fault may have been active."""
+        operations = self.operations
+        end = len(self.history.events)
+        last = np.where(operations.completion < 0, end, operations.completion)
+        during = np.zeros(len(operations), dtype=bool)
+        for fault in self.faults:
+            stop = end if fault.stop_index is None else fault.stop_index
+            during |= (operations.invoke <= stop) & (last >= fault.start_index)
+        return int(np.count_nonzero(during))
+
+    @cached_property
+    def changes_of_leader(self) -> int | None:
+        """A lower bound, from what the system said of itself; None if it never named a leader."""
+        asked = () if self.servers is None else self.servers.leaders
+        seen = max(len(asked), self.count_leaders("status", "log"))
+        if not seen:
+            return None
+        generations = self.operations.generation[self.served]
+        return max(seen, len(np.unique(generations[generations > 0]))) - 1
+
+    @cached_property
+    def errors(self) -> Counter[str]:
+        return count_errors(self.history)
+
+    @cached_property
+    def misfits(self) -> Counter[str]:
+        """The errors that stand for an answer which did not fit its request."""
+        return Counter({error: count for error, count in self.errors.items() if error.startswith(MALFORMED)})
+
+    def count_leaders(self, *means: str) -> int:
+        """How many leaders in a row the history names that became known by one of these means."""
+        values = [op.value for op in self.history.fault_events if op.f == LEADER_SEEN and isinstance(op.value, dict)]
+        return sum(value.get("known_by") in means for value in values)
+
+    def find_marker(self, f: str) -> int | None:
+        """The index of the controller's event `f`, or None."""
+        return next((op.index for op in self.history.fault_events if op.f == f), None)
+
+    def find_answering(self, rows: Rows) -> list[str]:
+        """The nodes that answered one of these operations with a success."""
+        codes = np.unique(self.operations.node[rows & self.served]).tolist()
+        return sorted(str(self.operations.names[code]) for code in codes if code)
+
+    @cached_property
+    def answering(self) -> list[str]:
+        """The nodes that ever answered."""
+        return self.find_answering(self.served)
+
+
+Need = Callable[[Evidence], Iterator[Gap]]
+
+
+# ── the clients worked ───────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _need_every_kind_of_operation(evidence: Evidence) -> Iterator[Gap]:
+    operations = evidence.operations
+    if gaps := list(Activity.of(evidence.history).find_gaps()):
+        yield from gaps
+        return
+    functions = {operations.fs[code]: code for code in np.unique(operations.f).tolist()}
+    for f, code in sorted(functions.items()):
+        selected = operations.f == code
+        if f in READS and not evidence.is_scenario and np.any(selected & ~evidence.final):
+            selected &= ~evidence.final  # the final reads see only a cluster at rest
+        if not np.any(operations.status[selected] == OK):
+            yield Gap(f"None of the {np.count_nonzero(selected):,} operations {f!r} succeeded.", FIX_ERRORS)
+    if functions.keys() <= {"read", "contains"}:
+        yield Gap("Nothing was written.", "Let the clients write, too.")
+
+
+def _need_enough_successes(evidence: Evidence) -> Iterator[Gap]:
+    main = ~evidence.final
+    successes = int(np.count_nonzero(evidence.served & main))
+    if evidence.is_scenario or successes >= SUCCESSES_MIN or not np.any(evidence.operations.status == OK):
+        return
+    tried = int(np.count_nonzero(main))
+    share = f"{successes} of {tried:,} operations" if successes < tried else format_count(successes, "operation")
+    detail = f"Only {share} succeeded before the final reads; a run needs {SUCCESSES_MIN}."
+    yield Gap(detail, FIX_ERRORS if tried >= 2 * SUCCESSES_MIN else "Raise --time-limit or --rate.")
+
+
+def _need_fitting_answers(evidence: Evidence) -> Iterator[Gap]:
+    """A client that garbles answers may hide any anomaly."""
+    if count := evidence.misfits.total():
+        what = "1 answer did not fit its request" if count == 1 else f"{count:,} answers did not fit their requests"
+        first = next(iter(evidence.misfits)).removeprefix(MALFORMED)
+        yield Gap(f"Error of the client: {what}. The first: {first}.", "Correct the client.")
+
+
+def _need_service(evidence: Evidence) -> Iterator[Gap]:
+    operations = evidence.operations
+    main = (operations.invoke_ns >= 0) & ~evidence.final
+    if evidence.is_scenario or not np.any(main) or not np.any(evidence.served):
+        return
+    responses_ns = operations.response_ns[main]
+    begin_ns = int(operations.invoke_ns[main].min())
+    last_ns = operations.invoke_ns[main].max()
+    end_ns = int(min(max(last_ns, responses_ns.max()), max(last_ns, evidence.plan.time_limit_s * 1e9)))
+    served_ns = np.sort(responses_ns[evidence.served[main] & (responses_ns >= 0)])
+    pauses_s = np.diff(np.concatenate([[begin_ns], served_ns, [end_ns]])) / 1e9
+    down_s = float(pauses_s[pauses_s >= OUTAGE_S].sum())
+    length_s = (end_ns - begin_ns) / 1e9
+    whole = f"of the {length_s:.1f} s before the final reads"
+    if pauses_s[-1] >= max(PATIENCE_S, DOWN_LAST_SHARE_MAX * length_s):
+        yield Gap(f"No operation succeeded in the last {pauses_s[-1]:.1f} {whole}.", MILDER)
+    elif down_s > DOWN_SHARE_MAX * length_s:
+        yield Gap(f"No operation succeeded for {down_s:.1f} {whole}.", MILDER)
+
+    mild = [fault for fault in evidence.faults if _leaves_a_majority(fault, evidence)]
+    mild_s = sum(min(end_ns, fault.stop_ns or end_ns) - fault.start_ns for fault in mild) / 1e9
+    if mild_s >= PATIENCE_S and not any(_has_served_during(fault, evidence) for fault in mild):
+        detail = f"No operation succeeded in {mild_s:.1f} s of faults that left a majority of the nodes alone."
+        yield Gap(detail, "If the system needs long to replace a leader, raise --duration.")
+
+
+def _leaves_a_majority(fault: FaultWindow, evidence: Evidence) -> bool:
+    """Whether most nodes were neither hit by this fault nor by another one at the same time, and see one another."""
+    stop = NEVER if fault.stop_index is None else fault.stop_index
+    active = [other for other in evidence.faults if other.overlaps(fault.start_index, stop)]
+    hit = {node for other in active for node in other.nodes}
+    in_blocks = any(len(other.sides) > 2 for other in active)
+    return 2 * len(hit) < evidence.plan.nodes and not in_blocks
+
+
+def _has_served_during(fault: FaultWindow, evidence: Evidence) -> bool:
+    operations = evidence.operations
+    stop = NEVER if fault.stop_index is None else fault.stop_index
+    return bool(np.any(evidence.served & (operations.invoke > fault.start_index) & (operations.completion < stop)))
+
+
+def _describe_operations(evidence: Evidence) -> str:
+    successes = np.count_nonzero(evidence.operations.status == OK)
+    return f"{successes:,} of {len(evidence.operations):,} operations succeeded."
+
+
+# ── the faults took effect ───────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _find_idle_kinds(evidence: Evidence) -> Iterator[Gap]:
+    """The kinds of faults that were asked for and had no effect. It is fine if one cut was never met, but not all."""
+    plan = evidence.plan
+    # A fault with a trigger is not required where there are others, since the trigger may never fire.
+    timed = {fault.kind for fault in plan.faults or () if fault.is_timed}
+    for kind in sorted(timed) or plan.nemesis:
+        same_kind = [fault for fault in evidence.faults if fault.kind == kind]
+        missed = [fault for fault in same_kind if fault.reached is False]
+        if not same_kind:
+            errors = [op.error for op in evidence.history.fault_events if op.f == f"start-{kind}" and op.error]
+            why = f" ({errors[-1]})" if errors else ""
+            yield Gap(f"No {kind} was injected{why}.", "Raise --time-limit, or try another --target.")
+        elif all(fault.hit_nothing for fault in same_kind):
+            yield Gap(f"Every {kind} hit a server that had exited already.", "Try another --target.")
+        elif missed and not any(fault.reached for fault in same_kind):
+            measured = "".join(missed[-1].evidence[-1:])
+            yield Gap(f"No fault of the kind {kind} reached the servers: {measured}.", LONGER)
+
+
+def _may_leave_out_kinds(evidence: Evidence) -> bool:
+    """Episodes are drawn from the kinds that may happen. One fault that took effect makes them a test."""
+    plan = evidence.plan
+    has_episodes = bool(plan.episodes) or any(fault.episode for fault in plan.faults or ())
+    return has_episodes and any(fault.had_effect for fault in evidence.faults)
+
+
+def _need_every_kind_of_fault(evidence: Evidence) -> Iterator[Gap]:
+    if not _may_leave_out_kinds(evidence):
+        yield from _find_idle_kinds(evidence)
+
+
+def _need_proven_faults(evidence: Evidence) -> Iterator[Gap]:
+    faults = [fault for fault in evidence.faults if not fault.hit_nothing]
+    proven_kinds = {fault.kind for fault in faults if fault.injected_proven}
+    uninjected = [fault for fault in faults if not fault.injected_proven]
+    unlifted = [] if evidence.is_scenario else [fault for fault in faults if not fault.lifted_proven]
+    for verb, unproven in (("took effect", uninjected), ("was lifted", unlifted)):
+        is_rare = len(unproven) <= UNPROVEN_SHARE_MAX * len(faults) and not evidence.is_scenario
+        is_harmless = all(fault.kind in proven_kinds and fault.stop_index is not None for fault in unproven)
+        if unproven and not (is_rare and is_harmless):
+            detail = f"There is no evidence that {_name_some(unproven)} {verb}."
+            yield Gap(detail, "See what was measured, under Faults on the page.")
+
+
+def _need_unrefuted_faults(evidence: Evidence) -> Iterator[Gap]:
+    refutations = [fault.refutation for fault in evidence.faults if fault.refutation]
+    if refutations:
+        more = f" The same holds for {format_count(len(refutations) - 1, 'more fault')}." if refutations[1:] else ""
+        yield Gap(f"{refutations[0]}{more}", "Check that the client names the node that really answered.")
+
+
+def _need_a_packet_to_meet_a_fault(evidence: Evidence) -> Iterator[Gap]:
+    """A short fault that nothing met is no sign of a mistake. But such faults alone are no test."""
+    faults = evidence.faults
+    if any(fault.kind not in NETWORK or fault.reached for fault in faults):
+        return
+    if any(fault.is_unmet for fault in faults):
+        yield Gap("The only faults were network faults, and no packet of a server met them.", LONGER)
+
+
+def _need_operations_during_faults(evidence: Evidence) -> Iterator[Gap]:
+    if evidence.faults and not evidence.during_faults and not evidence.is_scenario:
+        yield Gap("No operation ran during a fault.", "Raise --rate or --duration.")
+
+
+def _describe_faults(evidence: Evidence) -> str:
+    if not evidence.faults:
+        return ""
+    effective = sum(fault.had_effect for fault in evidence.faults)
+    total = format_count(len(evidence.faults), "fault")
+    during = format_count(evidence.during_faults, "operation")
+    return f"{effective:,} of {total} took effect; {during} ran during faults."
+
+
+def _need_every_planned_fault(evidence: Evidence) -> Iterator[Gap]:
+    if _may_leave_out_kinds(evidence):
+        yield from (Gap(gap.detail, is_tolerated=True) for gap in _find_idle_kinds(evidence))
+    starts = [op for op in evidence.history.fault_events if op.f.startswith("start-")]
+    injected = {fault.start_index for fault in evidence.faults}
+    # More episodes are drawn than fit into a run. Their faults count as planned once they are tried.
+    listed = {index: fault for index, fault in enumerate(evidence.plan.faults or ()) if not fault.episode}
+    kinds = {index: fault.kind for index, fault in listed.items()}
+    done = set()
+    for op in starts:
+        if op.type == "invoke" and isinstance(op.value, dict) and isinstance(op.value.get("planned"), int):
+            kinds[op.value["planned"]] = op.f.removeprefix("start-")
+            if op.index in injected:
+                done.add(op.value["planned"])
+    left_out = Counter(kind for index, kind in kinds.items() if index not in done)
+    if not left_out:
+        return
+    reasons = [op.error.partition(": ")[2] or op.error for op in starts if op.type == "fail" and op.error]
+    for index, fault in listed.items():
+        if index not in done and fault.after is not None:
+            reasons.append(f"its moment never came: {fault.after.describe()}")
+    named = ", ".join(f"{count:,} {kind}" for kind, count in left_out.items())
+    why = f" ({Counter(reasons).most_common(1)[0][0]})" if reasons else ""
+    yield Gap(f"{format_count(left_out.total(), 'planned fault')} did not run: {named}{why}.", is_tolerated=True)
+
+
+def _name_some(faults: Sequence[FaultWindow]) -> str:
+    return faults[0].id if len(faults) == 1 else f"{faults[0].id} and {len(faults) - 1} more"
+
+
+# ── several nodes answered, and the leader changed ───────────────────────────────────────────────────────────────────
+
+
+def _need_several_nodes(evidence: Evidence) -> Iterator[Gap]:
+    """Nodes that replicate nothing would pass, if the clients heard from only one of them."""
+    plan = evidence.plan
+    if plan.nodes == 1 or len(evidence.answering) > 1 or not np.any(evidence.served):
+        return
+    if not evidence.answering:
+        yield Gap("The client does not say which nodes answered.", is_tolerated=True)
+        return
+    detail = f"Only {evidence.answering[0]} of the {plan.nodes} nodes ever answered."
+    if not plan.nemesis or evidence.is_scenario:
+        yield Gap(detail, is_tolerated=True)
+    elif evidence.servers is not None and evidence.servers.only_leader_answers:
+        yield Gap(detail, is_tolerated=True, caveat="no change of leader was tested")
+    else:
+        declaration = "--only-leader-answers true" if plan.system == "own" else "`only_leader_answers = True`"
+        advice = f"Let the client ask the node that it is told to. If only the leader answers, say so: {declaration}."
+        yield Gap(detail, advice)
+
+
+def _describe_nodes(evidence: Evidence) -> str:
+    nodes = evidence.plan.nodes
+    answering = evidence.answering
+    if nodes == 1 or not answering:
+        return ""
+    if len(answering) >= nodes:
+        return f"All {nodes} nodes answered."
+    return f"{len(answering)} of {nodes} nodes answered: {', '.join(answering)}."
+
+
+def _count_inferred_changes(evidence: Evidence) -> int:
+    return max(0, evidence.count_leaders("traffic", "answers") - 1)
+
+
+def _need_a_change_of_leader(evidence: Evidence) -> Iterator[Gap]:
+    if evidence.plan.nodes == 1 or evidence.is_scenario:
+        return
+    if evidence.changes_of_leader or _count_inferred_changes(evidence):
+        return
+    if evidence.changes_of_leader is not None or not evidence.faults:
+        yield Gap("No change of leader was seen.", is_tolerated=True)
+    else:
+        how = " (--leader-command)" if evidence.plan.system == "own" else ""
+        yield Gap(f"No change of leader was seen: nothing says who leads{how}.", is_tolerated=True)
+
+
+def _describe_leaders(evidence: Evidence) -> str:
+    if evidence.changes_of_leader:
+        return f"The leader changed at least {format_times(evidence.changes_of_leader)}."
+    if inferred := _count_inferred_changes(evidence):
+        return f"The leader probably changed {format_times(inferred)}."
+    return ""
+
+
+# ── sessions hopped ──────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _must_hop(evidence: Evidence) -> bool:
+    return evidence.plan.workload == "session" and evidence.plan.nodes > 1 and not evidence.is_scenario
+
+
+def _need_hops(evidence: Evidence) -> Iterator[Gap]:
+    if not _must_hop(evidence) or not np.any(evidence.served):
+        return
+    after_own_write, after_read = _count_hops(evidence.operations)
+    advice = "Let every node serve reads."
+    if not after_own_write:
+        yield Gap("No session read what it had written from another node than took the write.", advice)
+    if not after_read:
+        yield Gap("No session read one key from two different nodes.", advice)
+
+
+def _describe_hops(evidence: Evidence) -> str:
+    if not _must_hop(evidence) or not np.any(evidence.served):
+        return ""
+    after_own_write, _ = _count_hops(evidence.operations)
+    return f"{format_count(after_own_write, 'read')} followed the session's write on another node."
+
+
+def _count_hops(operations: Operations) -> tuple[int, int]:
+    """Count the reads that follow the session's write on another node, and those that follow its read on another.
+
+    Where a system does not say which node answered, every read counts as a hop.
+    """
+    after_write = 0
+    after_read = 0
+    seen: dict[tuple[int, int, bool], int] = {}
+    columns = (operations.session, operations.key, operations.f, operations.node)
+    for row in np.flatnonzero(operations.status == OK).tolist():
+        session, key, f, node = (int(column[row]) for column in columns)
+        reads = operations.fs[f] == "read"
+        if reads:
+            after_write += _is_hop(seen.get((session, key, False)), node)
+            after_read += _is_hop(seen.get((session, key, True)), node)
+        seen[session, key, reads] = node
+    return after_write, after_read
+
+
+def _is_hop(before: int | None, node: int) -> bool:
+    """Whether there was an earlier operation on another node. Code 0 means that the node is unknown."""
+    return before is not None and (before != node or node == 0)
+
+
+# ── the cluster recovered ────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _need_the_whole_history(evidence: Evidence) -> Iterator[Gap]:
+    servers = evidence.servers
+    recorded = len(evidence.history.events)
+    if evidence.find_marker(FINAL_READS) is None:
+        yield Gap("The run ended before the final reads.", RUN_AGAIN)
+    elif servers is None or servers.events is None:
+        yield Gap("Nothing shows that the run reached its end.", RUN_AGAIN)
+    elif recorded < servers.events:
+        yield Gap(f"The history has only {recorded:,} of the {servers.events:,} events that were recorded.", RUN_AGAIN)
+
+
+def _need_final_reads(evidence: Evidence) -> Iterator[Gap]:
+    operations = evidence.operations
+    answered: dict[tuple[int, int, int], bool] = {}
+    for row in np.flatnonzero(evidence.final).tolist():
+        if operations.fs[operations.f[row]] in READS:
+            request = int(operations.f[row]), int(operations.key[row]), int(operations.argument[row])
+            answered[request] = answered.get(request, False) or bool(operations.status[row] == OK)
+    failed = sum(not answer for answer in answered.values())
+    advice = "Look at the servers' logs, or raise --quiet-period."
+    if failed and failed == len(answered):
+        yield Gap(f"None of the {failed:,} final reads succeeded.", advice)
+    elif failed:
+        yield Gap(f"{failed:,} of {len(answered):,} final reads never succeeded.", advice)
+
+
+def _need_a_healthy_cluster(evidence: Evidence) -> Iterator[Gap]:
+    advice = "Look at the servers' logs, or raise --quiet-period."
+    excused = [node for node in evidence.plan.node_names() if may_stay_down(node, evidence.faults)]
+    if silent := [node for node in _find_silent_nodes(evidence) if node not in excused]:
+        yield Gap(f"{', '.join(silent)} answered none of the final reads, not even with an error.", advice)
+    elif evidence.find_marker(NOT_WELL) is None:
+        return
+    elif np.any(evidence.served & evidence.final):
+        yield Gap("The cluster served again, but was not seen to recover fully.", is_tolerated=True)
+    else:
+        yield Gap("The cluster did not recover.", advice)
+
+
+def _find_silent_nodes(evidence: Evidence) -> list[str]:
+    """The nodes that were asked several times in the final reads, and let every request time out."""
+    operations = evidence.operations
+    events = evidence.history.events
+    timeouts = Counter[str]()
+    heard = set()
+    for row in np.flatnonzero(evidence.final & (operations.completion >= 0)).tolist():
+        asked = events[int(operations.invoke[row])].node
+        error = events[int(operations.completion[row])].error or ""
+        if asked is None:
+            continue
+        if operations.status[row] == INFO and "timeout" in error:
+            timeouts[asked] += 1
+        else:
+            heard.add(asked)
+    return sorted(node for node, count in timeouts.items() if count > 1 and node not in heard)
+
+
+def _describe_recovery(_: Evidence) -> str:
+    return "The cluster was healthy at the end."
+
+
+# ── no server failed ─────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _need_watched_servers(evidence: Evidence) -> Iterator[Gap]:
+    servers = evidence.servers
+    if servers is None:
+        yield Gap(f"Nothing says whether servers exited: {FILE} is missing or damaged.", RUN_AGAIN)
+        return
+    if servers.exits is None:
+        yield Gap("Exits of servers cannot be seen in this environment.", is_tolerated=True)
+        return
+    lost = {ending.node for ending in servers.exits if ending.code is None}
+    if lost:
+        yield Gap(f"The process that watched the server of {', '.join(sorted(lost))} was killed.", RUN_AGAIN)
+    exited = {ending.node for ending in servers.exits if ending.back_s is None}
+    unknown = [node for node in evidence.plan.node_names() if servers.states.get(node) != RUNNING]
+    unexplained = [node for node in unknown if node not in exited and not may_stay_down(node, evidence.faults)]
+    if unexplained:
+        yield Gap(f"The server of {', '.join(unexplained)} was not seen to run at the end.", RUN_AGAIN)
+
+
+def _need_every_log(evidence: Evidence) -> Iterator[Gap]:
+    if evidence.unread_logs:
+        yield Gap(f"The log of {', '.join(evidence.unread_logs)} could not be read.", RUN_AGAIN)
+
+
+def _describe_exits(evidence: Evidence) -> str:
+    if not evidence.exits:
+        return "No server exited unasked."
+    excuses = [find_excuse(ending, evidence.faults) for ending in evidence.exits]
+    if not all(excuses):
+        return ""  # that is a violation
+    first = describe_exit(evidence.exits[0])
+    if len(excuses) == 1:
+        return f"One server stopped, {excuses[0]}, which is no finding. {first}"
+    return f"Servers stopped {len(excuses):,} times, which is no finding; first {excuses[0]}. {first}"
+
+
+# ── the table ────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
+    "operations": (_need_every_kind_of_operation, _need_enough_successes, _need_fitting_answers, _need_service),
+    "faults": (
+        _need_every_kind_of_fault,
+        _need_proven_faults,
+        _need_unrefuted_faults,
+        _need_a_packet_to_meet_a_fault,
+        _need_operations_during_faults,
+    ),
+    "plan": (_need_every_planned_fault,),
+    "leader": (_need_a_change_of_leader,),
+    "nodes": (_need_several_nodes,),
+    "sessions": (_need_hops,),
+    "recovery": (_need_the_whole_history, _need_final_reads, _need_a_healthy_cluster),
+    "servers": (_need_watched_servers, _need_every_log),
+}
+
+_DESCRIPTIONS: Final[Mapping[str, Callable[[Evidence], str]]] = {
+    "operations": _describe_operations,
+    "faults": _describe_faults,
+    "leader": _describe_leaders,
+    "nodes": _describe_nodes,
+    "sessions": _describe_hops,
+    "recovery": _describe_recovery,
+    "servers": _describe_exits,
+}
+"""How a claim reads once it is shown. "" means that this run does not make it."""
+
+
+def weigh_claims(evidence: Evidence) -> tuple[Claim, ...]:
+    """Every claim that is shown, in words, and every claim that is not, with what it lacks."""
+    claims = []
+    for name, needs in NEEDS.items():
+        gaps = tuple(gap for need in needs for gap in need(evidence))
+        if gaps:
+            claims.append(Claim(name, gaps=gaps))
+        elif name in _DESCRIPTIONS and (shown := _DESCRIPTIONS[name](evidence)):
+            claims.append(Claim(name, shown=shown))
+    return tuple(claims)

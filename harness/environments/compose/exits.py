@@ -1,0 +1,101 @@
+"""Notices when one of the user's containers exits unasked.
+
+Polling would miss the exit status of a container that its restart policy starts again, so this follows the engine's
+events.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping
+from typing import Any, Final
+
+from docker import DockerClient
+
+from splitbrain.harness.environments.docker.engine import FAILURES, plain
+from splitbrain.harness.history.servers import LAST_LINES, ServerExit, quote_log
+
+LAG_S: Final = 0.5
+"""How long the event may take to arrive after the engine reports a container as stopped."""
+
+
+class ExitWatch:
+    """Follows containers on a thread, until `close`.
+
+    Args:
+        nodes: The name of each node, by the id of its container.
+        normal_exits: The exit statuses that the system declares as normal.
+        restart: Starts a node again after such an exit. It is called on the event loop.
+
+    Attributes:
+        exits: Every exit that was not announced with `expect`.
+    """
+
+    def __init__(
+        self,
+        client: DockerClient,
+        nodes: Mapping[str, str],
+        normal_exits: Collection[int],
+        restart: Callable[[str], None],
+    ) -> None:
+        self.exits: list[ServerExit] = []
+        self._client = client
+        self._nodes = nodes
+        self._normal_exits = normal_exits
+        self._restart = restart
+        self._loop = asyncio.get_running_loop()
+        self._expected = Counter[str]()
+        self._started_s = dict.fromkeys(nodes.values(), self._loop.time())
+        self._events = client.api.events(filters={"container": list(nodes), "event": ["start", "die"]}, decode=True)
+        self._thread = threading.Thread(target=self._follow, name="compose-exits", daemon=True)
+        self._thread.start()
+
+    def expect(self, node: str) -> None:
+        """Announce that the harness is about to end this running container."""
+        self._expected[node] += 1
+
+    def close(self) -> None:
+        with contextlib.suppress(*FAILURES):
+            self._events.close()
+        self._thread.join(LAG_S)
+
+    def _follow(self) -> None:
+        with contextlib.suppress(*FAILURES, RuntimeError):  # the stream or the event loop was closed
+            for event in self._events:
+                is_exit = event["Action"] == "die"
+                log = self._read_log(event) if is_exit else ""
+                self._loop.call_soon_threadsafe(self._take, event, log)
+
+    def _read_log(self, event: Mapping[str, Any]) -> str:
+        try:
+            log: bytes = self._client.api.logs(event["Actor"]["ID"], tail=LAST_LINES, until=event["timeNano"] / 1e9)
+        except FAILURES as error:
+            return f"its log cannot be read: {plain(error)}"
+        return log.decode(errors="replace")
+
+    def _take(self, event: Mapping[str, Any], log: str) -> None:
+        node = self._nodes[event["Actor"]["ID"]]
+        now_s = self._loop.time()
+        if event["Action"] == "start":
+            self._started_s[node] = now_s
+            for ending in self.exits:
+                if ending.node == node and ending.back_s is None:
+                    ending.back_s = now_s
+        elif self._expected[node]:
+            self._expected[node] -= 1
+        else:
+            code = int(event["Actor"]["Attributes"]["exitCode"])
+            ending = ServerExit(
+                node=node,
+                code=code,
+                last_lines=quote_log(log),
+                is_normal=code in self._normal_exits,
+                started_s=self._started_s[node],
+                noticed_s=now_s,
+            )
+            self.exits.append(ending)
+            if ending.is_normal:
+                self._restart(node)

@@ -1,0 +1,80 @@
+"""What the harness saw of the servers during a run, as stored in `servers.json`.
+
+The file is evidence, as the history is. `checkers/exits.py` finds violations in it, and `checkers/evidence.py` gaps.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+FILE: Final = "servers.json"
+RUNNING: Final = "running"
+NOT_LISTENING: Final = "not listening"
+LAST_LINES: Final = 4
+"""How many lines of a log are quoted."""
+
+
+class ServerExit(msgspec.Struct, kw_only=True):
+    """A program that ended although the harness had not asked it to.
+
+    A cluster gives times on its event loop's clock. In `Servers`, they count from the beginning of the history.
+
+    Attributes:
+        title: The program's name in a sentence: "the server".
+        code: Its exit status; 128 plus the number of the signal that killed it; None if the harness lost track of it.
+        last_lines: The end of its log, on one line.
+        is_normal: Whether the system declares such exits as its normal behaviour.
+        started_s, noticed_s: When it was started, and when the harness noticed the exit.
+        back_s: When it was started again; None if it never was.
+    """
+
+    node: str
+    title: str = "the server"
+    code: int | None
+    last_lines: str
+    out_of_memory: bool = False
+    is_normal: bool = False
+    started_s: float
+    noticed_s: float
+    back_s: float | None = None
+
+
+class Servers(msgspec.Struct, frozen=True, kw_only=True):
+    """The servers of one run.
+
+    Attributes:
+        exits: In the order in which they were noticed; None if the environment cannot see exits.
+        states: By node, after the final reads: a `ProcessState`, or NOT_LISTENING. Unreachable nodes are left out.
+        last_lines: The end of the log of each node that is NOT_LISTENING.
+        leaders: The nodes that were seen to lead, one after another. The harness asks at each fault and at the end.
+        only_leader_answers: What the system declares.
+        events: The length of the history after the final reads; None if the run did not get that far.
+    """
+
+    exits: tuple[ServerExit, ...] | None
+    states: dict[str, str]
+    last_lines: dict[str, str] = {}
+    leaders: tuple[str, ...] = ()
+    only_leader_answers: bool = False
+    events: int | None
+
+
+def parse_servers(content: bytes) -> Servers | None:
+    """The content of the file; None if it is empty or damaged."""
+    try:
+        return msgspec.json.decode(content, type=Servers)
+    except (msgspec.MsgspecError, UnicodeDecodeError):
+        return None
+
+
+def quote_log(log: str) -> str:
+    """The last lines that a program wrote, on one line.
+
+    >>> quote_log("starting\\n\\nout of disk\\nsplitbrain: the server exited with code 1\\n")
+    'starting / out of disk'
+    """
+    lines = [line.strip() for line in log.splitlines() if line.strip()]
+    own_lines = [line for line in lines if not line.startswith("splitbrain: ")]
+    return " / ".join(own_lines[-LAST_LINES:]) or "its log is empty"

@@ -1,0 +1,57 @@
+"""Says in plain words what the faults of a run never did. What it did show is in `Result.claims`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from splitbrain.harness.history.circumstances import ELECTING, FOLLOWER, LEADER
+from splitbrain.harness.history.result import Result
+from splitbrain.reports.text import inert
+
+FAMILIES: Final = {
+    "partition": ("partition", "reset", "port", "clog", "swizzle"),
+    "crash": ("kill", "stop", "restart", "rolling-restart", "crash-loop", "power"),
+    "pause": ("pause", "freeze"),
+    "clock fault": ("clock", "clock-drift", "clock-freeze", "clock-strobe"),
+    "power failure": ("power",),
+}
+"""The faults that find most bugs, each with the kinds that count as one."""
+
+
+def list_shown(result: Result) -> list[str]:
+    """A sentence for each claim that the run has shown."""
+    return [inert(claim.shown, 800) for claim in result.claims if claim.shown]
+
+
+def list_untested(result: Result) -> list[str]:
+    """A sentence for each thing that the run did not test, although it can be valid without."""
+    sentences = [inert(gap.detail, 400) for gap in result.gaps if gap.is_tolerated]
+    if not result.faults or not result.plan:
+        return sentences
+    kinds = {fault.kind for fault in result.faults}
+    if absent := [name for name, members in FAMILIES.items() if kinds.isdisjoint(members)]:
+        sentences.append(f"There was no {_join_alternatives(absent)}.")
+    return sentences + _describe_spared(result)
+
+
+def _describe_spared(result: Result) -> list[str]:
+    """Which roles and phases the faults left out; nothing if the system does not say who leads."""
+    hits = [cell for cell in result.coverage if cell.count]
+    if not hits or result.plan.get("nodes") == 1:
+        return []
+    sentences = []
+    kinds = {cell.kind for cell in hits}
+    sparing = sorted(kinds - {cell.kind for cell in hits if cell.role == LEADER})
+    if sparing == sorted(kinds):
+        sentences.append("No fault hit the leader.")
+    elif sparing:
+        sentences.append(f"No {_join_alternatives([inert(kind, 24) for kind in sparing])} hit the leader.")
+    if all(cell.role == LEADER for cell in hits):
+        sentences.append(f"No fault hit a {FOLLOWER}.")
+    if all(cell.phase != ELECTING for cell in hits):
+        sentences.append("No fault began during an election.")
+    return sentences
+
+
+def _join_alternatives(words: list[str]) -> str:
+    return words[0] if len(words) == 1 else f"{', '.join(words[:-1])} or {words[-1]}"

@@ -1,0 +1,193 @@
+"""Each piece of evidence of a valid run is removed or damaged in turn. No claim that needed it survives."""
+
+import json
+import shutil
+
+import pytest
+
+from splitbrain.checkers.evidence import NEEDS, Evidence
+from splitbrain.harness.archive.store import Run
+from splitbrain.harness.history.answers import MALFORMED
+from splitbrain.harness.history.op import FINAL_READS, NEMESIS
+from splitbrain.harness.history.reader import read_history
+from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.judge import find_log_checkers, judge, read_servers
+from splitbrain.harness.runs.resolve import resolve
+
+PLAN = {
+    "workload": "session",
+    "nodes": 3,
+    "concurrency": 3,
+    "rate": 15.0,
+    "time_limit_s": 14.0,
+    "quiet_s": 0.5,
+    "seed": 1,
+    "options": {"read": "session"},
+    "faults": [
+        {"kind": "partition", "at_s": 1.0, "duration_s": 2.0, "target": "leader"},
+        {"kind": "kill", "at_s": 4.0, "duration_s": 2.0, "target": "leader"},
+    ],
+}
+
+
+@pytest.fixture(scope="module")
+def valid(tmp_path_factory):
+    finished = execute(resolve(PLAN), tmp_path_factory.mktemp("valid"))
+    finished.assert_valid()
+    return finished
+
+
+class Copy:
+    """A copy of the run, with its events and its `servers.json` as data that a test changes."""
+
+    def __init__(self, finished, folder):
+        self.test = finished.test
+        self.run = Run(shutil.copytree(finished.run.path, folder))
+        self.header, *self.events = map(json.loads, self.run.history_path.read_text().splitlines())
+        self.servers = json.loads((folder / "servers.json").read_text())
+        self.marker = next(event["index"] for event in self.events if event["f"] == FINAL_READS)
+
+    def answers(self, *, final=None):
+        completions = [event for event in self.events if event["process"] != NEMESIS and "type" in event]
+        return [event for event in completions if final in (None, event["index"] > self.marker)]
+
+    def faults(self, f=""):
+        """The values of the nemesis' completions."""
+        completions = [event for event in self.events if event["process"] == NEMESIS and event.get("type") == "ok"]
+        return [event["value"] for event in completions if f in event["f"]]
+
+    def remove(self, is_unwanted):
+        """Remove events, as if they had never been recorded."""
+        self.events = [event for event in self.events if not is_unwanted(event)]
+        for index, event in enumerate(self.events):
+            event["index"] = index
+        self.servers["events"] = len(self.events)
+
+    def save(self):
+        self.run.history_path.write_text("".join(f"{json.dumps(line)}\n" for line in [self.header, *self.events]))
+        (self.run.path / "servers.json").write_text(json.dumps(self.servers))
+
+    def evidence(self):
+        history = read_history(self.run.history_path)
+        _, unread = find_log_checkers(self.run, self.test.plan, self.test.system, history)
+        return Evidence(history, self.test.plan, read_servers(self.run), unread)
+
+
+def refuse(answers):
+    for answer in answers:
+        answer.update(type="fail", error="refused")
+
+
+def change_all(values, **changes):
+    for value in values:
+        value.update(changes)
+
+
+def garble_an_answer(copy):
+    copy.answers()[-1].update(type="info", error=f"{MALFORMED}a list")
+
+
+def keep_only_the_partition_and_let_nothing_meet_it(copy):
+    copy.remove(lambda event: event["f"].endswith("-kill"))
+    change_all(copy.faults("stop-"), reached=None, unmet=True)
+
+
+def let_a_killed_node_answer(copy):
+    change_all(copy.answers(), node=copy.faults("start-kill")[0]["nodes"][0])
+
+
+def move_the_faults_before_all_operations(copy):
+    faults = [event for event in copy.events if event["f"].startswith(("start-", "stop-"))]
+    change_all(faults, time=0)
+    copy.events = faults + [event for event in copy.events if event not in faults]
+    copy.remove(lambda _: False)
+
+
+def let_one_node_answer(copy):
+    change_all(copy.answers(), node="n1")
+    copy.servers["only_leader_answers"] = False
+
+
+def let_the_cluster_stay_unwell(copy):
+    refuse(copy.answers(final=True))
+    marker = copy.events[copy.marker]
+    copy.events.insert(copy.marker, {**marker, "f": "not-well", "value": "no node leads"})
+    copy.remove(lambda _: False)
+
+
+DAMAGES = {
+    "_need_every_kind_of_operation": lambda copy: refuse(a for a in copy.answers(final=False) if a["f"] == "read"),
+    "_need_enough_successes": lambda copy: refuse(copy.answers()[19:]),
+    "_need_fitting_answers": garble_an_answer,
+    "_need_service": lambda copy: refuse(answer for answer in copy.answers() if answer["time"] > 3e9),
+    "_need_every_kind_of_fault": lambda copy: copy.remove(lambda event: event["f"].endswith("-kill")),
+    "_need_proven_faults": lambda copy: change_all(copy.faults("start-kill"), proven=None),
+    "_need_unrefuted_faults": let_a_killed_node_answer,
+    "_need_a_packet_to_meet_a_fault": keep_only_the_partition_and_let_nothing_meet_it,
+    "_need_operations_during_faults": move_the_faults_before_all_operations,
+    "_need_every_planned_fault": lambda copy: copy.remove(lambda event: event["f"].endswith("-kill")),
+    "_need_a_change_of_leader": lambda copy: copy.servers.update(leaders=[]),
+    "_need_several_nodes": let_one_node_answer,
+    "_need_hops": let_one_node_answer,
+    "_need_the_whole_history": lambda copy: copy.events.pop(),
+    "_need_final_reads": lambda copy: refuse(copy.answers(final=True)),
+    "_need_a_healthy_cluster": let_the_cluster_stay_unwell,
+    "_need_watched_servers": lambda copy: copy.servers["states"].pop("n2"),
+    "_need_every_log": lambda copy: shutil.rmtree(copy.run.path / "nodes" / "n2"),
+}
+
+
+def test_the_undamaged_run_shows_every_claim(valid, tmp_path):
+    copy = Copy(valid, tmp_path / "run")
+    copy.save()
+    result = judge(copy.test, copy.run.path)
+    assert (result.outcome, result.gaps) == ("valid", [])
+    assert result.claims == valid.result.claims
+    assert {claim.name for claim in result.claims if claim.shown} == NEEDS.keys() - {"plan"}
+
+
+@pytest.mark.parametrize(
+    ("name", "need"), [pytest.param(name, need, id=need.__name__) for name, needs in NEEDS.items() for need in needs]
+)
+def test_a_claim_does_not_survive_the_loss_of_evidence_that_it_declares(valid, tmp_path, name, need):
+    copy = Copy(valid, tmp_path / "run")
+    DAMAGES[need.__name__](copy)  # a new need must bring its damage
+    copy.save()
+    [gap, *_] = need(copy.evidence())
+    result = judge(copy.test, copy.run.path)
+    [claim] = [claim for claim in result.claims if claim.name == name]
+    assert not claim.shown
+    assert gap in claim.gaps
+    assert gap.is_tolerated == (name in ("plan", "leader"))
+    if not gap.is_tolerated:
+        assert result.outcome == "untested"
+        assert gap.detail in result.reason
+        assert gap.advice and gap.advice in result.reason
+
+
+@pytest.mark.parametrize("content", [None, b"", b"{}", b'{"exits": [], "states": {"n1": "runn', b"\xff\xfe"])
+def test_a_run_is_untested_without_a_readable_record_of_its_servers(valid, tmp_path, content):
+    copy = Copy(valid, tmp_path / "run")
+    file = copy.run.path / "servers.json"
+    file.unlink()
+    if content is not None:
+        file.write_bytes(content)
+    result = judge(copy.test, copy.run.path)
+    assert result.outcome == "untested"
+    assert "servers.json is missing or damaged" in result.reason
+
+
+@pytest.mark.parametrize("f", ["start-partition", "stop-partition", "start-kill", "stop-kill"])
+def test_a_run_is_untested_without_the_evidence_of_any_step_of_a_fault(valid, tmp_path, f):
+    copy = Copy(valid, tmp_path / "run")
+    del copy.faults(f)[0]["proven"]
+    copy.save()
+    assert judge(copy.test, copy.run.path).outcome == "untested"
+
+
+@pytest.mark.parametrize("share", [0.01, 0.5, 0.9, 0.99])
+def test_a_history_that_was_cut_off_at_the_end_of_a_line_is_not_valid(valid, tmp_path, share):
+    copy = Copy(valid, tmp_path / "run")
+    del copy.events[int(share * len(copy.events)) :]
+    copy.save()
+    assert judge(copy.test, copy.run.path).outcome == "untested"

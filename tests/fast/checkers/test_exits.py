@@ -1,0 +1,117 @@
+"""A server that exits unasked, or does not come back, is a finding, unless a fault or the system excuses it."""
+
+import asyncio
+
+import pytest
+
+from splitbrain.checkers.exits import check_servers
+from splitbrain.harness.history.faults import FaultWindow
+from splitbrain.harness.history.servers import NOT_LISTENING, ServerExit, Servers
+from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.judge import judge
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.system_under_test.leader_follower.system import LeaderFollower
+
+SECOND = 10**9
+
+
+def fault(kind, node="n2"):
+    """In force from 10 s to 20 s."""
+    return FaultWindow(f"{kind}-1", kind, (node,), start_ns=10 * SECOND, lifting_ns=19 * SECOND, stop_ns=20 * SECOND)
+
+
+@pytest.mark.parametrize(
+    ("faults", "started_s", "noticed_s", "is_finding"),
+    [
+        ([], 0, 15, True),
+        ([fault("partition")], 0, 15, True),
+        ([fault("power")], 19.5, 21, True),
+        ([fault("disk-full")], 0, 15, False),
+        ([fault("memory")], 0, 21, False),
+        ([fault("membership")], 19.5, 21, False),
+        ([fault("corrupt")], 50, 60, False),
+        ([fault("corrupt")], 0, 9, True),
+        ([fault("disk-full", node="n1")], 0, 15, True),
+        ([fault("disk-full")], 0, 40, True),
+        ([fault("disk-full")], 19.5, 21, True),
+    ],
+)
+def test_only_a_fault_that_the_server_has_met_excuses_its_exit(faults, started_s, noticed_s, is_finding):
+    ending = ServerExit(node="n2", code=1, last_lines="oh", started_s=started_s, noticed_s=noticed_s)
+    verdict = check_servers(Servers(exits=(ending,), states={"n2": "stopped"}, events=1), faults)
+    assert (verdict is not None) == is_finding
+
+
+def test_a_server_with_damaged_files_need_not_listen():
+    servers = Servers(exits=(), states={"n2": NOT_LISTENING}, events=1)
+    assert check_servers(servers, [fault("corrupt")]) is None
+    assert check_servers(servers, [fault("kill")]).answer == "invalid"
+
+
+class Fragile(LeaderFollower):
+    """The first server of n3 crashes after two seconds."""
+
+    def __init__(self):
+        super().__init__()
+        self.has_started = False
+
+    async def program(self, machine, addresses, options):
+        serving = super().program(machine, addresses, options)
+        if machine.name != "n3" or self.has_started:
+            return await serving
+        self.has_started = True
+        self.serving = asyncio.ensure_future(serving)
+        await asyncio.sleep(2)
+        raise IndexError("list index out of range")
+
+
+class Sleepy(LeaderFollower):
+    """After a restart, a server hangs before it listens."""
+
+    def __init__(self):
+        super().__init__()
+        self.started = set()
+
+    async def program(self, machine, addresses, options):
+        if machine.name in self.started:
+            machine.log("waiting for the lock")
+            await asyncio.sleep(3600)
+        self.started.add(machine.name)
+        await super().program(machine, addresses, options)
+
+
+def run(system, folder, *faults):
+    fields = {"nodes": 3, "concurrency": 2, "rate": 20.0, "time_limit_s": 4.0, "quiet_s": 0.2, "faults": list(faults)}
+    return execute(resolve(fields, system=system), folder)
+
+
+def test_a_crash_is_a_finding_with_status_and_last_lines_also_when_judged_again(tmp_path):
+    finished = run(Fragile(), tmp_path)
+    [anomaly] = finished.anomalies()
+    assert (finished.result.outcome, anomaly.name) == ("violation", "server-exit")
+    assert anomaly.sentence.startswith("n3: the server exited with code 1 at ")
+    assert anomaly.sentence.endswith("IndexError: list index out of range")
+    assert judge(finished.test, tmp_path).to_json() == finished.result.to_json()
+
+
+def test_a_kill_of_a_dead_server_is_not_proven_and_its_restart_hides_nothing(tmp_path):
+    kill = {"kind": "kill", "at_s": 3.0, "duration_s": 0.3, "target": "n3"}
+    result = run(Fragile(), tmp_path, kill).result
+    assert result.outcome == "violation"
+    assert not result.faults[0].proven
+    assert result.faults[0].evidence[0] == "n3 had exited already"
+
+
+def test_an_exit_that_the_system_declares_is_only_reported(tmp_path):
+    system = Fragile()
+    system.normal_exits = (1,)
+    finished = run(system, tmp_path)
+    finished.assert_valid()
+    assert finished.result.claims[-1].shown.startswith("One server stopped, as the system declares")
+
+
+def test_a_server_that_hangs_after_a_restart_did_not_come_back(tmp_path):
+    finished = run(Sleepy(), tmp_path, {"kind": "kill", "at_s": 1.0, "duration_s": 0.3, "target": "n3"})
+    [anomaly] = finished.anomalies()
+    assert anomaly.name == "server-not-back"
+    assert anomaly.sentence.startswith("n3: ") and anomaly.sentence.endswith("waiting for the lock")
