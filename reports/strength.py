@@ -26,10 +26,11 @@ def list_shown(result: Result) -> list[str]:
 def list_untested(result: Result) -> list[str]:
     """A sentence for each thing that the run did not test, although it can be valid without."""
     sentences = [inert(gap.detail, 400) for gap in result.gaps if gap.is_tolerated]
-    if not result.faults or not result.plan:
+    if not result.faults:
         return sentences
     kinds = {fault.kind for fault in result.faults}
-    if absent := [name for name, members in FAMILIES.items() if kinds.isdisjoint(members)]:
+    absent = [name for name, members in FAMILIES.items() if kinds.isdisjoint(members)]
+    if absent and result.plan:  # a history from elsewhere has other names for its faults
         sentences.append(f"There was no {_join_alternatives(absent)}.")
     return sentences + _describe_spared(result)
 
