@@ -29,7 +29,9 @@ none. So a read does not count if the history shows that it lagged:
   or by what its node said it had applied.
 
 A node leads if it has acknowledged a write, and since that began no other node has acknowledged one, and no fault has
-begun or ended. A read that names no node is taken for one of the leader.
+begun or ended. A read that names no node is taken for one of the leader. But where followers pass writes on, an
+acknowledgement shows no leader. That is assumed if, outside faults, the acknowledging node changed at least ten times,
+and at every fifth write or more.
 
 Limits: a system that is still catching up after the quiet period looks like one that lost writes.
 """

@@ -9,15 +9,19 @@ from functools import cached_property
 from typing import Any, Final, NamedTuple
 
 import numpy as np
+import numpy.typing as npt
 
 from splitbrain.checkers.json_values import Token
 from splitbrain.harness.history import History
+from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import Version
 from splitbrain.harness.history.operations import OK
 
 Rank = tuple[int, int]
 """Orders the values and writes of one key: a value came before every write with a higher rank."""
 NOBODY: Final[tuple[int, int]] = (-1, -1)
+CHANGES_MIN: Final = 10
+CHANGES_SHARE_MIN: Final = 0.2
 
 
 class Access(NamedTuple):
@@ -133,11 +137,33 @@ class MissedWrites:
             return True
         if not access.reads:  # a compare-and-set: the node has just acknowledged it
             return True
+        if self._followers_acknowledge:
+            return False
         responses, leaders = self._reigns
         last = bisect_left(responses, access.invoke) - 1
         leader, since = leaders[last] if last >= 0 else NOBODY
         faults = self._fault_indexes
         return leader == node and bisect_left(faults, since) == bisect_left(faults, access.response)
+
+    @cached_property
+    def _acknowledged(self) -> npt.NDArray[np.bool_]:
+        """For each operation, whether it is an acknowledged write."""
+        operations = self._history.operations
+        writing = [code for code, f in enumerate(operations.fs) if f in ("write", "cas")]
+        acknowledged: npt.NDArray[np.bool_] = (operations.status == OK) & np.isin(operations.f, writing)
+        return acknowledged
+
+    @cached_property
+    def _followers_acknowledge(self) -> bool:
+        """Whether the nodes take turns at acknowledging writes, even outside faults."""
+        operations = self._history.operations
+        is_calm = self._acknowledged.copy()
+        for window in fault_windows(self._history.fault_events):
+            stop = len(self._history.events) if window.stop_index is None else window.stop_index
+            is_calm &= (operations.response < window.start_index) | (operations.response > stop)
+        nodes = operations.node[is_calm][np.argsort(operations.response[is_calm])]
+        changes = int(np.count_nonzero(nodes[1:] != nodes[:-1]))
+        return changes >= max(CHANGES_MIN, CHANGES_SHARE_MIN * len(nodes))
 
     @cached_property
     def _fault_indexes(self) -> list[int]:
@@ -151,10 +177,8 @@ class MissedWrites:
         NOBODY.
         """
         operations = self._history.operations
-        writing = [code for code, f in enumerate(operations.fs) if f in ("write", "cas")]
-        acknowledged = (operations.status == OK) & np.isin(operations.f, writing)
         columns = (operations.response, operations.invoke, operations.node)
-        rows = sorted(zip(*(column[acknowledged].tolist() for column in columns), strict=True))
+        rows = sorted(zip(*(column[self._acknowledged].tolist() for column in columns), strict=True))
         leaders = []
         leader: tuple[int, int] = NOBODY
         previous_node = previous_response = other_response = -1

@@ -11,6 +11,7 @@ the history says that their time ran out, and it was not asked for.
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property, partial
+from itertools import pairwise
 from typing import Any
 
 from splitbrain.checkers.certificates import Checks
@@ -135,10 +136,23 @@ def _check_missed(history: History, keys: Mapping[bytes, _Key], shown: Mapping[b
     # Lag may also show at a key that was not read back, in a compare-and-set, or in what a node says it has applied.
     may_lag = reads_lag or len(shown) < len(keys)
     may_lag = may_lag or any(op.f == "cas" or op.applied is not None for op in history.events)
+    is_forwarded = bool(unexplained) and _take_turns(history, acknowledged)
     for read, never_seen in unexplained:
-        if (never_seen and not may_lag) or _is_by_leader(history, read, acknowledged):
+        may_lead = not is_forwarded or history.events[read.response].node is None
+        if (never_seen and not may_lag) or (may_lead and _is_by_leader(history, read, acknowledged)):
             return f"the read {read.invoke} missed a write that nobody saw later."
     return ""
+
+
+def _take_turns(history: History, acknowledged: Sequence[Access]) -> bool:
+    """Whether, outside faults, the acknowledging node changed ten times or more, and at a fifth of the writes."""
+    windows = fault_windows(history.fault_events)
+    nodes = []
+    for write in acknowledged:
+        if not any(window.overlaps(write.response, write.response) for window in windows):
+            nodes.append(history.events[write.response].node)
+    changes = sum(before != after for before, after in pairwise(nodes))
+    return changes >= 10 and 5 * changes >= len(nodes)
 
 
 def _is_by_leader(history: History, read: Access, acknowledged: Sequence[Access]) -> bool:

@@ -61,7 +61,8 @@ class ClientPrograms:
         self.offered: frozenset[str] | None = None
         self._command = insert_values(str(plan.options[CLIENT.name]))
         self._concurrency = plan.concurrency
-        self._patient_s = plan.op_timeout_s
+        self.patient_s = plan.op_timeout_s
+        """A program is not blamed for missing a shorter timeout than this."""
         self._needed = workload.operations - (set() if plan.options.get("cas", True) else {"cas"})
         self._idle: list[ClientProgram] = []
         self._all: set[ClientProgram] = set()
@@ -113,7 +114,7 @@ class ClientPrograms:
             return
 
         async def recycle() -> None:
-            if await program.wait_until_idle(self._patient_s):
+            if await program.wait_until_idle(self.patient_s):
                 self._idle.append(program)
             else:
                 self._all.discard(program)
@@ -240,7 +241,8 @@ class ProgramClient:
             left_s = max(0.001, deadline_s - loop.time())
             answer = await program.ask(left_s, f=op.f, key=op.key, value=op.value, node=op.node)
         except NoAnswerError as error:
-            return op.info(programs.note_failure(str(error)), node=home)
+            was_impatient = self._options["deadline_s"] < programs.patient_s and not program.exited.done()
+            return op.info(str(error) if was_impatient else programs.note_failure(str(error)), node=home)
         if lacks_result(op, answer):
             problem = f'{MALFORMED}"ok" to {op.f} needs a value{program.quote()}'
             return op.info(programs.note_failure(problem), node=home)

@@ -305,9 +305,11 @@ def test_the_number_of_lost_writes_is_a_lower_bound_if_a_write_was_overwritten()
     assert verdict.summary == "At least 1 of 3 acknowledged writes were lost; 1 was verified."
 
 
-def missed_by(node, *, seen_later=False, other_key_lags=False, fails_over=False):
+def missed_by(node, *, seen_later=False, other_key_lags=False, fails_over=False, forwards=False):
     """n1 acknowledges 1 and 2. Then `node` returns 1, and 3 overwrites the key."""
     story = Story()
+    for number in range(12 if forwards else 0):
+        story.write(1, 100 + number, node=f"n{1 + number % 3}")
     story.write(1, 1, node="n1")
     story.write(1, 2, node="n1")
     if other_key_lags:
@@ -347,6 +349,11 @@ def test_a_follower_that_says_it_is_behind_has_only_lagged(applied, answer):
     story.write(1, 3, (2, 4), node="n1")
     story.read(2, 3, (2, 4), node="n1")
     assert judge(story).answer == answer
+
+
+def test_where_every_node_takes_writes_an_acknowledgement_shows_no_leader():
+    assert missed_by("n1", forwards=True, other_key_lags=True).answer == "valid"
+    assert missed_by("n1", forwards=True).answer == "unknown"
 
 
 def test_a_miss_of_a_new_leader_counts():
