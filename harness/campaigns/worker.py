@@ -20,6 +20,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.runs.controller import DEADLINES_S
 from splitbrain.harness.runs.cost import cost_s
 from splitbrain.harness.runs.observer import Observer
+from splitbrain.harness.runs.quiet import SILENCE_S
 from splitbrain.harness.runs.resolve import enter_namespace
 
 IDLE_S: Final = 300.0
@@ -51,7 +52,7 @@ def hard_limit(case: Case[Any], phase: str) -> HardLimit:
     elif phase == "main":
         seconds = 2 * plan.time_limit_s + plan.op_timeout_s + SLOW_PHASE_S / 2
     elif phase == "quiet":
-        seconds = plan.quiet_s
+        seconds = plan.quiet_s + SILENCE_S + plan.op_timeout_s
     else:
         seconds = DEADLINES_S.get(phase, SLOW_PHASE_S)
     return HardLimit(phase, seconds + GRACE_S)
