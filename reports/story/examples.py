@@ -117,6 +117,20 @@ def missed_writes(history: History, keys: Iterable[Any], missing_since: MissingS
             yield simplest
 
 
+def add_observer(operations: Operations, example: Example) -> Example:
+    """If a change without an answer counts as done, add the read that shows it. Otherwise it would prove nothing."""
+    shown = [call.result for call in example.calls if call.f == "read"]
+    unanswered = [call for call in example.calls if call.f == "cas" and call.status not in ("ok", "fail")]
+    unseen = [call for call in unanswered if written_value(call) not in shown]
+    if not unseen or len(example.calls) >= CALLS_MAX:
+        return example
+    for calls in calls_by_key(operations, [unseen[0].key]):
+        for call in calls:
+            if call.f == "read" and call.status == "ok" and call.result == written_value(unseen[0]):
+                return replace(example, calls=tuple(sorted([*example.calls, call], key=lambda each: each.index)))
+    return example
+
+
 def calls_by_key(operations: Operations, keys: Iterable[Any]) -> Iterator[list[Call]]:
     """Yield the operations on each of these keys, up to ROWS_MAX operations in all."""
     codes = {Interner.token(key): code for code, key in enumerate(operations.keys)}

@@ -33,7 +33,6 @@ EXPLAINS: Final = 80
 TOUCHES: Final = 70
 """The weight of a fault that hit an operation, or led to what explains the anomaly."""
 POSSIBLE: Final = 60
-BACKGROUND: Final = 40
 
 
 @dataclass(frozen=True)
@@ -64,15 +63,18 @@ class Relations:
 
     @cached_property
     def calls(self) -> list[Call]:
-        """The operations from the last sight of a lost element up to the last one. Others only prove something."""
-        first = self.example.last_sight or self.example.calls[0]
-        since = [call for call in self.example.calls if call.index >= first.index]
+        """The operations from the origin, or the last sight of what was lost, to the last one. Others only prove."""
+        is_cycle = self.last.f == "txn" and self.example.missed is None
+        first = self.example.last_sight or self.origin
+        if first is None or is_cycle:
+            first = self.example.calls[0]
+        since = [call for call in self.example.calls if call.index >= first.index or call is self.last]
         return [call for call in since if (call.start_ns or 0) <= self.end_ns]
 
     @cached_property
     def origin(self) -> Call | None:
         """The operation that made or showed the state which the last one contradicts."""
-        earlier = [call for call in self.calls if call.status == "ok" and call.response < self.last.response]
+        earlier = [call for call in self.example.calls if call.status == "ok" and call.response < self.last.response]
         return self.example.missed or max(earlier, key=answer_ns, default=None)
 
     @cached_property
@@ -124,16 +126,23 @@ class Relations:
                 return event
         return None
 
+    @property
+    def _has_stayed_in_queue(self) -> bool:
+        """Whether the logs show that every leader had a lost element of a queue. Then a dequeue has lost it."""
+        missed = self.example.missed
+        if missed is None or missed.f != "enqueue" or missed.version is None or self.lacking or self.deletion:
+            return False
+        later = self._between("elected")
+        return bool(later) and all(event.end is not None for event in later)
+
     @cached_property
     def elections(self) -> dict[LogEvent, int]:
         """The related elections, with their weights."""
         weights: dict[LogEvent, int] = {}
         leaders = [leader for call in self.calls if (leader := self.find_leader(call)) is not None]
         leaders = sorted(set(leaders), key=lambda event: event.time_ns)
-        if len(leaders) > 1 and self.lacking is None:
+        if len(leaders) > 1 and self.lacking is None and not self._has_stayed_in_queue:
             weights[leaders[-1]] = EXPLAINS
-        elif len(leaders) > 1 and self.deletion is None:
-            weights[leaders[-1]] = BACKGROUND
         elif self.example.anomaly is not None and self.example.anomaly.other_cause and len(self.calls) == 1:
             weights |= dict.fromkeys(leaders, POSSIBLE)  # clients retry when the leader changes
         later = self._between("elected")
@@ -228,7 +237,7 @@ class Relations:
     def _find_losing(self, faults: Sequence[FaultProof]) -> list[FaultProof]:
         """The faults through which a node may have missed the origin's change, or lost it."""
         origin = self.origin
-        if origin is None:
+        if origin is None or self._has_stayed_in_queue:
             return []
         victim = self.last.node if self.lacking is None else self.lacking.node
         until_ns = self.end_ns if self.lacking is None else self.lacking.time_ns

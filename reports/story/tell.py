@@ -16,7 +16,7 @@ from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.plan import Setting
 from splitbrain.reports.levels import TRANSACTIONS
 from splitbrain.reports.story.calls import Call, label
-from splitbrain.reports.story.examples import Example, choose, missed_writes
+from splitbrain.reports.story.examples import Example, add_observer, choose, missed_writes
 from splitbrain.reports.story.faults import lifted_when_asked
 from splitbrain.reports.story.groups import group_anomalies, with_counterexample, with_parts
 from splitbrain.reports.story.kinds import LOCK_ORDER, LOST_APPEND, MISSED_APPEND, kind_of, with_count
@@ -160,6 +160,7 @@ def _choose_example(
         elif group.name == "stale-read" and linearizable and ordered:
             further += missed_writes(history, keys, lambda _: 0)
         if (example := choose(history, group.name, anomalies, further)) is not None:
+            example = add_observer(history.operations, example)
             return narrow_loss(history.operations, example) if ordered else example
     return None
 

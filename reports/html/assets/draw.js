@@ -294,7 +294,7 @@ function drawMessages(state, ctx) {
 
 function drawMark({ palette, model }, ctx, { form, count }, x, middle) {
   if (form === "deleted") {
-    const text = `−${countText(count)}`;
+    const text = `−${count ? countText(count) : "?"}`;
     ctx.font = `600 ${SANS}`;
     ctx.textAlign = "left";
     ctx.fillStyle = palette.surface;
