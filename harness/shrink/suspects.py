@@ -276,7 +276,9 @@ def describe_fault(fault: PlannedFault) -> str:
     target = _describe_target(split_target(fault.target)[0])
     if fault.target == THERE and fault.episode:
         target = "the same node"
-    if fault.cuts is not None:
+    if fault.cuts is not None and len(fault.cuts) > 2:
+        text = f"{noun} of {len(fault.cuts)} one-way links"
+    elif fault.cuts is not None:
         text = f"{noun} of the links {', '.join(f'{source}→{destination}' for source, destination in fault.cuts)}"
     elif not target:
         text = noun
