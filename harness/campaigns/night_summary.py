@@ -16,6 +16,7 @@ from splitbrain.harness.archive.marks import read_marks
 from splitbrain.harness.archive.pruning import parse_limit
 from splitbrain.harness.archive.store import Run, default_store
 from splitbrain.harness.archive.triage import Triage, triage
+from splitbrain.harness.base import shutdown
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.campaigns.tally import most_urgent
 from splitbrain.harness.runs import overview, records
@@ -60,15 +61,8 @@ def finish_night(night: str, made: Sequence[Run], gaps: Sequence[Gap], given: ar
     examples = {finding.example.run for finding in triaged.of("new")}
     stories = {run: story for run in examples if (story := records.read_story(Run(store / run)))}
     summary = NightSummary(night, triaged, gaps, stories, str(store), given.store_url, str(given.known))
-    folder = Run(store / overview.NIGHTS)
-    for suffix, content in (
-        ("html", render_night(summary)),
-        ("md", formats.render_night_markdown(summary).encode(errors="backslashreplace")),
-        ("xml", formats.render_night_junit(summary)),
-    ):
-        folder.write(f"{night}.{suffix}", content)
-        folder.write(f"latest.{suffix}", content)  # a copy, since artefacts of CI services lose links
-    overview.write_overview(store, given.known)
+    if summary.exit_code(given.fail_on) == 1:
+        shutdown.exit_code = 1  # it stands even if the disk is too full for the pages
 
     sys.stdout.write(f"{summary.headline}\n{summary.lead}\n")
     failed = sum(combination.failed for combination in summary.combinations())
@@ -82,6 +76,16 @@ def finish_night(night: str, made: Sequence[Run], gaps: Sequence[Gap], given: ar
         sys.stdout.write(f"             {describe_place(finding)}\n")
         if finding.state == "untested" and finding.why:
             sys.stdout.write(f"             why: {inert(finding.why)}\n")
+
+    folder = Run(store / overview.NIGHTS)
+    for suffix, content in (
+        ("html", render_night(summary)),
+        ("md", formats.render_night_markdown(summary).encode(errors="backslashreplace")),
+        ("xml", formats.render_night_junit(summary)),
+    ):
+        folder.write(f"{night}.{suffix}", content)
+        folder.write(f"latest.{suffix}", content)  # a copy, since artefacts of CI services lose links
+    overview.write_overview(store, given.known)
     sys.stdout.write(f"\nsummary  {folder.path / night}.html\n")
     if given.annotate == "github":
         sys.stdout.write(formats.render_github_annotations(summary))

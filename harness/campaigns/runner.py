@@ -310,23 +310,12 @@ class _Runner:
         if not self._workers.shares_store:
             result = replace(result, run=None)  # a path from another machine means nothing here
         if result.is_worth_keeping and case.is_always_kept and not self._campaign.summary_folder:
-            result = self._store_run(case, result)
-            if result.run is None or not index_run(result.run, case.plan, self._campaign.night):
-                self.result.unindexed += 1
-            if result.run is not None:
-                self.result.made.append(result.run.name_in_store)
-        self._arrived[attempt.position] = (case, result)
-
-    def _store_run(self, case: Case[Any], result: CaseResult[Any]) -> CaseResult[Any]:
-        """The result with its run in the store. A violation counts even if the store cannot take it."""
-        try:
             run = store_run(self._store, case, result)
-        except StoreError as error:
-            if result.outcome != "violation":
-                raise
-            sys.stderr.write(f"{case.name} with seed {case.plan.seed} shows a violation, but is not stored. {error}\n")
-            run = None
-        return replace(result, run=run, files={})
+            if not index_run(run, case.plan, self._campaign.night):
+                self.result.unindexed += 1
+            self.result.made.append(run.name_in_store)
+            result = replace(result, run=run, files={})
+        self._arrived[attempt.position] = (case, result)
 
     def _deliver_arrived(self, *, in_order: bool) -> None:
         for position in sorted(self._arrived):
@@ -338,7 +327,7 @@ class _Runner:
     def _deliver(self, case: Case[Any], result: CaseResult[Any]) -> None:
         self._status.clear()
         if self._campaign.summary_folder and result.is_worth_keeping and self._campaign.wants_run(case, result):
-            result = self._store_run(case, result)
+            result = replace(result, run=store_run(self._store, case, result))
         self.result.add(case, result)
         self._campaign.add(case, replace(result, files={}))
 

@@ -18,6 +18,7 @@ import msgspec
 
 from splitbrain.checkers.judge import failed_result
 from splitbrain.harness.archive.store import Run, create_run
+from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import StoreError, UsageError
 from splitbrain.harness.campaigns.cases import Case, CaseResult
 from splitbrain.harness.history.verdict import FAILED
@@ -31,6 +32,7 @@ RUN_ID: Final = re.compile(r"\d{8}T\d{6}-[0-9a-f]{6}", re.ASCII)
 NAME: Final = re.compile(r"(?!\.)[^/\\\x00-\x1f]{1,200}")
 """One part of a path. It is not hidden, so it is neither `..` nor one of our temporary files."""
 DEPTH_MAX: Final = 8
+FIRST: Final = ("verdict.json", "log.jsonl", "story.json", "history.jsonl.gz")
 OURS: Final = ("plan.json", "record.jsonl")
 """Files that only the client writes."""
 
@@ -41,7 +43,13 @@ def store_run(store: Path, case: Case[Any], result: CaseResult[Any]) -> Run:
     Raises:
         StoreError: It cannot be written.
     """
-    run = result.run or _unpack(store, case.plan, result)
+    try:
+        run = result.run or _unpack(store, case.plan, result)
+    except StoreError as error:
+        if result.outcome != "violation":
+            raise
+        shutdown.exit_code = 1  # a full disk must not hide it
+        raise StoreError(f"Found a violation, but cannot store it: {repeat_command(case.plan)}. {error}") from error
     if not run.first_log_entry():  # the index takes the run's time from there
         run.log("run")
     if result.outcome in FAILED and records.read_story(run) is None:
@@ -67,10 +75,20 @@ def _unpack(store: Path, plan: Plan, result: CaseResult[Any]) -> Run:
         run = create_run(store, plan, result.run_id if RUN_ID.fullmatch(result.run_id) else "")
     except StoreError:
         run = create_run(store, plan)
-    for name, content in result.files.items():
+    for name, content in sorted(result.files.items(), key=lambda file: _rank(file[0])):
         parts = name.split("/")
         if len(parts) > DEPTH_MAX or not all(NAME.fullmatch(part) for part in parts):
             sys.stderr.write(f"{run.path}: a file of the worker was left out because of its name: {name[:200]!r}.\n")
         elif parts[0].lower() not in OURS:
-            run.write(name, content)
+            try:
+                run.write(name, content)
+            except StoreError as error:
+                if result.outcome != "violation" or name == "verdict.json":
+                    raise
+                sys.stderr.write(f"A part of the run was not stored. {error}\n")
     return run
+
+
+def _rank(name: str) -> int:
+    """Where a file comes in the order of writing, since the disk may fill up."""
+    return FIRST.index(name) if name in FIRST else len(FIRST)
