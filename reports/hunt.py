@@ -87,7 +87,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         title: "etcd on docker".
-        outcome: "violation" with a finding; else "harness" if a round failed; else "valid" if one was decided.
+        outcome: "violation" with a finding; else "harness" if a round failed; else "valid" if half are decided.
         seed: The seed of the first round; each further round has the next one.
         seconds: How long the search took, without reducing its findings.
         rounds, decided: How many rounds ended, and how many of them are evidence.
@@ -131,6 +131,8 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
             return "No round ended, so nothing was tested"
         if not self.decided:
             return "No round proves anything"
+        if self.outcome == "untested":
+            return f"Only {self.decided} of {counted(self.rounds, 'round')} prove anything"
         return f"Nothing found in {counted(self.decided, 'decided round')}"
 
     def describe_effort(self) -> str:

@@ -73,7 +73,7 @@ def build_parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Hunt; returns 1 for a finding, else 255 if a round failed, 2 if none was decided, else 0."""
+    """Hunt; returns 1 for a finding, else 255 if a round failed, 2 if too few were decided, else 0."""
     given, rest = build_parser().parse_known_args(argv)
     typed, fields = _parse_plan(rest, given)
     if given.executor is None:  # a namespace has no route to a scheduler; each worker enters its own

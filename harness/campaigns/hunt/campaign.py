@@ -32,7 +32,7 @@ from splitbrain.harness.campaigns.hunt.swarm import NO_FAULTS, Swarm
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import CampaignResult, Tally
-from splitbrain.harness.history.verdict import FAILED
+from splitbrain.harness.history.verdict import FAILED, are_enough_decided
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields
 from splitbrain.harness.runs.records import read_story
@@ -371,7 +371,7 @@ class Hunt(Campaign):
             return "violation"
         if any(total.outcomes[outcome] for outcome in FAILED):
             return "harness"
-        return "valid" if total.decided else "untested"
+        return "valid" if are_enough_decided(total.decided, total.runs) else "untested"
 
     def _list_rows(self, columns: Sequence[Column]) -> tuple[Row, ...]:
         fault_names = list(self._drawn) if self._single_faults is not None else self.swarm.fault_names

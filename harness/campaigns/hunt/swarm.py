@@ -21,6 +21,7 @@ from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.campaigns.hunt.crash_points import Crash, CrashPoints
 from splitbrain.harness.campaigns.hunt.dealer import Dealer
 from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
+from splitbrain.harness.faults.blind_spots import describe_blind_spots
 from splitbrain.harness.faults.catalogue import available_faults
 from splitbrain.harness.faults.schedule.episodes import UNIT_S_MIN, draw_episodes, feasible, find_episode
 from splitbrain.harness.faults.schedule.profile import Profile
@@ -380,7 +381,7 @@ class Swarm:
 
     def describe_blind_spots(self) -> list[str]:
         """The classes of bugs that no round can show, and how to get them, as sentences."""
-        sentences: list[str] = []
+        sentences = describe_blind_spots(self.test.build_environment(), self.plan.options)
         if self._unpromised:
             sentences.append(f"Not tried, because nothing is promised then: {', '.join(self._unpromised)}.")
         return sentences
