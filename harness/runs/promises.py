@@ -8,7 +8,7 @@ is_promised(plan, faults, "lost-update", ["linearizability"])
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, nearest
@@ -25,11 +25,23 @@ if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Checker
     from splitbrain.harness.history.result import Result
     from splitbrain.harness.interfaces.system import System
-    from splitbrain.harness.runs.resolve import Test
     from splitbrain.workloads.protocol import Workload
 
 OF_OBJECTS: Final = ("causal", *(level.name for level in OBJECTS))
 """The guarantees of single objects. "causal" is also an isolation level, but means this in `--promises`."""
+
+
+class Resolved(Protocol):
+    """The parts of a resolved `Test` that decide what it promises."""
+
+    @property
+    def plan(self) -> Plan: ...
+
+    @property
+    def system(self) -> System: ...
+
+    @property
+    def checkers(self) -> Sequence[Checker]: ...
 
 
 # ── looking promises up ──────────────────────────────────────────────────────────────────────────────────────────────
@@ -53,13 +65,13 @@ def settings_of(plan: Plan, system: System) -> dict[str, Setting]:
     return defaults | own_options(plan.options, system.name)
 
 
-def find_judged(test: Test) -> frozenset[str]:
+def find_judged(test: Resolved) -> frozenset[str]:
     """The guarantees by which a test's checkers decide its outcome."""
     deciding = [checker for checker in test.checkers if checker.info.role == "guarantee"]
     return frozenset(name for checker in deciding for name in checker.info.judged)
 
 
-def find_promised(test: Test, faults: Collection[str] | None = None) -> frozenset[str]:
+def find_promised(test: Resolved, faults: Collection[str] | None = None) -> frozenset[str]:
     """The guarantees that a test judges, apart from those that its settings give up under these faults.
 
     A system that declares nothing gives up nothing. If the set is empty, the test can only find a crash or corruption.
@@ -86,7 +98,7 @@ def find_promised(test: Test, faults: Collection[str] | None = None) -> frozense
     return frozenset(promised)
 
 
-def may_kill_all(test: Test) -> bool:
+def may_kill_all(test: Resolved) -> bool:
     """Whether all nodes may be killed at once: durability is promised, or the server uses {data}.
 
     What the user declares with `--promises` comes first.
@@ -99,31 +111,19 @@ def may_kill_all(test: Test) -> bool:
     return promises.promise(settings_of(test.plan, test.system), frozenset({"kill"}), "durability").holds
 
 
-def is_promised(plan: Plan, faults: Collection[str], anomaly: str, broken: Sequence[str]) -> bool | None:
-    """Whether the plan's system promises that an anomaly does not happen; None if it does not say.
-
-    Args:
-        faults: The kinds that happened.
-        anomaly: Its kind.
-        broken: The guarantees that it breaks, the most exact first.
-    """
-    from splitbrain.harness.runs.resolve import find_system
-
-    return _is_promised_by(find_system(plan.system), plan, faults, anomaly, broken)
-
-
-def sort_anomalies(test: Test, result: Result) -> dict[str, bool | None]:
+def sort_anomalies(test: Resolved, result: Result) -> dict[str, bool | None]:
     """For each kind of anomaly in a result, whether it is a bug (True), allowed (False), or not declared (None)."""
     from splitbrain.reports.story.groups import group_anomalies
 
     faults = {fault.kind for fault in result.faults if fault.proven}
     groups = group_anomalies(result, None, {}, ())
-    return {group.name: _is_promised_by(test.system, test.plan, faults, group.name, group.promises) for group in groups}
+    return {group.name: is_promised_by(test.system, test.plan, faults, group.name, group.promises) for group in groups}
 
 
-def _is_promised_by(
+def is_promised_by(
     system: System, plan: Plan, faults: Collection[str], anomaly: str, broken: Sequence[str]
 ) -> bool | None:
+    """Whether a system promises that an anomaly, which breaks these guarantees, does not happen under these faults."""
     from splitbrain.reports.story.why import why_found
 
     promises = promises_of(plan, system)

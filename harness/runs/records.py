@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -19,7 +19,7 @@ from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.choices import forget_values
-from splitbrain.harness.runs.promises import is_promised
+from splitbrain.harness.runs.promises import is_promised_by
 from splitbrain.harness.runs.resolve import find_system, select
 from splitbrain.harness.runs.scenario_runs import Played, read_played
 
@@ -192,6 +192,17 @@ def _findings(plan: Plan, result: Result, story: Story) -> list[Found]:
         )
         for group in story.groups
     ]
+
+
+def is_promised(plan: Plan, faults: Collection[str], anomaly: str, broken: Sequence[str]) -> bool | None:
+    """Whether the plan's system promises that an anomaly does not happen; None if it does not say.
+
+    Args:
+        faults: The kinds that happened.
+        anomaly: Its kind.
+        broken: The guarantees that it breaks, the most exact first.
+    """
+    return is_promised_by(find_system(plan.system), plan, faults, anomaly, broken)
 
 
 def complete(store: Path) -> None:

@@ -10,8 +10,7 @@ import pytest
 
 from splitbrain.harness.archive.record import Configuration
 from splitbrain.harness.plan import Plan, Thresholds
-from splitbrain.harness.runs.promises import is_promised
-from splitbrain.harness.runs.records import configuration_of, versions_of
+from splitbrain.harness.runs.records import configuration_of, is_promised, versions_of
 from splitbrain.reports.story.logs import read_origin
 
 

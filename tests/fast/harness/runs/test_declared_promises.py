@@ -14,7 +14,8 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.cli import planning
 from splitbrain.harness.runs import judge, stories
 from splitbrain.harness.runs.command import repeat_command
-from splitbrain.harness.runs.promises import find_promised, is_promised, may_kill_all, sort_anomalies
+from splitbrain.harness.runs.promises import find_promised, may_kill_all, sort_anomalies
+from splitbrain.harness.runs.records import is_promised
 from splitbrain.harness.runs.resolve import Test
 
 OWN = "--on running --addresses 127.0.0.1:1 --client ask --nemesis none"
