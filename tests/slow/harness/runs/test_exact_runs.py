@@ -5,9 +5,11 @@ import pytest
 
 from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.campaigns.hunt.boundaries import evenly, find_boundaries, golden, of_faults, single_faults
+from splitbrain.harness.history.op import LEADER_SEEN
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, Trigger
 from splitbrain.harness.randomness.moments import format_memory
+from splitbrain.harness.shrink.failure import locate_anomaly
 from splitbrain.harness.testing import run_plan
 
 SHORT = ("cuts and kills", "power cuts", "locks", "sessions", "leases, clocks")
@@ -29,6 +31,15 @@ def test_a_run_repeats_from_its_exact_plan(setting):
     assert events_of(again.history) == events_of(drawn.history)
     third = run_plan(again.exact)
     assert (third.history_digest, third.digest) == (again.history_digest, again.digest)
+
+
+def test_a_default_run_repeats_from_its_exact_plan_and_with_its_episodes_pinned():
+    drawn = run_plan({"options": {"replication": "async"}, "nodes": 3, "rate": 60.0, "time_limit_s": 6.0, "seed": 1})
+    assert len({fault.episode for fault in drawn.exact.faults}) > 2
+    again = run_plan(msgspec.json.decode(drawn.exact.to_json(), type=Plan))
+    assert events_of(again.history) == events_of(drawn.history)
+    pinned = run_plan(locate_anomaly(drawn.exact, drawn.history.events, drawn.anomalies()[0]).with_fixed_times())
+    assert events_of(pinned.history) == [event for event in events_of(drawn.history) if event[3] != LEADER_SEEN]
 
 
 def test_removing_one_fault_leaves_the_others_unchanged():
