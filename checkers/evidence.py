@@ -32,6 +32,7 @@ from splitbrain.harness.history.effects import faults_of
 from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NOT_WELL
 from splitbrain.harness.history.operations import INFO, NEVER, OK
+from splitbrain.harness.history.profile import learn_profile
 from splitbrain.harness.history.result import Claim, Gap
 from splitbrain.harness.history.servers import FILE, RUNNING, ServerExit, Servers
 from splitbrain.harness.plan import Plan
@@ -397,11 +398,14 @@ def _need_a_change_of_leader(evidence: Evidence) -> Iterator[Gap]:
 
 
 def _describe_leaders(evidence: Evidence) -> str:
+    sentences = []
     if evidence.changes_of_leader:
-        return f"The leader changed at least {format_times(evidence.changes_of_leader)}."
-    if inferred := _count_inferred_changes(evidence):
-        return f"The leader probably changed {format_times(inferred)}."
-    return ""
+        sentences.append(f"The leader changed at least {format_times(evidence.changes_of_leader)}.")
+    elif inferred := _count_inferred_changes(evidence):
+        sentences.append(f"The leader probably changed {format_times(inferred)}.")
+    if evidence.find_marker(LEADER_SEEN) is not None:
+        sentences.append(learn_profile(evidence.history.events).describe())
+    return " ".join(sentences)
 
 
 # ── sessions hopped ──────────────────────────────────────────────────────────────────────────────────────────────────

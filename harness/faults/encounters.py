@@ -73,8 +73,11 @@ class Encounters:
         The answer is None, too, if nothing met the fault, but it was too short to expect that.
         """
         before, now = self._count, await self._read_count(nodes)
-        if self._interface is None or before is None or now is None:
+        if self._interface is None or now is None:
             return None
+        if before is None:  # the probes are not over, and only the packets of connections are certainly the servers'
+            count = await self._count_connection_packets()
+            return (True, self._interface.encounter.format(f"{count:,}")) if count else None
         if now > before:
             return True, self._interface.encounter.format(f"{now - before:,}")
         if now < before or not await self._are_all_running(nodes):

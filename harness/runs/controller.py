@@ -38,7 +38,7 @@ from splitbrain.harness.faults.schedule.recording import exact_plan
 from splitbrain.harness.faults.schedule.script import FaultScript, final_script, main_script
 from splitbrain.harness.faults.schedule.watch import ELECTED, POLL_S, Watch
 from splitbrain.harness.faults.targets import needs_leader
-from splitbrain.harness.generator import Generator, clients, nemesis, phases, time_limit
+from splitbrain.harness.generator import Generator, clients, nemesis, phases, sleep, time_limit
 from splitbrain.harness.generator import any_ as either
 from splitbrain.harness.generator.steering import HurriedFaults, PausableClients, Steering
 from splitbrain.harness.history.answers import AnswerCheck
@@ -72,6 +72,8 @@ DEADLINES_S: Final = {
 }
 FINAL_READS_S: Final = 60.0
 """No final read begins after this time. The run does not fail then: what was not read is not verified."""
+SWITCH_INTERVAL_S: Final = 0.0003
+"""Faults work in threads. After each system call, they wait this long for a busy event loop, instead of 5 ms."""
 HASTY_LOGS_S: Final = 2.0
 """Deadline for collecting logs after SIGTERM or the second Ctrl-C."""
 STATES_S: Final = 30.0
@@ -127,6 +129,8 @@ class Controller:
         """
         loop = self.environment.new_event_loop()
         asyncio.set_event_loop(loop)
+        switch_interval_s = sys.getswitchinterval()
+        sys.setswitchinterval(SWITCH_INTERVAL_S)
         try:
             loop.run_until_complete(self._execute(loop))
             loop.run_until_complete(loop.shutdown_asyncgens())
@@ -135,6 +139,7 @@ class Controller:
         finally:
             if not isinstance(self.environment, Traced):  # what runs on a simulated loop ends with it
                 loop.run_until_complete(end_repeated())
+            sys.setswitchinterval(switch_interval_s)
             asyncio.set_event_loop(None)
             loop.close()
 
@@ -486,6 +491,9 @@ def _main_phase(
         work = PausableClients(work, steering)
         script = HurriedFaults(script, steering) if script else None
     drawn = frozenset(fault.kind for fault in faults if fault.is_timed and plan.faults is None)
+    if any(fault.episode for fault in faults):
+        # The final heal must come at the same time whether operations are drawn or listed, or the run would not repeat.
+        script = either(script, sleep(plan.time_limit_s))
     return WithOvertime(time_limit(plan.time_limit_s, either(work, script)), drawn)
 
 

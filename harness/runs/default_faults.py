@@ -27,14 +27,15 @@ OPENING: Final = (
     "cut-leader",
     "kill-leader",
     "clock-in-cut",
+    "cut-follower",
+    "power-all",
+    "deaf-leader",
     "pause-leader",
     "kill-all-after-cut",
-    "power-all",
     "lagging-successor",
     "restart-voter",
     "lost-replies",
     "cut-successors",
-    "cut-follower",
 )
 """The episodes that come first, because a run has time for about a dozen. Each is made for another kind of mistake."""
 

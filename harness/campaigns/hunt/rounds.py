@@ -8,9 +8,9 @@ from typing import ClassVar
 
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, MistakeInPlanError, Workbench
 from splitbrain.harness.environments.simulation.compare import compare
-from splitbrain.harness.faults.schedule.profile import Profile, learn_profile
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import INTERRUPTED, Op
+from splitbrain.harness.history.profile import Profile, learn_profile
 from splitbrain.harness.history.verdict import FAILED, Anomaly
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import FileOperation

@@ -24,7 +24,7 @@ from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
 from splitbrain.harness.faults.blind_spots import describe_blind_spots
 from splitbrain.harness.faults.catalogue import available_faults
 from splitbrain.harness.faults.schedule.episodes import UNIT_S_MIN, draw_episodes, feasible, find_episode
-from splitbrain.harness.faults.schedule.profile import Profile
+from splitbrain.harness.history.profile import Profile
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.plan import Fields

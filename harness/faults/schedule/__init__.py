@@ -2,7 +2,6 @@
 
 - `drawing`    turns a plan that names kinds of faults into a list of faults
 - `episodes`   the table of short chains of aimed faults, from which the default run and hunts draw
-- `profile`    what runs have shown of a system: how long it takes to elect and to recover
 - `checking`   validates the lists before the run
 - `script`     generators that execute the lists
 - `pacing`     the generator that executes episodes, at the pace of the system

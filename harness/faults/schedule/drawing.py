@@ -17,7 +17,7 @@ from collections.abc import Sequence
 import msgspec
 
 from splitbrain.harness.faults.schedule.episodes import FAULTS_MAX, draw_episodes, find_episode
-from splitbrain.harness.faults.schedule.profile import Profile
+from splitbrain.harness.history.profile import Profile
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, split_target
 from splitbrain.harness.randomness.streams import Random, Streams

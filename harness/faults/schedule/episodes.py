@@ -22,8 +22,8 @@ from msgspec.structs import replace
 
 from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.faults.schedule.profile import Profile
 from splitbrain.harness.faults.targets import VOTER
+from splitbrain.harness.history.profile import Profile
 from splitbrain.harness.plan.script import THERE, Cue, PlannedFault, Until
 from splitbrain.harness.randomness.streams import Random
 
@@ -220,7 +220,7 @@ def _restart_voter(draw: Draw) -> list[PlannedFault]:
 @_episode("lagging-successor", "partition kill", needs_disk=True, nodes_min=QUORUM_NODES)
 def _lagging_successor(draw: Draw) -> list[PlannedFault]:
     """Let a follower fall far behind and catch up, perhaps from a snapshot. Then make it lead."""
-    behind = draw.fault("kill", "follower-1", draw.units(2.0, 4.0))
+    behind = draw.fault("kill", "follower-1", draw.units(4.0, 8.0))
     # The other follower misses the last writes, so it cannot win the election.
     rival = draw.fault("partition", "follower-2", draw.units(0.5, 0.7), cue="lifted", at_s=draw.units(2.0, 3.0))
     return [behind, rival, draw.depose("kill", at_s=draw.units(0.3, 0.4))]

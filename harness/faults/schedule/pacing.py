@@ -16,11 +16,11 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from splitbrain.harness.faults.schedule.profile import is_write
 from splitbrain.harness.faults.schedule.script import FAR, RETRY_NS, SECOND_NS, State
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
+from splitbrain.harness.history.profile import is_write
 from splitbrain.harness.interfaces.product_protocol import Patience
 from splitbrain.harness.plan.script import PlannedFault
 

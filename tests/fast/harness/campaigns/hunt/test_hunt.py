@@ -19,7 +19,7 @@ from splitbrain.harness.campaigns.hunt.rounds import Broken, RoundFacts
 from splitbrain.harness.campaigns.options import Shard
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main
-from splitbrain.harness.faults.schedule.profile import Profile
+from splitbrain.harness.history.profile import Profile
 from splitbrain.harness.plan.script import FileOperation
 from splitbrain.harness.products.choices import find_choices
 from splitbrain.harness.runs.resolve import resolve

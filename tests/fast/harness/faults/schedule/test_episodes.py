@@ -8,11 +8,11 @@ from msgspec.structs import replace
 from splitbrain.harness.faults.schedule.checking import check_lists
 from splitbrain.harness.faults.schedule.episodes import EPISODES, draw_episodes, feasible
 from splitbrain.harness.faults.schedule.pacing import EpisodeScript
-from splitbrain.harness.faults.schedule.profile import Profile, learn_profile
 from splitbrain.harness.faults.schedule.recording import exact_plan
 from splitbrain.harness.generator.context import ThreadContext
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
+from splitbrain.harness.history.profile import Profile, learn_profile
 from splitbrain.harness.interfaces.product_protocol import Patience
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan

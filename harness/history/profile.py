@@ -71,10 +71,10 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
         if self.leader_known_by not in KNOWN_BY:
             return ""
         sentences = [KNOWN_BY[self.leader_known_by]]
-        if self.elections_s:
-            sentences.append(f"An election took about {self.election_s:.2g} s.")
-        if self.recoveries_s:
-            sentences.append(f"Writes succeeded about {self.recovery_s:.2g} s after a fault ended.")
+        if self.elections_s and self.recoveries_s:
+            sentences.append(f"An election took about {self.election_s:.1f} s, a recovery {self.recovery_s:.2f} s.")
+        elif self.recoveries_s:
+            sentences.append(f"A recovery took about {self.recovery_s:.2f} s.")
         return " ".join(sentences)
 
 
@@ -93,7 +93,7 @@ def learn_profile(events: Sequence[Op], file_operations: Mapping[str, int] | Non
     windows = fault_windows(events)
     sightings = [op for op in events if op.process == NEMESIS and op.f == LEADER_SEEN and isinstance(op.value, dict)]
     return Profile(
-        elections_s=tuple(_measure_elections(windows, sightings)[-SAMPLES_MAX:]),
+        elections_s=tuple(_measure_elections(windows, sightings[-SAMPLES_MAX:])),
         recoveries_s=tuple(_measure_recoveries(events)[-SAMPLES_MAX:]),
         leader_known_by=str(sightings[-1].value.get("known_by", "")) if sightings else "",
         file_operations=dict(file_operations or {}),
