@@ -42,21 +42,21 @@ class Activity:
 
     Attributes:
         initial: The state of an object before its first operation.
+        starts_full: Whether objects hold data from the beginning, as a bank does. The first read then shows `initial`.
         operations, successes: Counts of all operations.
         reads, writes: How many were tried. They are complete only as long as none has succeeded.
-        may_have_written: Whether a write ended as `info`.
         has_seen_data: Whether a read returned something that only a write can have put there.
         errors: How often each error occurred.
     """
 
     initial: Any = None
+    starts_full: bool = False
     operations: int = 0
     successes: int = 0
     reads: int = 0
     writes: int = 0
     has_read: bool = False
     has_written: bool = False
-    may_have_written: bool = False
     has_seen_data: bool = False
     errors: Counter[str] = field(default_factory=Counter)
 
@@ -64,7 +64,7 @@ class Activity:
     def before(cls, header: Header) -> Activity:
         """The activity before the first operation of a history."""
         is_zero = header.model == "counter" and header.initial is None
-        return cls(initial=0 if is_zero else header.initial)
+        return cls(initial=0 if is_zero else header.initial, starts_full=header.model == "bank")
 
     @classmethod
     def of(cls, history: History) -> Activity:
@@ -96,9 +96,10 @@ class Activity:
             is_write = any(word not in READING_STEPS for word in words)
         self.reads += is_read
         self.writes += is_write
-        self.may_have_written |= is_write and status == INFO
         if status != OK:
             return
+        if is_read and self.starts_full and not self.has_read:
+            self.initial = result
         self.has_read |= is_read or f == "cas"  # a compare-and-set that succeeds has seen the old value
         self.has_written |= is_write
         if f == "contains":
@@ -115,7 +116,7 @@ class Activity:
             yield Gap(f"None of the {self.operations:,} operations succeeded.", FIX_ERRORS)
         elif self.reads and not self.has_read:
             yield Gap(f"No read succeeded, of {self.reads:,} that were tried.", FIX_ERRORS)
-        elif self.writes and not self.has_written and not (self.may_have_written and self.has_seen_data):
+        elif self.writes and not self.has_written and not self.has_seen_data:
             yield Gap(f"No write succeeded or was seen, of {self.writes:,} that were tried.", FIX_ERRORS)
 
 

@@ -113,12 +113,15 @@ NO_WRITE = "No write succeeded or was seen, of 1 that were tried."
         ([("add", 1, "info"), ("read", [], "ok")], NO_WRITE),
         ([("txn", [["append", "x", 1]], "info"), ("txn", [["r", "x", []]], "ok")], NO_WRITE),
         ([("txn", [["append", "x", 1]], "info"), ("txn", [["r", "x", [1]]], "ok")], ""),
+        ([("txn", [["send", "a", 1]], "fail"), ("poll", [["poll", {"a": [[0, 1]]}]], "ok")], ""),
+        ([("transfer", [0, 1, 5], "info"), ("read", {"0": 9, "1": 1}, "ok")], NO_WRITE),
+        ([("transfer", [0, 1, 5], "info"), ("read", {"0": 9, "1": 1}, "ok"), ("read", {"0": 4, "1": 6}, "ok")], ""),
         ([("write", 1, "ok")], ""),
         ([("read", None, "ok")], ""),
     ],
 )
 def test_a_history_must_have_read_and_written_if_it_tried(operations, reason):
-    story = Story(model="counter" if operations[0][0] == "increment" else "register")
+    story = Story(model={"increment": "counter", "transfer": "bank"}.get(operations[0][0], "register"))
     for process, (f, value, end) in enumerate(operations):
         story.event(process, "invoke", f, value)
         story.event(process, end, f, value)

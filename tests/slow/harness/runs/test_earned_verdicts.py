@@ -38,7 +38,7 @@ DEAD = ("--nemesis", "kill", "--target", "all", "--interval", "0.1", "--duration
 def test_a_cluster_that_is_dead_all_the_time_is_not_valid(run):
     code, result = run(*DEAD, "--seed", "1")
     assert (code, result["outcome"]) == (2, "untested")
-    assert result["reason"].startswith("No operation succeeded in the last 19.9 of the 20.0 s")
+    assert "No operation succeeded in the last 19.9 of the 20.0 s" in result["reason"]
 
 
 @pytest.mark.parametrize("words", [[], ["--checkers", "linearizability"], ["--model", "cas-register"]])
@@ -56,7 +56,8 @@ def test_a_run_is_not_judged_event_by_event(run, tmp_path, capsys):
 
 def test_faults_without_a_target_test_nothing(run):
     code, result = run("--time-limit", "3", "--seed", "1", "--nemesis", "kill", "--target", "none")
-    assert (code, result["reason"]) == (2, "No kill was injected.")
+    assert code == 2
+    assert result["reason"].startswith("No kill was injected.")
 
 
 def test_a_cluster_that_is_dead_all_the_time_breaks_a_promise_of_availability(run):

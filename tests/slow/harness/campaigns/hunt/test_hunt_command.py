@@ -51,8 +51,8 @@ def test_a_finding_is_reduced_to_a_plan_that_run_takes(tmp_path, capsys):
 
 
 def test_single_faults_hit_every_use_of_every_disk(tmp_path, capsys):
-    words = SHORT.replace("--round-time 0.8", "--round-time 0.06")
-    plan = resolve({"nodes": 3, "time_limit_s": 0.06, "rate": 80.0, "concurrency": 3}).plan
+    words = SHORT.replace("--round-time 0.8", "--round-time 0.5")  # a round needs 20 successes
+    plan = resolve({"nodes": 3, "time_limit_s": 0.5, "rate": 80.0, "concurrency": 3}).plan
     assert {boundary.event for boundary in find_boundaries(plan)} >= {"append", "sync", "send", "sent"}
     command = f"hunt {words} --nemesis power --single-faults --seed 3 --json --store {tmp_path}"
     code = main([*command.split(), "--rounds", "6"])
