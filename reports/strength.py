@@ -35,6 +35,11 @@ def list_untested(result: Result) -> list[str]:
     return sentences + _describe_spared(result)
 
 
+def list_blind_spots(result: Result) -> list[str]:
+    """A sentence for each class of bugs that the run's environment could not show."""
+    return [inert(sentence, 400) for sentence in result.blind_spots]
+
+
 def _describe_spared(result: Result) -> list[str]:
     """Which roles and phases the faults left out; nothing if the system does not say who leads."""
     hits = [cell for cell in result.coverage if cell.count]

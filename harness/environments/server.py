@@ -173,7 +173,8 @@ def descendants(keeper: int) -> dict[int, str]:
 
     A program has a session of its own. So `keeper` may also be the tracer above a keeper (`file_calls.py`).
     """
-    fields = {int(name): status for name in os.listdir(PROC) if name.isdecimal() and (status := stat(name))}  # noqa: PTH208
+    names = os.listdir(PROC)  # noqa: PTH208 (faster than pathlib)
+    fields = {int(name): status for name in names if name.isdecimal() and (status := stat(name))}
     children: dict[int, list[int]] = {}
     for pid, status in fields.items():
         children.setdefault(int(status[1]), []).append(pid)

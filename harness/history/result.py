@@ -135,6 +135,7 @@ class Result(msgspec.Struct, frozen=True):
         coverage: Every circumstance in which the plan's faults, or those that were injected, can hit; empty if there
             were none, or if the circumstances are unknown.
         claims: what the run has and has not shown, which is how strong the result is; empty for a foreign history.
+        blind_spots: the classes of bugs that the run's environment could not show, and how to get them, as sentences.
         errors: for an untested run, the three commonest errors of its operations.
         verdicts: one per checker, in the order they were asked.
         interrupted: whether a user ended the run early.
@@ -155,6 +156,7 @@ class Result(msgspec.Struct, frozen=True):
     faults: tuple[FaultProof, ...] = ()
     coverage: tuple[FaultHits, ...] = ()
     claims: tuple[Claim, ...] = ()
+    blind_spots: tuple[str, ...] = ()
     errors: tuple[ErrorCount, ...] = ()
     truncated: str = ""
     interrupted: bool = False

@@ -18,7 +18,14 @@ import asyncio
 import signal
 import sys
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, contextmanager, nullcontext
+from contextlib import (
+    AbstractAsyncContextManager,
+    AsyncExitStack,
+    asynccontextmanager,
+    contextmanager,
+    nullcontext,
+    suppress,
+)
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -26,7 +33,8 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.base.errors import InfrastructureError, SetupError
+from splitbrain.harness.base.errors import InfrastructureError, SetupError, StoreError
+from splitbrain.harness.faults.blind_spots import BLIND_SPOTS_FILE, describe_blind_spots
 from splitbrain.harness.faults.crash_points import CrashPoints, counting_file_calls
 from splitbrain.harness.faults.fault import end_repeated
 from splitbrain.harness.faults.leaders import Leaders
@@ -127,6 +135,9 @@ class Controller:
         Raises:
             InfrastructureError: Docker, SSH, an image or a node failed. What was recorded stays.
         """
+        is_real = not isinstance(self.environment, Traced)
+        if is_real and (blind_spots := describe_blind_spots(self.environment, self.plan.options)):
+            self.run.write(BLIND_SPOTS_FILE, "\n".join(blind_spots).encode())
         loop = self.environment.new_event_loop()
         asyncio.set_event_loop(loop)
         switch_interval_s = sys.getswitchinterval()
@@ -270,7 +281,8 @@ class Controller:
                     await stack.enter_async_context(points.armed(cluster.nodes))
                 yield watch
             if self.plan.traces_files:
-                self.run.write("files.json", msgspec.json.format(msgspec.json.encode(self.file_operations)) + b"\n")
+                with suppress(StoreError):  # a full disk must not cost the final reads
+                    self.run.write("files.json", msgspec.json.format(msgspec.json.encode(self.file_operations)) + b"\n")
         finally:
             watch.end()
             if polling is not None:

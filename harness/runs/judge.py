@@ -12,6 +12,7 @@ from splitbrain.harness.archive.store import MISSING_LOG, Run
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import BudgetError, UsageError
 from splitbrain.harness.base.output import encodable
+from splitbrain.harness.faults.blind_spots import BLIND_SPOTS_FILE
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.result import Result
@@ -94,6 +95,8 @@ def read_and_judge(
         scripted=test.scenario is not None,
     )
     result = verify_certificates(history, result, checkers, budget, verify)
+    blind_spots = run.read_optional(BLIND_SPOTS_FILE).decode(errors="replace").splitlines()
+    result = msgspec.structs.replace(result, blind_spots=tuple(blind_spots))
     return history, with_promises(history, with_failure(result, failure), test, budget)
 
 

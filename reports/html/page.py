@@ -35,7 +35,7 @@ from splitbrain.reports.rows import dependencies, has_times, rows_of
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.logs import Line
 from splitbrain.reports.story.structure import Group, LogLine, Moment
-from splitbrain.reports.strength import list_shown
+from splitbrain.reports.strength import list_blind_spots, list_shown
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
@@ -144,7 +144,7 @@ def render_html(content: Content) -> str:
             for verdict in result.verdicts
             if verdict.answer == "unknown" and not (gaps and verdict.role == "coverage")
         ],
-        untested=story.untested,
+        untested=(*story.untested, *list_blind_spots(result)),
         levels=None if gaps else _describe_levels(content),
         commands=content.commands,
         versions=content.versions,

@@ -30,7 +30,7 @@ from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.reports.levels import weakest_broken
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.picture import ASCII, UNICODE, draw, draw_run
-from splitbrain.reports.strength import list_shown
+from splitbrain.reports.strength import list_blind_spots, list_shown
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
@@ -245,6 +245,8 @@ class _Block:
             yield from self._wrap_labelled("faults", fault_summary(result), most=1)
         if self.story.untested and not self._lacks_evidence():
             yield from self._wrap_labelled("limits", " ".join(self.story.untested), "yellow", most=3)
+        if result.outcome == "valid" and result.blind_spots:
+            yield from self._wrap_labelled("blind", " ".join(list_blind_spots(result)), "yellow", most=8)
 
     def _lacks_evidence(self) -> bool:
         """Whether the run is untested because of gaps in its claims, which say more than its reason."""

@@ -19,7 +19,7 @@ from splitbrain.reports.html.page import list_settings
 from splitbrain.reports.story.calls import call_of, label, sentence
 from splitbrain.reports.story.logs import LINES_MAX
 from splitbrain.reports.story.structure import LogLine
-from splitbrain.reports.strength import list_shown
+from splitbrain.reports.strength import list_blind_spots, list_shown
 from splitbrain.reports.summary import fault_name, summary_of, worst_first
 from splitbrain.reports.text import count_text, counted, duration_text, inert, json_text, name_text
 from splitbrain.reports.viewer.filters import OUTCOMES, match_line, parse_filter, select_operations
@@ -163,7 +163,7 @@ def list_story(run: LoadedRun) -> Tab:
     if not story.moments:
         notes += [("checked", f"{passed.checker}: {passed.summary}") for passed in story.tested]
         notes += [("shown", text) for text in list_shown(run.result)]
-        notes += [("untested", text) for text in story.untested]
+        notes += [("untested", text) for text in (*story.untested, *list_blind_spots(run.result))]
     items += [Item(f"{name:>9}  {text}", details=[text, *ending]) for name, text in notes]
     tab = _make_tab(items, empty=story.headline)
     tab.move(max((index for index, item in enumerate(items) if item.log), default=0))

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.cli import main
+from splitbrain.harness.environments.local import environment
 from splitbrain.harness.plan import read_plan
 
 SHORT = ("--time-limit", "2", "--quiet-period", "0.3", "--interval", "0.5", "--duration", "0.5", "--nodes", "3")
@@ -20,8 +21,9 @@ def own_ledgers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_plan_file_runs_on_processes_with_faults_and_leaves_nothing(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(environment, "why_no_disks", lambda: "no disks; run as root")
     plan = tmp_path / "a plan; with 'signs'.toml"
     plan.write_text('on = "sim"\nnemesis = ["kill"]\n[options]\ndisk = "image"\nmachines = "a,b"\n')
     code = main(["run", str(plan), "--on", "local", *SHORT, *SHAPE, "--store", str(tmp_path / "run s")])
@@ -29,6 +31,7 @@ def test_a_plan_file_runs_on_processes_with_faults_and_leaves_nothing(
     assert code == 0, result
     assert {fault["kind"] for fault in result["faults"]} <= {"kill", "pause"}
     assert result["faults"]
+    assert "A missing fsync cannot show here: no disks; run as root." in result["blind_spots"]
     assert all(fault["proven"] for fault in result["faults"])
     assert read_plan(Path(result["run"]) / "plan.json").on == "local"
     assert not list((tmp_path / "splitbrain").glob("*"))
