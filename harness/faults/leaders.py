@@ -104,7 +104,7 @@ class Leaders:
             self._announce = announce
             self._latest = Situation(first.leader)
             self._note(first.leader, "status")
-            polling = asyncio.create_task(self._poll(is_told=first.is_known), name="follow the leader")
+            polling = asyncio.create_task(self._poll(can_ask=first.is_known), name="follow the leader")
         try:
             yield
         finally:
@@ -144,13 +144,13 @@ class Leaders:
             self._logged = node
             self._note(node, "log")
 
-    async def _poll(self, *, is_told: bool) -> None:
+    async def _poll(self, *, can_ask: bool) -> None:
         loop = asyncio.get_running_loop()
         began_s = loop.time()
         while True:
             asked_s = loop.time()
             with suppress(InfrastructureError):  # a node that cannot be reached is reported by the fault that needs it
-                if is_told:
+                if can_ask:
                     self._latest = await self._ask()
                     self._note(self._latest.leader, "status")
                 else:
@@ -158,7 +158,7 @@ class Leaders:
                     self._latest = Situation(self.leader)
             if self.leader is None and loop.time() - began_s >= LEARN_S:
                 self._note(None, "turns")
-                if not is_told:
+                if not can_ask:
                     return  # under faults, a system without a leader would seem to have one
             # An expensive look, such as a command for each node, must leave the processor to the servers.
             await asyncio.sleep(min(POLL_S_MAX, max(POLL_S, 2 * (loop.time() - asked_s))))
