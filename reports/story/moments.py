@@ -130,11 +130,12 @@ class Narrator:
             yield Line(self._find_start_ns(fault), "fault", text, weight, fault.nodes, fault.stop_ns, fault=fault.fault)
         if relations.deletion is not None and self._value:
             yield self._deletion_line(relations.deletion)
-        elif (event := relations.rollback) is not None:
-            text = f"{event.node} rolls its log back."
-            yield Line(event.time_ns, "deletion", text, EXPLAINS, (event.node,), log=event.log)
-        if (event := relations.restart) is not None:
-            yield Line(event.time_ns, "restart", f"{event.node} starts again.", POSSIBLE, (event.node,), log=event.log)
+        elif (rollback := relations.rollback) is not None:
+            text = f"{rollback.node} rolls its log back."
+            yield Line(rollback.time_ns, "deletion", text, EXPLAINS, (rollback.node,), log=rollback.log)
+        if (restart := relations.restart) is not None:
+            text = f"{restart.node} starts again."
+            yield Line(restart.time_ns, "restart", text, POSSIBLE, (restart.node,), log=restart.log)
 
     def _add_ends(self, context: Sequence[Line], room: int) -> list[Line]:
         """Say when each fault ends, if that is before the last operation. Otherwise, a dead node would answer."""
