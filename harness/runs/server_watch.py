@@ -52,7 +52,8 @@ class ServerWatch:
         is_well = all(op.f != NOT_WELL for op in recorder.events)
         # The wait for recovery ends early if any server has exited. So the others get the system's whole patience here.
         deadline_s = asyncio.get_running_loop().time() + self._system.patience.recover_s
-        for node in self._cluster.nodes if self._cluster.processes is not None else ():
+        is_watched = self._cluster.processes is not None and self._cluster.list_exits() is not None
+        for node in self._cluster.nodes if is_watched else ():
             with suppress(InfrastructureError, TimeoutError):  # the missing state is a gap in the evidence
                 state = await self._read_state(node)
                 if state == RUNNING and not is_well:
