@@ -18,6 +18,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         anomaly, guarantee, sentence: As in `Anomaly`.
         headline: What reports call the kind.
+        promised: True if it breaks a declared promise; None if the system does not say.
         round: The number of that round, from 1.
         found_s: Seconds from the beginning of the hunt until that round was judged.
         means: What that round had drawn, in words.
@@ -32,6 +33,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     guarantee: str
     headline: str
     sentence: str
+    promised: bool | None
     round: int
     found_s: float
     means: str

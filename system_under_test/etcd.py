@@ -178,7 +178,7 @@ class Etcd(sb.KeyValue, sb.Elastic):
         "deposed": "stepped down|lost leader",
     }
 
-    options = (READ, SNAPSHOT_COUNT)
+    options: tuple[sb.Option, ...] = (READ, SNAPSHOT_COUNT)
     # By default, a short run ends before the first snapshot. So a hunt also tries a small interval.
     varies = {"snapshot_count": (50, 0)}
     operations = sb.KeyValue.operations | {"txn"}  # because `Store` has `commit`

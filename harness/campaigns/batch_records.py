@@ -30,8 +30,8 @@ def hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "")
         night: The night that it belongs to; "" for none.
     """
     findings = []
-    for finding in report.findings:  # each breaks a promise, unless the system declares none
-        findings.append(Found(finding.anomaly, finding.headline, finding.sentence, failed=finding.rounds))
+    for finding in report.findings:
+        findings.append(Found(finding.anomaly, finding.headline, finding.sentence, finding.promised, finding.rounds))
     return _record(
         folder,
         plan.system,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, TextIO
 
@@ -142,6 +143,9 @@ def _print_round(news: RoundNews, *, as_json: bool) -> None:
 
 
 def _print_story(run: Run) -> None:
+    # The story would name the run by this link, which the next kept round takes over.
+    with suppress(OSError):
+        (run.path.parents[1] / "latest").unlink()
     if (story := read_story(run)) is not None:
         sys.stdout.write("\n")
         print_result(run, run.result(), story, as_json=False)

@@ -48,7 +48,8 @@ GRACE_S: Final = 3.0
 """How long after the time limit a round may still end by itself."""
 OVERHEAD_GUESS_S: Final = 6.0
 """What a real round takes besides its main phase, until one has ended."""
-SHORTEST_ROUND_S: Final = 4.0
+SHORTEST_SHARE: Final = 0.35
+"""The last round may be shortened to this share of the usual length, which leaves time for an episode."""
 FAILURES_AT_FIRST: Final = 3
 FAILURES_IN_A_ROW: Final = 20
 """After so many failed rounds the hunt gives up: something is wrong with the commands, or with the machine."""
@@ -217,7 +218,7 @@ class Hunt(Campaign):
         if self._is_simulated:
             return length_s if left_s > 0 or not self._begun else None
         fitting_s = left_s - self._overhead_s
-        if fitting_s >= min(length_s, SHORTEST_ROUND_S):
+        if fitting_s >= SHORTEST_SHARE * length_s:
             return round(min(length_s, fitting_s), 3)
         return None if self._begun else min(length_s, left_s / 2)
 
@@ -322,9 +323,10 @@ class Hunt(Campaign):
                 guarantee=broken.guarantee,
                 headline=broken.headline,
                 sentence=broken.sentence,
+                promised=broken.promised,
                 round=case.number,
                 found_s=round(seconds, 1),
-                means=case.draw.describe(),
+                means=case.draw.without_idle_crashes(facts.happened).describe(),
                 run=str(result.run.path),
                 plan=str(result.run.file("plan.json")),
             )

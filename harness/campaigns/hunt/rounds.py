@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
@@ -37,6 +37,10 @@ class Draw:
     settings: tuple[Column, ...] = ()
     columns: tuple[Column, ...] = ()
 
+    def without_idle_crashes(self, happened: Collection[str]) -> Draw:
+        """Leave out the crashes at points that are not among those that `happened`."""
+        return replace(self, crashes=tuple(crash for crash in self.crashes if crash.endswith(tuple(happened))))
+
     def describe(self, *, briefly: bool = False) -> str:
         """Such as "cut-leader, kill-all; workload register, snapshot-every 20". `briefly` only counts crash points."""
         crashes = (counted(len(self.crashes), "crash point"),) if briefly and self.crashes else self.crashes
@@ -52,6 +56,7 @@ class Broken:
     guarantee: str
     headline: str
     sentence: str
+    promised: bool | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -163,12 +168,17 @@ def _find_broken_promises(finished: FinishedRun) -> tuple[Broken, ...]:
     for anomaly in finished.anomalies():
         if promised.get(anomaly.name) is not False:
             smallest.setdefault(anomaly.name, anomaly)
-    kinds = [kind_of(name, anomaly.guarantee, finished.result.verdicts) for name, anomaly in smallest.items()]
+    kinds = {name: kind_of(name, anomaly.guarantee, finished.result.verdicts) for name, anomaly in smallest.items()}
     broken = []
-    for kind, anomaly in sorted(zip(kinds, smallest.values(), strict=True), key=lambda pair: -pair[0].severity):
-        broken.append(
-            Broken(anomaly=anomaly.name, guarantee=anomaly.guarantee, headline=kind.headline, sentence=anomaly.sentence)
+    for name in sorted(smallest, key=lambda name: -kinds[name].severity):
+        each = Broken(
+            anomaly=name,
+            guarantee=smallest[name].guarantee,
+            headline=kinds[name].headline,
+            sentence=smallest[name].sentence,
+            promised=promised.get(name),
         )
+        broken.append(each)
     if not finished.anomalies():  # a checker may find a violation without naming an anomaly
         headline = finished.result.headline
         broken.append(Broken(anomaly="violation", guarantee="", headline=headline, sentence=headline))

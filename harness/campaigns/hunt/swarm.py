@@ -382,6 +382,14 @@ class Swarm:
     def describe_blind_spots(self) -> list[str]:
         """The classes of bugs that no round can show, and how to get them, as sentences."""
         sentences = describe_blind_spots(self.test.build_environment(), self.plan.options)
+        if not may_kill_all(self.test):
+            sentences.append(
+                "Bugs in recovery from the disk cannot show, because nothing says that the system keeps its data:"
+                " give your server {data}, or promise durability with --promises."
+            )
+        left_out = [kind for kind in KINDS if kind in self._available and kind not in self.plan.nemesis]
+        if left_out:
+            sentences.append(f"Bugs that need {' or '.join(left_out)} cannot show: add that to --nemesis.")
         if self._unpromised:
             sentences.append(f"Not tried, because nothing is promised then: {', '.join(self._unpromised)}.")
         return sentences

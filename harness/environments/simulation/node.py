@@ -386,7 +386,7 @@ class SimMachine:
         self._process = process
 
     def expose(self, state: Callable[[], Mapping[str, Any]]) -> None:
-        """Register a function that returns the server's state (role, generation, ...), to guide exploration."""
+        """Register a function that returns the server's state (role, generation, ...), which the digest covers."""
         if self._process.state != "dead":
             self._node.loop.exposed[self.name] = state
 

@@ -44,7 +44,7 @@ def of(state: State) -> dict[str, Any]:
 
 
 def summary(state: State) -> dict[str, Any]:
-    """Return the fields by which exploration distinguishes the states of a node."""
+    """Return the fields of a node that the digest of a simulated run covers."""
     return {
         "role": state.role,
         "generation": state.generation,

@@ -12,14 +12,14 @@ FIELDS = {
     "nodes": 3,
     "concurrency": 4,
     "rate": 60.0,
-    "time_limit_s": 2.0,
+    "time_limit_s": 3.2,
     "quiet_s": 0.3,
     "options": {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300},
 }
 
 
 def hunt_in(store, bug):
-    hunt = Hunt({**FIELDS, "options": {**FIELDS["options"], "bug": bug}}, HuntOptions(rounds=24))
+    hunt = Hunt({**FIELDS, "options": {**FIELDS["options"], "bug": bug}}, HuntOptions(rounds=33))
     run_campaign(hunt, workers_here(), store)
     return hunt.report
 
@@ -38,7 +38,7 @@ def test_the_same_rounds_see_a_planted_bug(tmp_path):
 @some_and_many(40)
 def test_no_alarm_in_many_seeds(seeds):
     swarm = Swarm(FIELDS)
-    results = [make_here(Round(name="store", plan=swarm.draw(seed, length_s=2.0)[0])) for seed in seeds]
+    results = [make_here(Round(name="store", plan=swarm.draw(seed, length_s=3.2)[0])) for seed in seeds]
     assert [result for result in results if result.outcome in ("violation", "harness")] == []
     seeds.note(0)
     assert len(results) == len(seeds)
