@@ -51,7 +51,7 @@ def test_postgres_promises_by_default_what_its_documentation_says(changed, fault
 
 @pytest.mark.parametrize("product", [ETCD, POSTGRES])
 def test_the_dimensions_are_options_with_the_same_values(product) -> None:
-    choices = {option.name: set(option.choices) for option in product.options}
+    choices = {option.name: set(option.choices) for option in product.options if option.choices}
     assert {name: set(values) for name, values in product.promises.dimensions.items()} == choices
 
 
