@@ -41,7 +41,7 @@ def test_findings_are_grouped_and_kept_whatever_the_number_of_jobs(tmp_path, cap
 
 
 def test_a_finding_is_reduced_to_a_plan_that_run_takes(tmp_path, capsys):
-    words = f"hunt {SHORT} --bug increment-outside-log -w counter --seed 1 --rounds 20 --json"
+    words = f"hunt {SHORT} --bug increment-outside-log -w counter --seed 1 --rounds 20 --jobs 1 --json"
     code, report = hunt(words, tmp_path, capsys)
     finding = report["findings"][0]
     assert code == 1
@@ -82,7 +82,8 @@ def test_pairs_of_faults_fill_the_remaining_runs_with_any_number_of_jobs(tmp_pat
         captured = capsys.readouterr()
         singles, pairs = map(int, re.search(r"(\d+) of \1 single faults, (\d+) pairs", captured.err).groups())
         report = json.loads(captured.out)
-        assert code == 0
+        assert code == 2, "a round of 10 ms has too few operations to be valid"
+        assert report["outcomes"] == {"untested": 52}
         assert singles + pairs == report["rounds"] == 52
         assert {row["name"]: row["drawn"] for row in report["rows"]}["pair"] == pairs > 0
         reports.append(deterministic_fields(report))
