@@ -3,9 +3,11 @@
 import json
 import os
 import signal
+from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.archive.store import Run
 from splitbrain.harness.cli import main
 from splitbrain.reports.terminal.live import LivePanel
 
@@ -22,7 +24,9 @@ def run(tmp_path, capsys):
 @pytest.mark.parametrize("words", [["--seed", "3"], ["--seed", "5", "--nodes", "3", "--rate", "50"]])
 def test_options_leave_the_default_faults_on(run, words):
     code, result = run("--time-limit", "8", *words)
-    assert (code, {fault["kind"] for fault in result["faults"]}) == (0, {"partition", "kill"})
+    assert code == 0
+    assert {fault["kind"] for fault in result["faults"]} >= {"partition", "kill"}
+    assert Run(Path(result["run"])).plan().episodes
     assert result["headline"].startswith("Linearizability and durability held under ")
     assert all(kind in result["headline"] for kind in ("partition", "kill"))
 

@@ -29,6 +29,7 @@ BASE = {
     "options": {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300},
 }
 WEAK = {"options": {"replication": "async"}}
+STALE = {"options": {"read": "follower"}}
 TWO_KINDS = {"nemesis": ["partition", "pause"]}
 
 
@@ -55,15 +56,19 @@ VARIATIONS = {
     "interval_s": Variation(0.1),
     "duration_s": Variation(0.2),
     "combine": Variation(True, TWO_KINDS),
+    "episodes": Variation(["cut-leader"]),
     "quiet_s": Variation(0.5),
     "options": Variation({"read": "follower"}),
     "check_budget_s": Variation(1e-9),
     "checkers": Variation(["statistics"]),
+    "level": Variation("read-committed", {"workload": "txn", **STALE}),
+    "promises": Variation(["durability"], {"workload": "register", **STALE}),
     "faults": Variation([{"kind": "kill", "at_s": 0.3, "duration_s": 0.2, "target": "n2"}]),
     "operations": Variation(
         [{"at_s": 0.1, "f": "write", "key": "x", "value": 1}, {"f": "read", "key": "x", "phase": "final"}]
     ),
     "stop_on_violation": Variation(True, WEAK),
+    "watch_files": Variation(True),
     "thresholds": Variation({"success_share_min": 1.0}),
     "world": Variation({"scheduler": "random"}),
 }
@@ -159,7 +164,8 @@ def test_a_field_changes_the_run_in_the_same_way_whoever_starts_it(
     expected = (in_python.history_digest, in_python.result.outcome)
     assert in_python.result.outcome not in ("infrastructure", "harness"), in_python.result.reason
     without = run_plan(plain)
-    assert (without.history_digest, without.result.outcome) != expected, "the variation does not matter"
+    is_same_run = (without.history_digest, without.result.outcome) == expected
+    assert not is_same_run or without.file_operations != in_python.file_operations, "the variation does not matter"
 
     file = tmp_path / "plan.toml"
     file.write_text("".join(f"{name} = {to_toml(value)}\n" for name, value in varied.items()))
