@@ -22,7 +22,7 @@ class Product:
 def test_the_environment_lists_its_capabilities():
     environment = SimEnvironment(1)
     assert environment.name == "sim"
-    assert environment.faults == {"net", "processes", "disks", "clocks", *CAPABILITIES}
+    assert environment.faults == {"net", "processes", "disks", "clocks", "crash-points", *CAPABILITIES}
     assert (environment.now_ns(), environment.digest()) == (0, "")
     assert (environment.refused({}), set(environment.lacking({}))) == (None, {"memory"})
 
