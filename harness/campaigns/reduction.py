@@ -24,6 +24,7 @@ from splitbrain.harness.base.errors import SplitbrainError, StoreError, UsageErr
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, Workbench
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.runner import Campaign, run_campaign
+from splitbrain.harness.campaigns.tally import Tally
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.environment_kind import environment_traits
@@ -189,7 +190,6 @@ class _Trials(Campaign):
     """
 
     leaves_receipt = False
-    draws_progress = True
 
     def __init__(self, finding: Run, plan: Plan, wanted: Wanted, base_image: str | None, report: Report) -> None:
         self.finding = finding
@@ -216,6 +216,9 @@ class _Trials(Campaign):
             excerpt=excerpt,
             wanted=self._wanted,
         )
+
+    def describe_progress(self, _total: Tally) -> str:
+        return ""  # `add` reports each trial
 
     def add(self, case: _TrialCase, result: CaseResult[Trial]) -> None:
         trial = result.facts or "unknown"

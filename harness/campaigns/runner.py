@@ -98,7 +98,7 @@ class Campaign:
         return False
 
     def describe_progress(self, total: Tally) -> str:
-        """One line that says how far it is."""
+        """One line that says how far it is; "" if it shows its progress itself."""
         size = "" if self.size is None else f" of {self.size}"
         outcomes = f": {total.format_outcomes()}" if total.runs else ""
         return f"{total.runs}{size} runs are done{outcomes}"
@@ -237,7 +237,8 @@ class _Runner:
             self._start_cases()
             if not self._running:
                 return
-            self._status.show(self._campaign.describe_progress(self.result.total))
+            if progress := self._campaign.describe_progress(self.result.total):
+                self._status.show(progress)
             wait(self._running, POLL_S, FIRST_COMPLETED)
             if self.result.is_interrupted:
                 return

@@ -178,3 +178,13 @@ def test_a_worker_cannot_overwrite_a_run_by_repeating_its_name(tmp_path):
     result = ended("harness", is_worth_keeping=True, run_id="20260101T000000-abcdef")
     run_campaign(Listed([case(seed=1), case(seed=2)]), workers_here(lambda _case, _store: result), tmp_path)
     assert sorted(Run(tmp_path / record.run).plan().seed for record in index.read(tmp_path)) == [1, 2]
+
+
+@pytest.mark.parametrize("line", ["", "half done"])
+def test_a_campaign_without_a_line_of_progress_is_silent(line, tmp_path, monkeypatch):
+    shown = []
+    monkeypatch.setattr("splitbrain.harness.campaigns.runner.StatusLine.show", lambda _self, text: shown.append(text))
+    campaign = Listed([case()])
+    campaign.describe_progress = lambda _total: line
+    run_campaign(campaign, workers_here(lambda _case, _store: ended("valid")), tmp_path)
+    assert set(shown) == {line} - {""}
