@@ -29,6 +29,8 @@ BLOCKED_SHARE: Final = 0.2
 """Below this share of its usual rate of writes, a cluster counts as blocked; above its complement it does not."""
 
 _FAILOVER: Final[dict[str, Any]] = {"target": "leader", "interval_s": 0.7, "duration_s": 0.9}
+_SPACED_FAILOVER: Final[dict[str, Any]] = {**_FAILOVER, "interval_s": 2.0, "time_limit_s": 9.0}
+"""Synchronous replication serves nobody during a cut, so it needs time between the cuts to acknowledge writes."""
 _REPLACED: Final[dict[str, Any]] = {
     "target": "leader",
     "nodes": 3,
@@ -83,7 +85,7 @@ SCENARIOS: Final = (
             workload="register",
             configuration=_with(replication=mode),
             faults=("partition",),
-            settings=_FAILOVER,
+            settings=_SPACED_FAILOVER if mode == "sync" else _FAILOVER,
             docker=mode != "sync",
         )
         for mode in MODES
