@@ -110,7 +110,12 @@ class Claim(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class ErrorCount(msgspec.Struct, frozen=True):
-    """How many operations ended with one error."""
+    """How many operations ended with one error.
+
+    Attributes:
+        error: the error, as the history has it.
+        count: the number of operations.
+    """
 
     error: str
     count: int
