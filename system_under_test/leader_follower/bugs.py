@@ -82,7 +82,9 @@ def _rapid(workload: str, nemesis: tuple[str, ...], target: str = "leader", **ot
 SETTINGS: dict[str, BugSetting] = {
     "leader cut off": _rapid("register", ("partition",)),
     "leader cut off, members replaced": _rapid("register", ("partition",), options=_AUTOPILOT),
-    "leader killed, busy": _rapid("register", ("kill",), rate=800.0, concurrency=10, time_limit_s=2.5, duration_s=0.2),
+    "leader killed, busy": _rapid(
+        "register", ("kill",), options=(("keys", 1), ("write-once", 0)), rate=800.0, time_limit_s=2.5, duration_s=0.2
+    ),
     "cuts and kills": _rapid("register", ("partition", "kill"), "random", combine=True),
     "contested elections": BugSetting(
         nemesis=("kill",), target="all", options=_CONTESTED, interval_s=0.15, duration_s=0.05, time_limit_s=4.0
@@ -120,7 +122,16 @@ SETTINGS: dict[str, BugSetting] = {
     ),
     "transactions": _rapid("txn", ("kill",), time_limit_s=2.0),
     "leases": _rapid("register", ("partition",), options=_LEASE),
-    "leases, clocks": _rapid("register", ("partition", "clock"), "random", combine=True, options=_LEASE, rate=300.0),
+    "leases, clocks": _rapid(
+        "register",
+        ("partition", "clock"),
+        "random",
+        combine=True,
+        options=(*_LEASE, ("lease_ms", 1000)),  # outlasts an election and a client's wait at the old leader
+        duration_s=1.0,
+        time_limit_s=8.0,
+        rate=80.0,
+    ),
     "counters": _rapid("counter", ("kill",), rate=500.0, time_limit_s=2.0),
     "counters retried": _rapid("counter", ("kill",), options=(("exactly_once", True),), time_limit_s=4.0),
     "leader cut off now and then, one client": _rapid(
