@@ -72,6 +72,8 @@ def find_excuse(ending: ServerExit, faults: Sequence[FaultWindow]) -> str:
     for fault in faults:
         if ending.node in fault.nodes and _explains(fault, ending):
             return f"under {fault.id}"
+    if ending.has_bad_disk:
+        return "after its disk had failed"
     return "as the system declares" if ending.is_normal else ""
 
 
@@ -88,7 +90,7 @@ def find_nodes_that_may_crash(servers: Servers | None, faults: Sequence[FaultWin
     """The nodes whose logs may report a crash that is no finding."""
     nodes = {node for fault in faults if fault.kind in LASTING | PASSING for node in fault.nodes}
     exits = servers.exits or () if servers is not None else ()
-    return frozenset(nodes | {ending.node for ending in exits if ending.is_normal})
+    return frozenset(nodes | {ending.node for ending in exits if ending.is_normal or ending.has_bad_disk})
 
 
 def describe_exit(ending: ServerExit) -> str:

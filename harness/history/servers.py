@@ -26,6 +26,7 @@ class ServerExit(msgspec.Struct, kw_only=True):
         code: Its exit status; 128 plus the number of the signal that killed it; None if the harness lost track of it.
         last_lines: The end of its log, on one line.
         is_normal: Whether the system declares such exits as its normal behaviour.
+        has_bad_disk: Whether its simulated disk had failed at random before, as `--world` asked.
         started_s, noticed_s: When it was started, and when the harness noticed the exit.
         back_s: When it was started again; None if it never was.
     """
@@ -36,6 +37,7 @@ class ServerExit(msgspec.Struct, kw_only=True):
     last_lines: str
     out_of_memory: bool = False
     is_normal: bool = False
+    has_bad_disk: bool = False
     started_s: float
     noticed_s: float
     back_s: float | None = None

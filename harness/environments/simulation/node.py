@@ -194,6 +194,7 @@ class SimNode:
             code=code,
             last_lines=quote_log("\n".join(self.lines[-LAST_LINES:])),
             is_normal=code in self.normal_exits,
+            has_bad_disk=self.trouble.has_misbehaved,
             started_s=life.started_s,
             noticed_s=loop.virtual_ns / 1e9,
         )

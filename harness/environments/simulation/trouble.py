@@ -43,10 +43,12 @@ class Trouble:
 
     Attributes:
         breakage: The injected failure, or None.
+        has_misbehaved: Whether it has had one of the world's random failures, which no fault records.
     """
 
     def __init__(self, random: Random, world: World) -> None:
         self.breakage: Breakage | None = None
+        self.has_misbehaved = False
         self._random = random
         bad = random.random() < world.bad_disks if 0 < world.bad_disks < 1 else world.bad_disks > 0
         self._lying_syncs = world.lying_syncs if bad else 0.0
@@ -58,8 +60,8 @@ class Trouble:
         number = REFUSALS.get(self.breakage)
         if number is not None and not (number == errno.ENOSPC and what not in GROWING):
             return number
-        if self._failed_writes and what in ("append", "write", "sync"):
-            return errno.EIO if self._random.random() < self._failed_writes else None
+        if what in ("append", "write", "sync") and self._misbehaves(self._failed_writes):
+            return errno.EIO
         return None
 
     def answer(self, what: str) -> str | None:
@@ -71,16 +73,21 @@ class Trouble:
         """Whether this sync reports success without doing anything."""
         if self.breakage == "lying-fsync":
             return True
-        return bool(self._lying_syncs) and self._random.random() < self._lying_syncs
+        return self._misbehaves(self._lying_syncs)
 
     def read_back(self, content: bytes) -> bytes:
         """Return the content, possibly with one flipped bit."""
-        if not (content and self._flipped_reads and self._random.random() < self._flipped_reads):
+        if not (content and self._misbehaves(self._flipped_reads)):
             return content
         bit = self._random.randrange(len(content) * 8)
         flipped = bytearray(content)
         flipped[bit // 8] ^= 1 << bit % 8
         return bytes(flipped)
+
+    def _misbehaves(self, probability: float) -> bool:
+        happens = bool(probability) and self._random.random() < probability
+        self.has_misbehaved |= happens
+        return happens
 
 
 class MachineDisk:

@@ -42,6 +42,11 @@ def test_only_a_fault_that_the_server_has_met_excuses_its_exit(faults, started_s
     assert (verdict is not None) == is_finding
 
 
+def test_a_server_may_stop_after_a_random_failure_of_its_simulated_disk():
+    ending = ServerExit(node="n2", code=1, last_lines="oh", has_bad_disk=True, started_s=0, noticed_s=15)
+    assert check_servers(Servers(exits=(ending,), states={"n2": "stopped"}, events=1), []) is None
+
+
 def test_a_server_with_damaged_files_need_not_listen():
     servers = Servers(exits=(), states={"n2": NOT_LISTENING}, events=1)
     assert check_servers(servers, [fault("corrupt")]) is None
