@@ -23,7 +23,7 @@ from splitbrain.harness.base.calls import call
 from splitbrain.harness.base.clock import wall_ns
 from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.base.passwords import make_password
-from splitbrain.harness.history.servers import ServerExit, quote_log
+from splitbrain.harness.history.servers import KILLED, ServerExit, quote_log
 from splitbrain.harness.interfaces.product_protocol import SERVER, Members, Start, is_listening
 from splitbrain.harness.interfaces.protocols import Cluster, Net, ProcessState
 from splitbrain.harness.interfaces.system import System
@@ -38,8 +38,6 @@ STARTING_POLL_S: Final = 1.0
 QUICK_EXIT_S: Final = 5.0
 QUICK_EXITS_MAX: Final = 10
 """After this many exits in a row, each within QUICK_EXIT_S of its start, a program is not started again."""
-KILLED: Final = 137
-"""The exit status after SIGKILL."""
 LOG: Final = logging.getLogger("servers")
 
 

@@ -12,6 +12,8 @@ import msgspec
 FILE: Final = "servers.json"
 RUNNING: Final = "running"
 NOT_LISTENING: Final = "not listening"
+KILLED: Final = 137
+"""The exit status after SIGKILL."""
 LAST_LINES: Final = 4
 """How many lines of a log are quoted."""
 
@@ -69,6 +71,23 @@ def parse_servers(content: bytes) -> Servers | None:
         return msgspec.json.decode(content, type=Servers)
     except (msgspec.MsgspecError, UnicodeDecodeError):
         return None
+
+
+def excuse_kills(servers: Servers) -> Servers:
+    """The servers of a run whose infrastructure failed. A node that goes away kills its server, which is not to blame.
+
+    >>> killed = ServerExit(node="n1", code=KILLED, last_lines="", started_s=0, noticed_s=1)
+    >>> crashed = ServerExit(node="n2", code=1, last_lines="", started_s=0, noticed_s=1)
+    >>> [ending.code for ending in excuse_kills(Servers(exits=(killed, crashed), states={}, events=None)).exits]
+    [None, 1]
+    """
+    if servers.exits is None:
+        return servers
+    exits = [
+        msgspec.structs.replace(ending, code=None) if ending.code == KILLED and not ending.out_of_memory else ending
+        for ending in servers.exits
+    ]
+    return msgspec.structs.replace(servers, exits=tuple(exits))
 
 
 def quote_log(log: str) -> str:

@@ -344,17 +344,18 @@ def _judge(history: History, options: CheckOptions, budget: Budget, run: Run | N
         logs, unread = judge.find_log_checkers(run, plan, find_system(plan.system), history)
         checkers += logs
         scripted = run.file(FILE).is_file()
+        failure = judge.read_failure(run)
         result = judge_run(
             history,
             plan,
             checkers,
             budget,
             repeat="",
-            servers=judge.read_servers(run),
+            servers=judge.read_servers(run, failure),
             unread_logs=unread,
             scripted=scripted,
         )
-        result = judge.with_failure(result, judge.read_failure(run))
+        result = judge.with_failure(result, failure)
     if not history.header.splitbrain and _blames_null(history, result):
         result = msgspec.structs.replace(result, reason=NULL_MAY_BE_UNKNOWN)
     return judge.verify_certificates(history, result, checkers, budget, options.verify)

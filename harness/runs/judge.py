@@ -17,7 +17,7 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.servers import FILE as SERVERS_FILE
-from splitbrain.harness.history.servers import Servers, parse_servers
+from splitbrain.harness.history.servers import Servers, excuse_kills, parse_servers
 from splitbrain.harness.history.verdict import FAILED, Outcome, as_unknown
 from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
 from splitbrain.harness.plan import Plan
@@ -79,7 +79,7 @@ def read_and_judge(
         return None, result_of_failure(test, failure or Failure("harness", "The run recorded no history."))
     budget = budget or Budget(plan.check_budget_s)
     history = read_within(budget, run.history_path, read_history, run.history_path)
-    servers = read_servers(run)
+    servers = read_servers(run, failure)
     logs, unread = find_log_checkers(run, plan, test.system, history)
     checkers = [*test.checkers, *logs]
     unchecked = find_unchecked(test)
@@ -232,9 +232,12 @@ def find_unchecked(test: Test) -> list[str]:
     return unchecked
 
 
-def read_servers(run: Run) -> Servers | None:
+def read_servers(run: Run, failure: Failure | None = None) -> Servers | None:
     """What the harness saw of the servers; None if the file is missing or damaged."""
-    return parse_servers(run.read_optional(SERVERS_FILE))
+    servers = parse_servers(run.read_optional(SERVERS_FILE))
+    if servers is not None and failure is not None and failure.outcome == "infrastructure":
+        return excuse_kills(servers)
+    return servers
 
 
 def find_log_checkers(run: Run, plan: Plan, system: System, history: History) -> tuple[list[Any], list[str]]:

@@ -31,8 +31,7 @@ from splitbrain.harness.environments.docker.node_image import CHAIN, HEARD_FOLDE
 from splitbrain.harness.environments.docker.paths import ThreadedRemote, enter, execute
 from splitbrain.harness.environments.docker.rules import Faults
 from splitbrain.harness.environments.docker.threads import Threads
-from splitbrain.harness.environments.supervised import KILLED
-from splitbrain.harness.history.servers import ServerExit
+from splitbrain.harness.history.servers import KILLED, ServerExit
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
 from splitbrain.harness.interfaces.protocols import Cluster, Net, Processes, ProcessState
 
