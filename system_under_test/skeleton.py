@@ -148,6 +148,7 @@ class Skeleton(sb.KeyValue):
 
     options = (READ,)
     has_versions = False  # True if `put` returns a number that orders all writes, such as a log index
+    only_leader_answers = True  # else a run in which just one node answered proves nothing
     # Every guarantee is promised, apart from the breaks that are listed here.
     promises = sb.PromiseTable(
         {"read": READ.choices},
