@@ -43,6 +43,8 @@ from splitbrain.harness.plan import Plan
 T = TypeVar("T")
 MISSING_LOG: Final = "missing.txt"
 """Takes the place of a node's log that could not be collected, and holds the reason."""
+BLIND_SPOTS_FILE: Final = "blind_spots.txt"
+"""In a run that had blind spots: one sentence a line. Another machine may judge the run again."""
 
 
 @dataclass(frozen=True)

@@ -9,8 +9,6 @@ from splitbrain.harness.faults.catalogue import available_faults
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Tunable
 
-BLIND_SPOTS_FILE: Final = "blind_spots.txt"
-"""In a run that had any: one sentence a line. Another machine may judge the run again."""
 BUGS: Final = {
     "partition": "Bugs that need a partition, such as two leaders,",
     "kill": "Bugs in recovery after a crash",

@@ -32,9 +32,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from splitbrain.harness.archive.store import Run
+from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, Run
 from splitbrain.harness.base.errors import InfrastructureError, SetupError, StoreError
-from splitbrain.harness.faults.blind_spots import BLIND_SPOTS_FILE, describe_blind_spots
+from splitbrain.harness.faults.blind_spots import describe_blind_spots
 from splitbrain.harness.faults.crash_points import CrashPoints, counting_file_calls
 from splitbrain.harness.faults.fault import end_repeated
 from splitbrain.harness.faults.leaders import Leaders

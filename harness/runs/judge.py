@@ -8,11 +8,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, ParamSpec, TypeVar
 
 import msgspec
 
-from splitbrain.harness.archive.store import MISSING_LOG, Run
+from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, MISSING_LOG, Run
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import BudgetError, UsageError
 from splitbrain.harness.base.output import encodable
-from splitbrain.harness.faults.blind_spots import BLIND_SPOTS_FILE
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.result import Result

@@ -16,7 +16,6 @@ from splitbrain.harness.history.levels import LEVELS, STRICT, level_of
 from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.products.promises import PromiseTable
 from splitbrain.harness.runs import suites
 from splitbrain.reports.levels import OBJECTS, TRANSACTIONS
 from splitbrain.reports.promised import RunPromises, find_declared, list_implied
@@ -25,6 +24,7 @@ if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Checker
     from splitbrain.harness.history.result import Result
     from splitbrain.harness.interfaces.system import System
+    from splitbrain.harness.products.promises import PromiseTable
     from splitbrain.workloads.protocol import Workload
 
 OF_OBJECTS: Final = ("causal", *(level.name for level in OBJECTS))
@@ -142,6 +142,8 @@ def _is_level(name: str) -> bool:
 
 def _build_table(names: Sequence[str]) -> PromiseTable:
     """The table of a system that promises exactly these guarantees, under all faults."""
+    from splitbrain.harness.products.promises import PromiseTable  # `check` must not wait for the products to load
+
     guarantees = [TRANSACTIONS if _is_level(name) else name for name in names]
     return PromiseTable({}, guarantees=guarantees, isolation=next(filter(_is_level, names), STRICT.name))
 
