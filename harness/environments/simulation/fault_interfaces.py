@@ -71,6 +71,9 @@ class SimNet:
     async def count_encounters(self, nodes: Sequence[str]) -> int:
         return self._network.count_encounters()
 
+    async def count_connection_packets(self) -> int:
+        return self._network.count_dropped_segments()
+
     async def connects(self, source: str, destination: str, port: int) -> Literal["open", "refused", "silent"]:
         return await self._network.try_port(source, destination, port)
 

@@ -50,11 +50,12 @@ class Link:
         plain: Whether the fast path applies: nothing but the delay affects a message.
         delay_ns: Draws the delay of the next message.
         met: The number of messages that ran into a fault of this link.
+        dropped: The number of TCP segments that the cut in force has dropped.
     """
 
     __slots__ = (
-        "_dark", "_free_ns", "_held", "_losses", "_world", "clogged", "cut", "delay_ns", "met", "plain", "ports",
-        "reset", "shape", "stalled",
+        "_dark", "_free_ns", "_held", "_losses", "_world", "clogged", "cut", "delay_ns", "dropped", "met", "plain",
+        "ports", "reset", "shape", "stalled",
     )  # fmt: skip
 
     def __init__(self, source: str, destination: str, world: World, streams: Streams) -> None:
@@ -72,6 +73,7 @@ class Link:
         self.shape = PLAIN_SHAPE
         self.ports: dict[int, bool] = {}
         self.met = 0
+        self.dropped = 0
         self.plain = True
         self.settle(dark=False)
 
@@ -81,6 +83,8 @@ class Link:
         world = self._world
         quiet = self.shape is PLAIN_SHAPE and not (world.loss or world.duplicate or world.reorder)
         self.plain = quiet and not (dark or self.cut or self.reset or self.clogged or self.ports or self.stalled)
+        if not self.cut:
+            self.dropped = 0
         if not self.clogged:
             while self._held:
                 self._held.popleft()()

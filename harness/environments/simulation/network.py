@@ -143,6 +143,10 @@ class Network:
         """Count the messages that a link fault has affected so far."""
         return sum(link.met for link in self._links.values())
 
+    def count_dropped_segments(self) -> int:
+        """Count the TCP segments that the cuts in force have dropped. No probe is among them."""
+        return sum(link.dropped for link in self._links.values())
+
     # ── probes ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
     async def probe(self, source: str, destination: str) -> bool:

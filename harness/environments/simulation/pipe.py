@@ -163,6 +163,8 @@ class Pipe:
     def _transmit(self, segment: Segment) -> None:
         """Send a segment over a link that may have a fault."""
         passage = self._forward.passage(self._port)
+        if self._forward.cut:
+            self._forward.dropped += 1
         if passage == "reset":
             self._note("drop", segment)
             self.refuse(segment, self._loop.virtual_ns)
