@@ -116,6 +116,7 @@ class MyStore(System):
 
     def __init__(self, honest=False):
         self.honest = honest
+        self.only_leader_answers = honest  # otherwise a run in which one node answers everything is untested
 
     def program(self, machine, addresses, options):
         """Return the coroutine that the simulation runs on a machine, at every start."""
