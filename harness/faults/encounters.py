@@ -44,7 +44,7 @@ class CountsConnectionPackets(Protocol):
     """A network that can tell some of the servers' packets from our probes."""
 
     async def count_connection_packets(self) -> int:
-        """How many packets of established TCP connections the cuts in force have dropped."""
+        """How many packets of established TCP connections the faults in force have dropped or queued."""
 
 
 class Encounters:

@@ -87,7 +87,7 @@ def find_traffic(saved: str) -> dict[str, Traffic]:
 
 
 def connection_packets(saved: str) -> int:
-    """Sum the counters of the rules that drop packets of established connections.
+    """Sum the counters of the rules that drop or queue packets of established connections.
 
     >>> connection_packets("[3:180] -A SPLITBRAIN -s 172.18.0.2/32 -p tcp -m tcp ! --tcp-flags SYN,ACK SYN -j DROP")
     3
@@ -105,7 +105,11 @@ def rules(faults: Faults, node: str, addresses: Mapping[str, Sequence[str]]) -> 
     """
     queue = f"NFQUEUE --queue-num {QUEUE} --queue-bypass"
     links = [source for source, destination in sorted(faults.queued) if destination == node]
-    queued = (f"-s {address} -j {queue}" for source in links for address in addresses[source])
+    queued = []
+    for source in links:
+        for address in addresses[source]:
+            queued.append(f"-s {address} -p tcp ! --syn -j {queue}")  # only for its counter, as with a cut
+            queued.append(f"-s {address} -j {queue}")
     chain = list(_blocking_rules(faults, node, addresses))
     if faults.is_counted:
         chain += [f"-s {address} -j RETURN" for peer in addresses if peer != node for address in addresses[peer]]

@@ -55,6 +55,7 @@ def test_rules_replace_the_chain_as_a_whole() -> None:
         "COMMIT",
         "*raw",
         ":SPLITBRAIN - [0:0]",
+        "-A SPLITBRAIN -s 10.0.0.2 -p tcp ! --syn -j NFQUEUE --queue-num 7 --queue-bypass",
         "-A SPLITBRAIN -s 10.0.0.2 -j NFQUEUE --queue-num 7 --queue-bypass",
     ]
 
@@ -67,7 +68,7 @@ def test_a_fault_of_one_kind_leaves_those_of_others_in_force(nodes: MemoryNodes)
     run(net.shape({("n1", "n2"): LinkShape(delay_ms=5)}))
     run(net.clog([("n3", "n2")]))
     assert nodes.queues["n2"] == {"10.0.0.1": {"delay_ms": 5.0}, "10.0.0.3": {"hold": True}}
-    assert [len(nodes.rules[node]) for node in NODES] == [0, 6, 1]
+    assert [len(nodes.rules[node]) for node in NODES] == [0, 8, 1]
     run(net.shape({}))
     assert nodes.queues["n2"] == {"10.0.0.3": {"hold": True}}
     run(net.heal())
