@@ -64,7 +64,10 @@ class Encounters:
 
     async def injected(self, nodes: Sequence[str]) -> None:
         """Start counting. Call this after the probes that prove the injection, so that they are not counted."""
-        self._count = await self._read_count(nodes)
+        if self._interface is self._cluster.disks:
+            self._count = 0  # a disk counts only the servers' calls, and those during the injection met it, too
+        else:
+            self._count = await self._read_count(nodes)
         self._injected_s = asyncio.get_running_loop().time()
 
     async def until_now(self, nodes: Sequence[str]) -> tuple[bool | None, str] | None:

@@ -13,7 +13,7 @@ import msgspec
 from splitbrain.harness.history.verdict import EXIT_CODES, INTERRUPTED_CODE, Outcome, Verdict
 
 
-class FaultProof(msgspec.Struct, frozen=True, omit_defaults=True):
+class FaultProof(msgspec.Struct, frozen=True):
     """One fault, with its evidence and its effect on availability.
 
     Attributes:
@@ -23,7 +23,7 @@ class FaultProof(msgspec.Struct, frozen=True, omit_defaults=True):
         detail: A description for people, such as the shape of a partition.
         start_ns: When it was injected, from the start of the run.
         stop_ns: When it was lifted; null if it never was.
-        proven: Whether there is evidence for both its injection and its lifting.
+        proven: Whether there is evidence for both its injection and its lifting, and none that the servers missed it.
         evidence: That evidence, as sentences.
         roles: The role of each node at the injection; empty if unknown.
         phase: What the cluster was doing at the injection; empty if unknown.

@@ -78,6 +78,8 @@ DEADLINES_S: Final = {
     "collect logs": 60.0,
     "tear down": 60.0,
 }
+LAST_PHASES: Final = ("collect logs", "tear down")
+"""Even a run that has to end at once goes through these."""
 FINAL_READS_S: Final = 60.0
 """No final read begins after this time. The run does not fail then: what was not read is not verified."""
 SWITCH_INTERVAL_S: Final = 0.0003
@@ -128,6 +130,7 @@ class Controller:
     def __post_init__(self) -> None:
         self.settings = own_options(self.plan.options, self.system.name)
         self.patience = self.system.patience
+        self._is_cancelled = False
 
     def execute(self) -> None:
         """Run all phases on the environment's event loop, including the teardown.
@@ -222,16 +225,19 @@ class Controller:
                 self.exact = exact_plan(self.plan, faults, recorder.events, final_index)
             await servers.look_at_the_end(recorder)
         finally:
-            servers.write(self.run)
-            await interpreter.close()
-            if self.abandoned:
-                recorder.record(
-                    Op(process=NEMESIS, type="info", f=INTERRUPTED, value="the run was told to end at once")
-                )
-            recorder.close()
+            try:
+                servers.write(self.run)
+                self._close_history(recorder)  # before any wait, which a signal could end
+            finally:
+                await interpreter.close()
             self.problems.extend(interpreter.problems)
             for problem in interpreter.problems:
                 self.run.log("problem", text=problem)
+
+    def _close_history(self, recorder: Recorder) -> None:
+        if self.abandoned:
+            recorder.record(Op(process=NEMESIS, type="info", f=INTERRUPTED, value="the run was told to end at once"))
+        recorder.close()
 
     def _follow_leader(
         self, leaders: Leaders, faults: Sequence[PlannedFault], recorder: Recorder, interpreter: Interpreter
@@ -300,7 +306,9 @@ class Controller:
         plan = self.plan
         slack_s = plan.op_timeout_s + 120.0
         async with self._main(2 * plan.time_limit_s + slack_s, stop), triggers as watch:
-            main = _main_phase(plan, self.workload, faults, self._script(faults), find_steering(self.observers))
+            steering = find_steering(self.observers)
+            is_real = not isinstance(self.environment, Traced)
+            main = _main_phase(plan, self.workload, faults, self._script(faults), steering, is_real=is_real)
             await interpreter.run(main, stop=stop, impatient=self.workload.roles(plan).impatient)
         self._enter("heal")
         async with _deadline("heal", DEADLINES_S["heal"]):
@@ -341,7 +349,7 @@ class Controller:
                 yield
         finally:
             self.watch = None
-            if stop.is_set():
+            if stop.is_set() and not self.abandoned:
                 why = f"{STOPPED}{self.violation}" if self.violation else "the main phase ended early"
                 self.recorder.record(Op(process=NEMESIS, type="info", f=INTERRUPTED, value=why))
 
@@ -460,6 +468,8 @@ class Controller:
             self.run.log("logs-missing", reason=str(error) or type(error).__name__)
 
     def _enter(self, phase: str) -> None:
+        if self._is_cancelled and phase not in LAST_PHASES:
+            raise asyncio.CancelledError  # the first one was swallowed, as some libraries do
         self.run.log("phase", name=phase)
         for observer in self.observers:
             observer.on_phase(phase)
@@ -470,13 +480,18 @@ class Controller:
     ) -> Iterator[None]:
         """The first Ctrl-C ends the main phase. The second one, or SIGTERM, cancels the run, but not its teardown."""
 
+        def cancel() -> None:
+            self._is_cancelled = True
+            stop.set()
+            task.cancel()
+
         def interrupt(number: int, _frame: object) -> None:
             self.interrupted += 1
             if number == signal.SIGINT and self.interrupted == 1:
                 loop.call_soon_threadsafe(stop.set)
             elif not self.abandoned:
                 self.abandoned = True
-                loop.call_soon_threadsafe(task.cancel)
+                loop.call_soon_threadsafe(cancel)
 
         previous = {number: signal.signal(number, interrupt) for number in (signal.SIGINT, signal.SIGTERM)}
         try:
@@ -492,7 +507,13 @@ def _home(cluster: Cluster, worker: int) -> str:
 
 
 def _main_phase(
-    plan: Plan, workload: Workload, faults: Sequence[PlannedFault], script: Generator, steering: Steering | None
+    plan: Plan,
+    workload: Workload,
+    faults: Sequence[PlannedFault],
+    script: Generator,
+    steering: Steering | None,
+    *,
+    is_real: bool,
 ) -> Generator:
     """Build the generator of the main phase: client operations and faults side by side, until the time limit."""
     if plan.operations is not None:
@@ -506,7 +527,7 @@ def _main_phase(
     if any(fault.episode for fault in faults):
         # The final heal must come at the same time whether operations are drawn or listed, or the run would not repeat.
         script = either(script, sleep(plan.time_limit_s))
-    return WithOvertime(time_limit(plan.time_limit_s, either(work, script)), drawn)
+    return WithOvertime(time_limit(plan.time_limit_s, either(work, script)), drawn, awaits_injection=is_real)
 
 
 async def _describe_stopped_servers(cluster: Cluster) -> str:

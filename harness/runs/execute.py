@@ -30,7 +30,6 @@ from splitbrain.harness.environments.simulation.environment import SimEnvironmen
 from splitbrain.harness.environments.simulation.recording import MESSAGES
 from splitbrain.harness.history.files import digest_of
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
 from splitbrain.harness.runs import cost
 from splitbrain.harness.runs.client_logs import logged_to
@@ -92,7 +91,7 @@ def execute(
         watch=_build_watch(test),
         scenario=test.scenario,
     )
-    with _hiding_passwords(test.plan, run):
+    with _hiding_passwords(test, run):
         failure = _drive(controller, processor_limit_s)
     interrupted = controller.interrupted > 0
     if interrupted and not run.history_path.exists():
@@ -130,7 +129,7 @@ def execute_in_scratch(test: Test, observers: Sequence[Observer] = (), *, record
 
 def judge_remains(test: Test, run: Run, reason: str, observers: Sequence[Observer] = ()) -> FinishedRun:
     """Judge the history of a run whose process died for this reason. A violation stands; otherwise the run failed."""
-    with _hiding_passwords(test.plan, run):  # the process has not cleaned its logs
+    with _hiding_passwords(test, run):  # the process has not cleaned its logs
         failure = Failure("infrastructure", passwords.hide(reason))
     return _judge(test, run, failure, observers)
 
@@ -159,8 +158,9 @@ def _build_watch(test: Test) -> Callable[[Op], str | None] | None:
 
 
 @contextmanager
-def _hiding_passwords(plan: Plan, run: Run) -> Iterator[None]:
+def _hiding_passwords(test: Test, run: Run) -> Iterator[None]:
     """Keep passwords out of errors, and remove them from the logs before anything quotes these."""
+    plan = test.plan
     # A password such as "postgres" may also be the name of a user or a program. It is then no secret.
     public = " ".join(map(str, [plan.system, *plan.masked().options.values()]))
     found = [password for each in plan.find_passwords().values() for password in each]
@@ -169,15 +169,22 @@ def _hiding_passwords(plan: Plan, run: Run) -> Iterator[None]:
         try:
             yield
         finally:
-            for path in run.path.rglob("*.log"):
-                name = str(path.relative_to(run.path))
-                text = run.read_optional(name).decode(errors="surrogateescape")
-                if not hidden and passwords.OUR_PREFIX not in text:
-                    continue
-                cleaned = "".join(passwords.hide(line) for line in text.splitlines(keepends=True))
-                if cleaned != text:
-                    with suppress(StoreError):  # a full disk must not cost the verdict
-                        run.write(name, cleaned.encode(errors="surrogateescape"))
+            if hidden or not test.environment.is_simulated:  # every real cluster gets a password from us
+                _clean_logs(run, has_users_passwords=bool(hidden))
+
+
+def _clean_logs(run: Run, *, has_users_passwords: bool) -> None:
+    """Remove the passwords that are being hidden from every log of the run."""
+    for path in run.path.rglob("*.log"):
+        name = str(path.relative_to(run.path))
+        data = run.read_optional(name)
+        if not has_users_passwords and passwords.OUR_PREFIX.encode() not in data:
+            continue
+        text = data.decode(errors="surrogateescape")
+        cleaned = "".join(passwords.hide(line) for line in text.splitlines(keepends=True))
+        if cleaned != text:
+            with suppress(StoreError):  # a full disk must not cost the verdict
+                run.write(name, cleaned.encode(errors="surrogateescape"))
 
 
 def _drive(controller: Controller, processor_limit_s: float | None) -> Failure | None:

@@ -8,6 +8,9 @@
 
 A run without one of its kinds would be untested. In the simulation faults keep their times, so there is no overtime.
 
+On real nodes an injection can take seconds. The clients also work until one that is under way has ended, or the fault
+would meet idle servers.
+
 Limits: overtime is at most as long as the main phase itself.
 """
 
@@ -22,36 +25,44 @@ from splitbrain.harness.history.op import NEMESIS, Op
 
 
 class WithOvertime(msgspec.Struct, frozen=True):
-    """A time limit that restarts once if some kinds of faults have not happened yet.
+    """A time limit that restarts once if some kinds of faults have not happened yet, or one is being injected.
 
     Attributes:
         limited: The generator of client operations and faults, with its time limit.
         missing: Kinds that were neither started within the time limit nor lifted in overtime.
+        awaits_injection: Whether an injection that is under way is a reason for overtime.
+        is_injecting: Whether there is such an injection.
         late: Whether overtime has begun.
     """
 
     limited: TimeLimit
     missing: frozenset[str]
+    awaits_injection: bool = False
+    is_injecting: bool = False
     late: bool = False
 
     def op(self, ctx: Context) -> Next:
-        if self.late and not self.missing:
+        needs_time = bool(self.missing) or self.is_injecting
+        if self.late and not needs_time:
             return None
         step = self.limited.op(ctx)
         if step is not None:
             op, rest = step
             return op, msgspec.structs.replace(self, limited=rest)
-        if self.late or not self.missing:
+        if self.late or not needs_time:
             return None
         again = TimeLimit(self.limited.generator, self.limited.length_ns)
-        return WithOvertime(again, self.missing, late=True).op(ctx)
+        return msgspec.structs.replace(self, limited=again, late=True).op(ctx)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         """Remove a kind from `missing` when it starts in regular time, or is lifted in overtime."""
         missing = self.missing
         if missing and event.process == NEMESIS and (event.type == "invoke") != self.late:
             missing = missing - {event.f.removeprefix("stop-" if self.late else "start-")}
+        is_injecting = self.is_injecting
+        if self.awaits_injection and event.process == NEMESIS and event.f.startswith("start-"):
+            is_injecting = event.type == "invoke"
         limited = self.limited.update(ctx, event)
-        if limited is self.limited and missing is self.missing:
+        if limited is self.limited and missing is self.missing and is_injecting == self.is_injecting:
             return self
-        return msgspec.structs.replace(self, limited=limited, missing=missing)
+        return msgspec.structs.replace(self, limited=limited, missing=missing, is_injecting=is_injecting)

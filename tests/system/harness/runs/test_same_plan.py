@@ -15,6 +15,7 @@ from splitbrain.harness.cli import main
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.reader import read_history
 from tests.support import ROOT
+from tests.support.fault_evidence import assert_faults_are_proven
 from tests.support.somebodys_machines import somebodys_machines
 
 EXAMPLES = ROOT / "examples"
@@ -46,8 +47,8 @@ def test_the_same_plan_runs_on_every_environment(environment: str, run: Run, tmp
     assert (code, result["outcome"]) == (0, "valid"), (result["reason"], result["verdicts"])
     assert (result["plan"]["on"], result["plan"]["nodes"]) == (environment, 5)
     assert {fault["kind"] for fault in result["faults"]} == {"partition", "kill"}
+    assert_faults_are_proven(result)
     for fault in result["faults"]:
-        assert fault["proven"], fault
         assert fault["roles"] == ["leader"]
 
 
@@ -65,7 +66,7 @@ def test_one_clock_that_jumps_makes_lease_reads_stale_and_no_other_clock_moves(e
     assert (code, result["outcome"]) == (1, "violation"), (result["reason"], result["verdicts"])
     broken = [verdict["checker"] for verdict in result["verdicts"] if verdict["answer"] == "invalid"]
     assert broken == ["linearizability"]
-    assert all(fault["proven"] for fault in result["faults"])
+    assert_faults_are_proven(result)
     [jump, reset] = [op.value for op in events if op.type == "ok" and op.f in ("start-clock", "stop-clock")]
     (wrong,) = jump["nodes"]
     assert jump["roles"] == ["follower"]

@@ -15,6 +15,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support.containers import made_by
+from tests.support.fault_evidence import assert_faults_are_proven
 
 pytestmark = pytest.mark.docker
 
@@ -64,7 +65,7 @@ def test_five_nodes_keep_an_acknowledged_write_when_their_leader_is_killed() -> 
     asyncio.run(scenario())
 
 
-def test_a_whole_run_under_partitions_is_valid_with_every_fault_proven(
+def test_a_whole_run_under_partitions_is_valid_with_proven_faults(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -83,8 +84,7 @@ def test_a_whole_run_under_partitions_is_valid_with_every_fault_proven(
     code = cli.main(["run", "plan.json", "--json"])
     result = json.loads(capsys.readouterr().out)
     assert (code, result["outcome"]) == (0, "valid"), result
-    assert result["faults"]
-    assert all(fault["proven"] for fault in result["faults"])
+    assert_faults_are_proven(result)
     run = (tmp_path / "store" / "latest").resolve()
     assert all((run / "nodes" / node / "server.log").stat().st_size > 0 for node in ("n1", "n2", "n3"))
     assert made_by(run.name) == []

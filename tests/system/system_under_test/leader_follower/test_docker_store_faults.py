@@ -24,6 +24,7 @@ from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.plan import Plan
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support.containers import made_by
+from tests.support.fault_evidence import assert_faults_are_proven
 from tests.support.oracle.single_faults import SingleFaults
 
 pytestmark = [pytest.mark.docker, pytest.mark.loop]
@@ -71,14 +72,13 @@ def test_without_fsync_a_loss_of_power_everywhere_loses_acknowledged_writes(run_
     assert (code, result["outcome"]) == (1, "violation"), result
     violated = {verdict["checker"] for verdict in result["verdicts"] if verdict["answer"] == "invalid"}
     assert violated & {"durability", "linearizability"}  # a lost write may be overwritten before it is missed
-    assert all(fault["proven"] for fault in result["faults"])
+    assert_faults_are_proven(result)
 
 
 def test_with_fsync_a_loss_of_power_everywhere_loses_nothing(run_store: Any) -> None:
     code, result = run_store(*POWER, "--fsync", "always", "--seed", "3")
     assert (code, result["outcome"]) == (0, "valid"), result
-    assert result["faults"]
-    assert all(fault["proven"] for fault in result["faults"])
+    assert_faults_are_proven(result)
 
 
 def test_the_store_keeps_its_promises_under_faults_of_all_families(run_store: Any) -> None:
@@ -87,7 +87,7 @@ def test_the_store_keeps_its_promises_under_faults_of_all_families(run_store: An
     timing = ("--time-limit", "30", "--interval", "0.2", "--duration", "0.5", "--target", "one", "--seed", "12")
     code, result = run_store("--nemesis", ",".join(kinds), *timing)
     assert (code, result["outcome"]) == (0, "valid"), result
-    assert all(fault["proven"] for fault in result["faults"]), result["faults"]
+    assert_faults_are_proven(result)
     assert {fault["kind"] for fault in result["faults"]} == {*kinds}
 
 

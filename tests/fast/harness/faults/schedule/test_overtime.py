@@ -13,14 +13,14 @@ SECOND_NS = 1_000_000_000
 FAULTS = [PlannedFault(kind="kill", at_s=1.0, duration_s=2.0), PlannedFault(kind="pause", at_s=5.0, duration_s=3.0)]
 
 
-def invocations(slowness_s, kinds=("kill", "pause")):
+def invocations(slowness_s, kinds=("kill", "pause"), *, awaits_injection=False):
     """(seconds, name) of each invocation under a limit of 10 s, if each fault operation takes `slowness_s`."""
     work = any_(clients(stagger(1.0, repeat(Op(f="read")))), nemesis(FaultScript.of(FAULTS, overlap=False)))
 
     def complete(op):
         return op.ok(), int(slowness_s * SECOND_NS) if op.process == NEMESIS else 0
 
-    limited = WithOvertime(time_limit(10, work), frozenset(kinds))
+    limited = WithOvertime(time_limit(10, work), frozenset(kinds), awaits_injection=awaits_injection)
     return [(op.time / 1e9, op.f) for op in simulate(limited, complete) if op.type == "invoke"]
 
 
@@ -42,6 +42,13 @@ def test_clients_go_on_until_a_late_kind_of_fault_was_lifted():
 @pytest.mark.parametrize("kinds", [("kill", "pause"), ("kill", "pause", "clock")])
 def test_overtime_is_as_long_as_the_main_phase_at_most(kinds):
     assert 19 < invocations(60.0, kinds)[-1][0] < 20
+
+
+def test_clients_go_on_until_an_injection_has_ended():
+    events = invocations(13.0, ("kill",), awaits_injection=True)
+    assert [(at_s, f) for at_s, f in events if f != "read"] == [(1.0, "start-kill")]
+    assert 12 < events[-1][0] <= 14
+    assert invocations(13.0, ("kill",))[-1][0] < 10
 
 
 def test_without_faults_there_is_no_overtime():

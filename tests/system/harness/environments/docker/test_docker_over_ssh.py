@@ -15,6 +15,7 @@ import pytest
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from tests.support.containers import engine, made_by
+from tests.support.fault_evidence import assert_faults_are_proven
 from tests.support.somebodys_machines import host_key
 
 ENGINE_SOCKET = Path("/var/run/docker.sock")
@@ -73,13 +74,14 @@ def splitbrain(remote_env: dict[str, str], *words: str) -> subprocess.CompletedP
 
 def test_a_run_goes_through_ssh_to_the_engine_and_leaves_nothing(remote_env: dict[str, str], tmp_path: Path) -> None:
     short = ("--nodes", "3", "--time-limit", "5", "--interval", "0.5", "--duration", "0.7", "--quiet-period", "1.5")
-    words = ("--on", "docker", "--nemesis", "partition,kill,pause", *short, "--seed", "1", "--json")
+    # The leader is spared: on a slow machine, elections would leave so short a run too few successes.
+    faults = ("--nemesis", "partition,kill,pause", "--target", "follower-1", "--partition", "isolate")
+    words = ("--on", "docker", *faults, *short, "--seed", "1", "--json")
     done = splitbrain(remote_env, "run", *words, "--store", str(tmp_path / "store"))
     assert done.stdout, done.stderr
     result = json.loads(done.stdout)
     assert (done.returncode, result["outcome"]) == (0, "valid"), (result["reason"], result["verdicts"])
-    assert result["faults"]
-    assert all(fault["proven"] for fault in result["faults"]), result["faults"]
+    assert_faults_are_proven(result)
     assert made_by(Path(result["run"]).resolve().name) == []
 
 

@@ -22,6 +22,7 @@ from splitbrain.harness.environments.doctor import examine_docker
 from splitbrain.harness.faults.catalogue import general_faults
 from splitbrain.harness.faults.targets import ROLES
 from tests.support.containers import made_by
+from tests.support.fault_evidence import assert_faults_are_proven
 
 pytestmark = [pytest.mark.docker, pytest.mark.loop]
 
@@ -85,10 +86,9 @@ def test_a_run_under_one_fault_proves_it_and_keeps_every_promise(
     assert done.stdout, done.stderr
     result: dict[str, Any] = json.loads(done.stdout)
     assert (done.returncode, result["outcome"]) == (0, "valid"), (result.get("reason"), result["verdicts"])
-    assert result["faults"]
+    assert_faults_are_proven(result)
     for fault in result["faults"]:
         assert fault["kind"] == kind
-        assert fault["proven"], fault
         assert len(fault["evidence"]) >= 2
         assert fault["stop_ns"] > fault["start_ns"]
         assert fault["nodes"]

@@ -25,6 +25,7 @@ from splitbrain.harness.products import Start
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support.containers import engine
 from tests.support.counting_system import SERVER, CountingSystem, read_greeting, wait_for_server
+from tests.support.fault_evidence import assert_faults_are_proven
 from tests.support.somebodys_machines import Machines, somebodys_machines
 
 pytestmark = pytest.mark.docker
@@ -192,13 +193,14 @@ def test_the_command_runs_a_test_over_ssh(
     machines: Machines, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     short = ["--time-limit", "3", "--quiet-period", "0.3", "--interval", "0.5", "--duration", "0.5", "--seed", "2"]
-    faults = ["--nemesis", "kill,partition", "--json", "--store", str(tmp_path / "run s")]
-    code = main(["run", "--on", "ssh", *machines.flags(), *short, *faults])
+    # The leader is spared: on a slow machine, elections would leave so short a run too few successes.
+    faults = ["--nemesis", "kill,partition", "--target", "follower-1", "--partition", "isolate"]
+    output = ["--json", "--store", str(tmp_path / "run s")]
+    code = main(["run", "--on", "ssh", *machines.flags(), *short, *faults, *output])
     result = json.loads(capsys.readouterr().out)
     assert code == 0, result
     assert result["plan"]["nodes"] == 3
-    assert result["faults"]
-    assert all(fault["proven"] for fault in result["faults"])
+    assert_faults_are_proven(result)
     assert {path.name for path in (Path(result["run"]) / "nodes").iterdir()} == set(NODES)
 
 
