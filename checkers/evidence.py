@@ -29,7 +29,7 @@ from splitbrain.checkers.wording import format_count, format_times
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.effects import faults_of
-from splitbrain.harness.history.faults import FaultWindow
+from splitbrain.harness.history.faults import FaultWindow, name_fault
 from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NOT_WELL
 from splitbrain.harness.history.operations import INFO, NEVER, OK
 from splitbrain.harness.history.profile import learn_profile
@@ -245,20 +245,17 @@ def _describe_operations(evidence: Evidence) -> str:
 # ── the faults took effect ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _find_idle_kinds(evidence: Evidence) -> Iterator[Gap]:
-    """The kinds of faults that were asked for and had no effect. It is fine if one cut was never met, but not all."""
-    plan = evidence.plan
-    # A fault with a trigger is not required where there are others, since the trigger may never fire.
-    timed = {fault.kind for fault in plan.faults or () if fault.is_timed}
-    for kind in sorted(timed) or plan.nemesis:
+def _find_idle_kinds(evidence: Evidence, kinds: Sequence[str]) -> Iterator[Gap]:
+    """Those of these kinds of faults that had no effect. It is fine if one cut was never met, but not all."""
+    for kind in kinds:
         same_kind = [fault for fault in evidence.faults if fault.kind == kind]
         missed = [fault for fault in same_kind if fault.reached is False]
         if not same_kind:
             errors = [op.error for op in evidence.history.fault_events if op.f == f"start-{kind}" and op.error]
             why = f" ({errors[-1]})" if errors else ""
-            yield Gap(f"No {kind} was injected{why}.", "Raise --time-limit, or try another --target.")
+            yield Gap(f"No {name_fault(kind)} was injected{why}.", "Raise --time-limit, or try another --target.")
         elif all(fault.hit_nothing for fault in same_kind):
-            yield Gap(f"Every {kind} hit a server that had exited already.", "Try another --target.")
+            yield Gap(f"Every {name_fault(kind)} hit a server that had exited already.", "Try another --target.")
         elif missed and not any(fault.reached for fault in same_kind):
             measured = "".join(missed[-1].evidence[-1:])
             yield Gap(f"No fault of the kind {kind} reached the servers: {measured}.", LONGER)
@@ -272,8 +269,12 @@ def _may_leave_out_kinds(evidence: Evidence) -> bool:
 
 
 def _need_every_kind_of_fault(evidence: Evidence) -> Iterator[Gap]:
-    if not _may_leave_out_kinds(evidence):
-        yield from _find_idle_kinds(evidence)
+    if _may_leave_out_kinds(evidence):
+        return
+    plan = evidence.plan
+    # A fault with a trigger is not required where there are others, since the trigger may never fire.
+    timed = {fault.kind for fault in plan.faults or () if fault.is_timed}
+    yield from _find_idle_kinds(evidence, sorted(timed) or plan.nemesis)
 
 
 def _need_proven_faults(evidence: Evidence) -> Iterator[Gap]:
@@ -314,14 +315,18 @@ def _describe_faults(evidence: Evidence) -> str:
     if not evidence.faults:
         return ""
     effective = sum(fault.had_effect for fault in evidence.faults)
-    total = format_count(len(evidence.faults), "fault")
+    faults = format_count(len(evidence.faults), "fault")
+    if effective < len(evidence.faults):
+        faults = f"{effective:,} of {faults}"
     during = format_count(evidence.during_faults, "operation")
-    return f"{effective:,} of {total} took effect; {during} ran during faults."
+    return f"{faults} took effect; {during} ran during faults."
 
 
 def _need_every_planned_fault(evidence: Evidence) -> Iterator[Gap]:
     if _may_leave_out_kinds(evidence):
-        yield from (Gap(gap.detail, is_tolerated=True) for gap in _find_idle_kinds(evidence))
+        # The reports list the kinds that never happened (`reports/strength.py`).
+        for gap in _find_idle_kinds(evidence, sorted({fault.kind for fault in evidence.faults})):
+            yield Gap(gap.detail, is_tolerated=True)
     starts = [op for op in evidence.history.fault_events if op.f.startswith("start-")]
     injected = {fault.start_index for fault in evidence.faults}
     # More episodes are drawn than fit into a run. Their faults count as planned once they are tried.
@@ -340,7 +345,7 @@ def _need_every_planned_fault(evidence: Evidence) -> Iterator[Gap]:
     for index, fault in listed.items():
         if index not in done and fault.after is not None:
             reasons.append(f"its moment never came: {fault.after.describe()}")
-    named = ", ".join(f"{count:,} {kind}" for kind, count in left_out.items())
+    named = ", ".join(format_count(count, name_fault(kind)) for kind, count in left_out.items())
     why = f" ({Counter(reasons).most_common(1)[0][0]})" if reasons else ""
     yield Gap(f"{format_count(left_out.total(), 'planned fault')} did not run: {named}{why}.", is_tolerated=True)
 
@@ -390,11 +395,10 @@ def _need_a_change_of_leader(evidence: Evidence) -> Iterator[Gap]:
         return
     if evidence.changes_of_leader or _count_inferred_changes(evidence):
         return
-    if evidence.changes_of_leader is not None or not evidence.faults:
-        yield Gap("No change of leader was seen.", is_tolerated=True)
+    if evidence.changes_of_leader is None and evidence.faults and evidence.plan.system == "own":
+        yield Gap("No change of leader was seen: nothing says who leads (--leader-command).", is_tolerated=True)
     else:
-        how = " (--leader-command)" if evidence.plan.system == "own" else ""
-        yield Gap(f"No change of leader was seen: nothing says who leads{how}.", is_tolerated=True)
+        yield Gap("No change of leader was seen.", is_tolerated=True)
 
 
 def _describe_leaders(evidence: Evidence) -> str:

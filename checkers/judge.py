@@ -23,12 +23,13 @@ from splitbrain.checkers.exits import check_servers
 from splitbrain.checkers.protocol import Budget, Checker
 from splitbrain.checkers.statistics import Statistics
 from splitbrain.checkers.unknown_writes import without_explained
+from splitbrain.checkers.wording import format_count
 from splitbrain.harness.base.output import encodable
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history import History
 from splitbrain.harness.history.circumstances import possible, struck
 from splitbrain.harness.history.effects import faults_of
-from splitbrain.harness.history.faults import FaultWindow, fault_windows
+from splitbrain.harness.history.faults import FaultWindow, fault_windows, name_fault
 from splitbrain.harness.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED, Op
 from splitbrain.harness.history.operations import FAIL, INFO, OK, Operations
 from splitbrain.harness.history.result import Claim, Counts, ErrorCount, FaultHits, FaultProof, Result
@@ -146,8 +147,7 @@ def _write_run_headline(decision: _Decision, faults: Sequence[FaultWindow]) -> s
         return f"{decision.clause}. No fault took effect."
     kinds = Counter(fault.kind for fault in faults)
     if len(kinds) <= KINDS_NAMED_MAX:
-        last = [*kinds.values()][-1]
-        under = f"{_join_words([f'{count} {kind}' for kind, count in kinds.items()])} fault{'s' if last > 1 else ''}"
+        under = _join_words([format_count(count, name_fault(kind)) for kind, count in kinds.items()])
     else:
         under = f"{len(faults)} faults of {len(kinds)} kinds"
     return f"{decision.clause} under {under}."

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from splitbrain.harness.history.circumstances import ELECTING, FOLLOWER, LEADER
+from splitbrain.harness.history.faults import name_fault
 from splitbrain.harness.history.result import Result
 from splitbrain.reports.text import inert
 
@@ -25,11 +26,10 @@ def list_shown(result: Result) -> list[str]:
 
 def list_untested(result: Result) -> list[str]:
     """A sentence for each thing that the run did not test, although it can be valid without."""
-    sentences = [inert(gap.detail, 400) for gap in result.gaps if gap.is_tolerated]
+    sentences = [inert(gap.detail, 800) for gap in result.gaps if gap.is_tolerated]
     if not result.faults:
         return sentences
-    kinds = {fault.kind for fault in result.faults}
-    absent = [name for name, members in FAMILIES.items() if kinds.isdisjoint(members)]
+    absent = _list_absent_faults(result)
     if absent and result.plan:  # a history from elsewhere has other names for its faults
         sentences.append(f"There was no {_join_alternatives(absent)}.")
     return sentences + _describe_spared(result)
@@ -40,18 +40,29 @@ def list_blind_spots(result: Result) -> list[str]:
     return [inert(sentence, 400) for sentence in result.blind_spots]
 
 
+def _list_absent_faults(result: Result) -> list[str]:
+    """The families of faults that never happened, and any other kind that the plan allowed and that never did."""
+    kinds = {fault.kind for fault in result.faults}
+    families = [name for name, members in FAMILIES.items() if kinds.isdisjoint(members)]
+    covered = kinds.union(*(FAMILIES[name] for name in families))
+    others = [name_fault(inert(kind, 24)) for kind in result.plan.get("nemesis", ()) if kind not in covered]
+    return families + others
+
+
 def _describe_spared(result: Result) -> list[str]:
     """Which roles and phases the faults left out; nothing if the system does not say who leads."""
     hits = [cell for cell in result.coverage if cell.count]
     if not hits or result.plan.get("nodes") == 1:
         return []
+    if any(fault.crash_point or not fault.roles for fault in result.faults):
+        return []  # a crash point strikes before the nodes can be asked for their roles
     sentences = []
     kinds = {cell.kind for cell in hits}
     sparing = sorted(kinds - {cell.kind for cell in hits if cell.role == LEADER})
     if sparing == sorted(kinds):
         sentences.append("No fault hit the leader.")
     elif sparing:
-        sentences.append(f"No {_join_alternatives([inert(kind, 24) for kind in sparing])} hit the leader.")
+        sentences.append(f"No {_join_alternatives([name_fault(inert(kind, 24)) for kind in sparing])} hit the leader.")
     if all(cell.role == LEADER for cell in hits):
         sentences.append(f"No fault hit a {FOLLOWER}.")
     if all(cell.phase != ELECTING for cell in hits):

@@ -31,6 +31,26 @@ from splitbrain.harness.history.op import NEMESIS, Op
 NOT_DONE: Final = frozenset({"no-target", "nothing-to-cut", "unknown-fault"})
 """The error codes with which the nemesis reports that it didn't attempt a fault."""
 NOTHING_TO_LIFT: Final = "nothing-to-lift"
+_NOUNS: Final = {
+    "clock": "clock jump",
+    "corrupt": "file corruption",
+    "crash-loop": "crash loop",
+    "membership": "membership change",
+    "power": "power failure",
+    "reset": "connection reset",
+    "rolling-restart": "rolling restart",
+    "stop": "graceful stop",
+}
+_PLAIN_NOUNS: Final = frozenset({"partition", "kill", "pause", "restart", "freeze"})
+
+
+def name_fault(kind: str) -> str:
+    """A noun for one fault of a kind. Its plural ends in "s".
+
+    >>> [name_fault(kind) for kind in ("kill", "clock", "latency")]
+    ['kill', 'clock jump', 'latency fault']
+    """
+    return kind if kind in _PLAIN_NOUNS else _NOUNS.get(kind, f"{kind} fault")
 
 
 @dataclass(frozen=True)

@@ -1,4 +1,4 @@
-"""Prints the final report in at most twenty lines: what was found, how it happened, and what to do next.
+"""Prints the final report in about twenty lines: what was found, how it happened, and what to do next.
 
     VIOLATION ✗  Acknowledged writes were lost
     leader-follower / register on sim   seed 11   33.1 s   6,136 operations
@@ -6,8 +6,9 @@
      1  11.83 s  The network cuts n2, the leader, off from the other four.
      ...
 
-It needs 60 columns and no colour; a terminal without Unicode gets the picture in ASCII. `--details` adds every
-checker's summary, fault coverage and staleness.
+What a run has and has not shown is never cut, even if that takes more lines. It needs 60 columns and no colour;
+a terminal without Unicode gets the picture in ASCII. `--details` adds every checker's summary, fault coverage and
+staleness.
 """
 
 from __future__ import annotations
@@ -240,13 +241,13 @@ class _Block:
                 text = f"{passed.checker}: {passed.summary}"
                 yield from self._wrap_labelled("checked" if index == 0 else "", text, most=1)
         if shown := list_shown(result):
-            yield from self._wrap_labelled("shown", " ".join(shown), most=4)
+            yield from self._wrap_labelled("shown", " ".join(shown), most=None)
         elif result.plan and not result.claims:
             yield from self._wrap_labelled("faults", fault_summary(result), most=1)
         if self.story.untested and not self._lacks_evidence():
-            yield from self._wrap_labelled("limits", " ".join(self.story.untested), "yellow", most=3)
+            yield from self._wrap_labelled("limits", " ".join(self.story.untested), "yellow", most=None)
         if result.outcome == "valid" and result.blind_spots:
-            yield from self._wrap_labelled("blind", " ".join(list_blind_spots(result)), "yellow", most=8)
+            yield from self._wrap_labelled("blind", " ".join(list_blind_spots(result)), "yellow", most=None)
 
     def _lacks_evidence(self) -> bool:
         """Whether the run is untested because of gaps in its claims, which say more than its reason."""
@@ -360,13 +361,13 @@ class _Block:
         line.no_wrap = False
         return line
 
-    def _wrap_labelled(self, label: str, text: str, style: str = "", most: int = 3) -> list[Text]:
+    def _wrap_labelled(self, label: str, text: str, style: str = "", most: int | None = 3) -> list[Text]:
         lines = self._wrap(text, f" {label.ljust(LABEL)} ", style, most)
         lines[0].stylize("dim", 0, LABEL + 2)
         return lines
 
-    def _wrap(self, text: str, lead: str, style: str = "", most: int = 6) -> list[Text]:
-        """Wrap text to at most `most` lines, with `lead` as a hanging prefix."""
+    def _wrap(self, text: str, lead: str, style: str = "", most: int | None = 6) -> list[Text]:
+        """Wrap text to at most `most` lines (None: never cut it), with `lead` as a hanging prefix."""
         pieces = textwrap.wrap(
             self._encodable(text), self.width, initial_indent=lead, subsequent_indent=" " * len(lead),
             max_lines=most, placeholder=self._encodable(" …"), break_on_hyphens=False,

@@ -42,7 +42,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
     """The summary of one run.
 
     Attributes:
-        tested: Whether every kind of operation succeeded at least once and every fault is proven.
+        tested: Whether the run has the evidence that its claims need (`checkers/evidence.py`).
         reason: Why the outcome is neither valid nor a violation.
         answers: The checker's answer for each guarantee.
         sentences: The first anomaly of each violated guarantee.

@@ -181,7 +181,7 @@ def test_the_result_lists_faults_with_their_evidence():
     (proof,) = result.faults
     assert (proof.fault, proof.nodes, proof.proven) == ("kill-1", ("n1",), True)
     assert proof.evidence == ("n1 stopped", "n1 running")
-    assert (result.outcome, result.headline) == ("valid", "Says held under 1 kill fault.")
+    assert (result.outcome, result.headline) == ("valid", "Says held under 1 kill.")
 
 
 def test_the_headline_says_when_there_were_no_faults_and_what_was_not_checked():

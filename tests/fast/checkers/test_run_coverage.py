@@ -49,8 +49,8 @@ def test_a_run_with_all_its_evidence_says_how_strong_it_is():
     claims = weigh(story, faults=("partition",), nodes=3, workload="session")
     assert [claim.shown or claim.gaps[0].detail for claim in claims.values()] == [
         "24 of 24 operations succeeded.",
-        "1 of 1 fault took effect; 3 operations ran during faults.",
-        "No change of leader was seen: nothing says who leads.",
+        "1 fault took effect; 3 operations ran during faults.",
+        "No change of leader was seen.",
         "All 3 nodes answered.",
         "2 reads followed the session's write on another node.",
         "The cluster was healthy at the end.",

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import io
 
+from msgspec.structs import replace
 from rich.console import Console
 
 from splitbrain.harness.history.circumstances import possible
-from splitbrain.harness.history.result import Counts, FaultHits, FaultProof, Result
+from splitbrain.harness.history.result import Claim, Counts, FaultHits, FaultProof, Gap, Result
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.ci.markdown import render_markdown
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.story import Known, tell
+from splitbrain.reports.strength import list_untested
 from splitbrain.reports.terminal.coverage import coverage_lines, coverage_rows, coverage_summary, figures_of
 from splitbrain.reports.terminal.report import print_verdict
 
@@ -66,3 +68,30 @@ def test_a_run_without_faults_says_nothing_of_coverage() -> None:
     assert "coverage" not in out.getvalue()
     assert "Coverage" not in render_markdown(bare)
     assert 'id="coverage"' not in render_html(Content(bare, tell(bare, Known())))
+
+
+def test_each_fault_that_never_happened_is_named_once() -> None:
+    result = replace(RESULT, plan={"nemesis": ["kill", "pause", "clock", "stop"]})
+    assert list_untested(result) == [
+        "There was no partition, pause, clock fault, power failure or graceful stop.",
+        "No fault began during an election.",
+    ]
+
+
+def test_nothing_is_said_about_the_roles_that_a_crash_point_spared() -> None:
+    coverage = (FaultHits("kill", "follower", "electing", 1),)
+    fault = replace(FAULT, roles=("follower",), phase="electing")
+    assert list_untested(replace(RESULT, faults=(fault,), coverage=coverage)) == ["No fault hit the leader."]
+    fault = replace(fault, crash_point="just before a file is synced")
+    assert list_untested(replace(RESULT, faults=(fault,), coverage=coverage)) == []
+
+
+def test_the_terminal_cuts_neither_what_was_shown_nor_the_limits() -> None:
+    shown = "Something was shown. " * 20 + "This is the last claim."
+    gap = Gap("Something never happened. " * 20 + "This is the last limit.", is_tolerated=True)
+    result = replace(RESULT, claims=(Claim("faults", shown=shown), Claim("plan", gaps=(gap,))))
+    out = io.StringIO()
+    print_verdict(result, tell(result, Known()), console=Console(file=out, width=60))
+    terminal = " ".join(out.getvalue().split())
+    assert shown in terminal
+    assert gap.detail in terminal

@@ -1,8 +1,10 @@
 """`resolve`, `execute` and `keep` as a Python program uses them."""
 
+import asyncio
 import os
 import pickle
 import signal
+from contextlib import nullcontext, suppress
 
 import pytest
 
@@ -10,6 +12,8 @@ from splitbrain import Observer, Plan, execute, keep, resolve, run_plan
 from splitbrain.harness.archive import index
 from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.cli import main, planning
+from splitbrain.harness.history.op import FINAL_READS
+from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.finished import RunInterrupted
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 
@@ -123,6 +127,23 @@ def test_ctrl_c_reaches_the_caller_with_the_judged_run(tmp_path):
     with pytest.raises(AssertionError, match=r"^interrupted: "):
         caught.value.finished.assert_valid()
     assert type(pickle.loads(pickle.dumps(caught.value))) is KeyboardInterrupt
+
+
+@pytest.mark.parametrize("is_swallowed", [False, True])
+def test_after_sigterm_the_history_ends_with_its_mark_even_if_a_product_swallows_the_cancellation(
+    tmp_path, monkeypatch, is_swallowed
+):
+    async def recover(*_):
+        os.kill(os.getpid(), signal.SIGTERM)
+        with suppress(asyncio.CancelledError) if is_swallowed else nullcontext():
+            await asyncio.sleep(1)
+
+    monkeypatch.setattr(Controller, "_recover", recover)
+    with pytest.raises(RunInterrupted) as caught:
+        execute(resolve(SHORT), tmp_path)
+    events = caught.value.finished.history.events
+    assert events[-1].value == "the run was told to end at once"
+    assert all(op.f != FINAL_READS for op in events)
 
 
 def test_a_run_from_a_scratch_folder_is_kept_like_one_of_the_command(tmp_path):

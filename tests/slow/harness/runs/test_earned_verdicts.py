@@ -66,7 +66,7 @@ def test_faults_without_a_target_test_nothing(run):
 
 def test_a_cluster_that_is_dead_all_the_time_breaks_a_promise_of_availability(run):
     code, result = run(*DEAD, "--seed", "1", "--unavailable-max", "10")
-    assert (code, result["headline"]) == (1, "Availability was broken under 1 kill fault.")
+    assert (code, result["headline"]) == (1, "Availability was broken under 1 kill.")
 
 
 EVENTUAL = ("--workload", "set", "--replication", "async", "--read", "follower", "--nemesis", "none", "--seed", "1")
