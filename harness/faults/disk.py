@@ -65,7 +65,8 @@ class Corruption:
         await each(nodes, self._processes.kill)
         damages = [await self._damage(node, files) for node, files in zip(nodes, used, strict=True)]
         damage = describe_nodes(nodes, damages)
-        return Evidence(damage, proven=True, detail=damage)
+        text = f"{damage}; the server had this file open, or had written it" if any(used) else damage
+        return Evidence(text, proven=True, detail=damage)
 
     async def lift(self, nodes: Nodes) -> Evidence:
         """Start the servers. A server may legitimately refuse damaged files and stop."""

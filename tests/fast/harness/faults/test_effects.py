@@ -437,3 +437,4 @@ def test_a_disk_fault_is_proven_only_where_the_server_uses_a_file(kind: str) -> 
     (start,), _ = run(machines, f"start-{kind}", target="all")
     assert start.value["proven"]
     assert kind != "corrupt" or start.value["detail"].endswith(" wal/log")
+    assert kind != "corrupt" or start.value["evidence"].endswith("the server had this file open, or had written it")
