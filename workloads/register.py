@@ -23,6 +23,7 @@ from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.validate import is_pair
+from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Plan
 from splitbrain.workloads.keys import RotatingKeys, reads_of
@@ -40,6 +41,8 @@ WRITE_ONCE: Final = "w"
 READS: Final = 0.5
 READS_BESIDE_READERS: Final = 0.25
 """The share of reads in the operations of the other clients."""
+REFUSED_MAX: Final = 50
+"""How many failed writes are read back."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,6 +127,21 @@ def _list_questions(events: Sequence[Op], nodes: int) -> Iterator[Question]:
     yield from waiting
 
 
+def _list_refused(events: Sequence[Op]) -> list[Question]:
+    """The reads of write-once keys whose write has failed. The slowest failures are the likeliest to be wrong."""
+    begun_ns = {}
+    waits_ns = {}
+    for op in events:
+        if op.f != "write" or not _is_write_once(op.key):
+            continue
+        if op.type == "invoke":
+            begun_ns[op.key] = op.time or 0
+        elif op.type == "fail":
+            waits_ns[op.key] = (op.time or 0) - begun_ns[op.key]
+    slowest = sorted(waits_ns, key=lambda key: -waits_ns[key])[:REFUSED_MAX]
+    return [Question(Op(f="read", key=key)) for key in slowest]
+
+
 @dataclass(frozen=True)
 class RegisterWorkload(Workload):
     """Reads, writes and compare-and-sets on rotating keys."""
@@ -167,8 +185,15 @@ class RegisterWorkload(Workload):
         return ask_for_latest(op for op in events if _is_write_once(op.key))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Read every hot key from every node, and every acknowledged write-once key until a node shows it."""
-        return read_back(plan, _list_questions(events, plan.nodes))
+        """Read every hot key from every node, and every acknowledged write-once key until a node shows it.
+
+        On a real cluster, also look for writes that were reported as failed. A simulation makes up for that by its
+        many runs, in which they show on hot keys.
+        """
+        questions = list(_list_questions(events, plan.nodes))
+        if not environment_traits(plan.on).is_simulated:
+            questions += _list_refused(events)
+        return read_back(plan, questions)
 
     def streaming(self, plan: Plan) -> Sequence[StreamingChecker]:
         """Linearizability, while it runs."""

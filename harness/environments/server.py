@@ -187,9 +187,23 @@ def descendants(keeper: int) -> dict[int, str]:
     return {pid: letter for pid, letter in family.items() if letter not in ENDED}
 
 
+def is_descendant(pid: int, keeper: int) -> bool:
+    """Whether a process descends from another. Unlike `descendants`, this does not read every process."""
+    while status := stat(pid):
+        pid = int(status[1])
+        if pid == keeper:
+            return True
+    return False
+
+
 def state(keeper: int) -> Literal["running", "paused", "stopped"]:
     """What the server does: "paused" only if every process is stopped, "stopped" only if none lives."""
-    letters = descendants(keeper).values()
+    return state_of(descendants(keeper))
+
+
+def state_of(family: dict[int, str]) -> Literal["running", "paused", "stopped"]:
+    """Like `state`, from the result of `descendants`."""
+    letters = family.values()
     if not letters:
         return "stopped"
     return "paused" if all(letter in STOPPED for letter in letters) else "running"

@@ -2,6 +2,7 @@
 
 On real processes, a tracer holds the calling thread at the call (`Files`). The trigger is then announced, and the
 nemesis injects the fault as it would any other. If it is busy, the server is released and the next such call counts.
+After a crash, the cluster gets a moment to serve before the next.
 In the simulation, `schedule/watch.py` fires these triggers.
 
 Limits: on real processes, each node counts its own calls towards `Trigger.count`.
@@ -20,11 +21,16 @@ from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import each
 from splitbrain.harness.faults.schedule.script import TRIGGERED, WITHDRAWN
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.history.profile import is_write
 from splitbrain.harness.interfaces.protocols import Cluster, Files, ObservesNodes
 from splitbrain.harness.plan.script import FILE_CALLS, FileOperation, PlannedFault, Trigger, mask_numbers
 
 HOLD_S: Final = 0.5
 """How long a server is held for a nemesis that is busy, and how long it is then left in peace."""
+REST_S: Final = 0.7
+"""After a crash, the next one waits until the cluster has acknowledged writes for this long."""
+REST_S_MAX: Final = 5.0
+"""A cluster that stays silent for so long gets the next crash all the same."""
 POLL_S: Final = 0.005
 
 
@@ -73,6 +79,7 @@ class CrashPoints:
             if fault.after is not None and fault.after.is_file_call:
                 self._points[index] = CrashPoint(fault.after, armed_ns=round(fault.at_s * 1e9))
         self._injecting: CrashPoint | None = None
+        self._resting_until_ns = 0
 
     @asynccontextmanager
     async def armed(self, nodes: Sequence[str]) -> AsyncIterator[None]:
@@ -90,7 +97,9 @@ class CrashPoints:
         await asyncio.gather(*tasks)
 
     def on_event(self, op: Op) -> None:
-        """Follow what the nemesis does."""
+        """Follow what the nemesis does, and whether the cluster serves."""
+        if op.type == "ok" and is_write(op):
+            self._resting_until_ns = min(self._resting_until_ns, self._now_ns() + round(REST_S * 1e9))
         if op.process != NEMESIS or not op.f.startswith("start-"):
             return
         if op.type == "invoke":
@@ -104,6 +113,7 @@ class CrashPoints:
         elif self._injecting is not None:
             if op.type != "fail":
                 self._injecting.armed_ns = None
+                self._resting_until_ns = self._now_ns() + round(REST_S_MAX * 1e9)
             self._injecting.settled.set()
 
     async def _follow(self, node: str, is_over: asyncio.Event) -> None:
@@ -128,7 +138,7 @@ class CrashPoints:
         return selected
 
     def _is_armed(self, point: CrashPoint) -> bool:
-        return point.armed_ns is not None and point.armed_ns <= self._now_ns()
+        return point.armed_ns is not None and max(point.armed_ns, self._resting_until_ns) <= self._now_ns()
 
     async def _fire(self, index: int, node: str) -> None:
         """Offer a held server to the nemesis. Another node that has reached the same point stays held meanwhile."""

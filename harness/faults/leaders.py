@@ -4,7 +4,7 @@
     status    the system's `status`, or `--leader-command`
     traffic   the node that takes part in nearly all traffic between the nodes: followers hardly talk to each other
     answers   the only node that acknowledges writes
-    turns     no leader can be seen; the nemesis takes every node for it in turn
+    turns     no leader can be seen; faults target each node in turn
 
 Each change is an event of the history (`LEADER_SEEN`).
 
@@ -12,7 +12,7 @@ Each change is an event of the history (`LEADER_SEEN`).
 >>> find_hubs(star)
 ['n2']
 
-Limits: an inferred leader is a guess. A wrong guess costs a fault its aim, and no verdict depends on it.
+Limits: an inferred leader is a guess. A wrong guess costs a fault its aim.
 """
 
 from __future__ import annotations
@@ -34,6 +34,8 @@ Look = Callable[[], Awaitable[Situation]]
 Links = Mapping[Cut, Traffic]
 
 POLL_S: Final = 0.05
+CALM_POLL_S: Final = 0.15
+"""Between two looks at the traffic while no new leader is expected. Each look starts a program on every node."""
 POLL_S_MAX: Final = 0.5
 LEARN_S: Final = 2.0
 """How long to look for a first leader before faults take the nodes in turn."""
@@ -41,6 +43,9 @@ WINDOW_S: Final = 1.0
 """Older traffic says nothing about the present leader."""
 PACKETS_MIN: Final = 12
 """Fewer packets may be a request for votes."""
+CLEAR_PACKETS: Final = 40
+CLEAR_RATIO: Final = 1.3
+"""Of a pair with so many packets, the node that sends this many times as many bytes leads, whoever led before."""
 HUB_SHARE: Final = 0.85
 """A leader takes part in all packets, apart from some gossip. In a mesh of three, each node has two thirds."""
 WRITES_MIN: Final = 5
@@ -76,6 +81,7 @@ class Leaders:
         self._acknowledgers: deque[str | None] = deque(maxlen=WRITES_MIN)
         self._silenced: dict[str, Set[str]] = {}
         self._changes = 0
+        self._expects_leader = True
         if elected and isinstance(cluster, ObservesNodes):
             cluster.listen(self._read_log)
 
@@ -123,6 +129,7 @@ class Leaders:
             self._acknowledgers.append(op.node)
         elif op.process == NEMESIS and isinstance(op.value, dict):
             self._changes += 1
+            self._expects_leader = op.f.startswith("start-") or self._expects_leader
             self._samples.clear()
             self._acknowledgers.clear()
             if op.f in ("start-kill", "start-stop", "start-power", "start-pause", "start-freeze"):
@@ -135,6 +142,7 @@ class Leaders:
         if is_news and self._announce is not None:
             self.leader = leader
             self.known_by = known_by
+            self._expects_leader = False
             self._announce(
                 Op(process=NEMESIS, type="info", f=LEADER_SEEN, value={"node": leader, "known_by": known_by})
             )
@@ -160,8 +168,9 @@ class Leaders:
                 self._note(None, "turns")
                 if not can_ask:
                     return  # under faults, a system without a leader would seem to have one
-            # An expensive look, such as a command for each node, must leave the processor to the servers.
-            await asyncio.sleep(min(POLL_S_MAX, max(POLL_S, 2 * (loop.time() - asked_s))))
+            pause_s = POLL_S if can_ask or self._expects_leader else CALM_POLL_S
+            # Poll less often if polling is slow, so that it does not starve the servers.
+            await asyncio.sleep(min(POLL_S_MAX, max(pause_s, 2 * (loop.time() - asked_s))))
 
     async def _infer(self, *, may_use_answers: bool) -> None:
         writers = set(self._acknowledgers)
@@ -232,15 +241,17 @@ def choose_hub(links: Links, leader: str | None, only_writer: str | None) -> str
     talkers = [hub for hub in hubs if outside[hub] >= PACKETS_MIN / 2]
     if len(talkers) == 1:
         return talkers[0]
-    if leader in hubs:
-        return leader
-    if only_writer in hubs:
-        return only_writer
     # A leader sends entries, and gets short confirmations.
     first, second = hubs
-    sent = links.get((first, second), NO_TRAFFIC).bytes
-    received = links.get((second, first), NO_TRAFFIC).bytes
-    return first if sent >= received else second
+    sent = links.get((first, second), NO_TRAFFIC)
+    received = links.get((second, first), NO_TRAFFIC)
+    louder = first if sent.bytes >= received.bytes else second
+    is_clear = max(sent.bytes, received.bytes) >= CLEAR_RATIO * min(sent.bytes, received.bytes)
+    if is_clear and sent.packets + received.packets >= CLEAR_PACKETS and only_writer not in hubs:
+        return louder
+    if leader in hubs:
+        return leader
+    return only_writer if only_writer in hubs else louder
 
 
 def _count_packets(links: Links, node: str, without: list[str]) -> int:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -29,6 +30,8 @@ from splitbrain.harness.randomness.streams import Streams
 Look = Callable[[], Awaitable[Situation]]
 Holder = Callable[[], str | None]
 """Which node serves the client that holds a lock."""
+HEAD_START_S: Final = 0.02
+"""On real nodes, a fault of an episode waits this long, so that it strikes amid the clients' rush (`timing.py`)."""
 
 
 class FaultNemesis:
@@ -39,6 +42,7 @@ class FaultNemesis:
     Args:
         situation: Asks the cluster who leads, and what it is doing.
         holder: Which node serves the client that holds a lock.
+        head_start_s: How long each fault of an episode waits before it strikes.
     """
 
     def __init__(
@@ -48,7 +52,9 @@ class FaultNemesis:
         cluster: Cluster,
         situation: Look,
         holder: Holder = lambda: None,
+        head_start_s: float = 0.0,
     ) -> None:
+        self._head_start_s = head_start_s
         self._plan, self._faults, self._cluster = plan, faults, cluster
         self._situation, self._holder = situation, holder
         self._runners: dict[int, FaultRunner] = {}
@@ -125,6 +131,8 @@ class FaultNemesis:
         has_exact_cuts = isinstance(runner.fault, Partition) and runner.fault.exact_cuts is not None
         if rivals and runner.kind.sets_links and not has_exact_cuts:
             return op.fail(f"in-force: {rivals[0].name} is not lifted yet")
+        if self._head_start_s and runner.context.planned.episode:
+            await asyncio.sleep(self._head_start_s)
         situation = await self._look(runner.context.planned)
         now_s = asyncio.get_running_loop().time()
         lifted_ago_s = None if self._lifted_s is None else now_s - self._lifted_s

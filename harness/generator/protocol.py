@@ -51,6 +51,9 @@ class Context(Protocol):
     def all_free(self) -> bool:
         """Whether every thread in `threads` is free."""
 
+    def at(self, time_ns: int) -> Context:
+        """The same threads at another time."""
+
     def restrict(self, allowed: Allowed) -> Context:
         """The same moment, seen by a generator that may use only these of the threads."""
 

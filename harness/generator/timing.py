@@ -10,15 +10,18 @@ it again doesn't move that operation.
 
 from __future__ import annotations
 
+import math
 from typing import Final
 
 import msgspec
 
-from splitbrain.harness.generator.lift import Next, Wrapper, ask, at
-from splitbrain.harness.generator.protocol import Context, Generator, Pending
+from splitbrain.harness.generator.lift import Next, Wrapper, ask, at, tell
+from splitbrain.harness.generator.protocol import BUSY, Context, Generator, Pending
 from splitbrain.harness.history.op import NEMESIS, Op
 
 SECOND_NS: Final = 1_000_000_000
+RUSH_NS: Final = 50_000_000
+RUSH_FACTOR: Final = 100
 
 
 def stagger(seconds: float, generator: Generator) -> Generator:
@@ -29,6 +32,15 @@ def stagger(seconds: float, generator: Generator) -> Generator:
 def delay(seconds: float, generator: Generator) -> Generator:
     """Start operations exactly `seconds` apart, across all threads. After a stall, they come faster to catch up."""
     return Delay(generator, round(seconds * SECOND_NS))
+
+
+def rush_at_faults(generator: Generator) -> Generator:
+    """Run up to a hundred times as fast for 50 ms whenever the nemesis begins to inject a fault.
+
+    At an ordinary rate, a cluster is idle most of the time. Many bugs need an operation that is half done when the
+    fault strikes.
+    """
+    return Rush(generator)
 
 
 def sleep(seconds: float) -> Generator:
@@ -80,6 +92,52 @@ class Delay(Wrapper, frozen=True):
         if isinstance(op, Pending):
             return op, Delay(rest, self.gap_ns, moment_ns)
         return at(op, op.process, max(op.time or 0, moment_ns)), Delay(rest, self.gap_ns, moment_ns + self.gap_ns)
+
+
+class Rush(Wrapper, frozen=True):
+    """See `rush_at_faults`. The wrapped generator has a clock of its own, which runs fast during a rush.
+
+    Attributes:
+        began_ns: When the latest rush began; None before the first.
+        ahead_ns: How far the generator's clock was ahead by then.
+    """
+
+    began_ns: int | None = None
+    ahead_ns: int = 0
+
+    def op(self, ctx: Context) -> Next:
+        step = ask(self.generator, ctx.at(self._to_own_ns(ctx.time_ns)))
+        if step is None:
+            return None
+        op, rest = step
+        after = Rush(rest, self.began_ns, self.ahead_ns)
+        if not isinstance(op, Pending):
+            return at(op, op.process, max(ctx.time_ns, self._to_real_ns(op.time or 0))), after
+        if op.until_ns is None or op.until_ns == BUSY.until_ns:
+            return op, after
+        return Pending(self._to_real_ns(op.until_ns)), after
+
+    def update(self, ctx: Context, event: Op) -> Generator:
+        own_ns = self._to_own_ns(ctx.time_ns)
+        rest = tell(self.generator, ctx.at(own_ns), event)
+        if event.process == NEMESIS and event.type == "invoke" and event.f.startswith("start-"):
+            return Rush(rest, ctx.time_ns, own_ns - ctx.time_ns)
+        return self if rest is self.generator else Rush(rest, self.began_ns, self.ahead_ns)
+
+    def _to_own_ns(self, real_ns: int) -> int:
+        if self.began_ns is None:
+            return real_ns
+        rushed_ns = min(real_ns - self.began_ns, RUSH_NS)
+        return real_ns + self.ahead_ns + rushed_ns * (RUSH_FACTOR - 1)
+
+    def _to_real_ns(self, own_ns: int) -> int:
+        """The first moment at which the generator's clock has reached this time."""
+        if self.began_ns is None:
+            return own_ns
+        since_ns = own_ns - self.ahead_ns - self.began_ns
+        if since_ns <= RUSH_NS * RUSH_FACTOR:
+            return self.began_ns + math.ceil(since_ns / RUSH_FACTOR)
+        return self.began_ns + since_ns - RUSH_NS * (RUSH_FACTOR - 1)
 
 
 class Sleep(msgspec.Struct, frozen=True):

@@ -69,7 +69,7 @@ EFFECTS: Final = (*DISK_EVENTS, SEND, SENT)
 THERE: Final = "there"
 """As a fault's target: the node at which its trigger happened; in an episode, the one that the fault before it hit."""
 Cue = Literal["started", "lifted", "replaced"]
-Until = Literal["", "elected", "served"]
+Until = Literal["", "elected", "served", "last"]
 
 
 def split_target(target: str) -> tuple[str, str]:
@@ -179,7 +179,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
         cue: what must have happened to the fault before it: it "started", it was "lifted", or the leader that it hit
             was "replaced" by one that serves. If no successor is seen, this fault is given up.
         until: in an episode, `duration_s` counts from when another leader is "elected", or has "served" a write. The
-            wait is bounded (`faults/schedule/pacing.py`).
+            wait is bounded (`faults/schedule/pacing.py`). With "last", it counts from the start of the last fault.
         hit: the nodes that it hit in the recorded run; informational only.
     """
 

@@ -38,7 +38,7 @@ from splitbrain.harness.faults.blind_spots import describe_blind_spots
 from splitbrain.harness.faults.crash_points import CrashPoints, counting_file_calls
 from splitbrain.harness.faults.fault import end_repeated
 from splitbrain.harness.faults.leaders import Leaders
-from splitbrain.harness.faults.nemesis import FaultNemesis
+from splitbrain.harness.faults.nemesis import HEAD_START_S, FaultNemesis
 from splitbrain.harness.faults.schedule.drawing import draw_faults
 from splitbrain.harness.faults.schedule.overtime import WithOvertime
 from splitbrain.harness.faults.schedule.pacing import EpisodeScript
@@ -49,6 +49,7 @@ from splitbrain.harness.faults.targets import needs_leader
 from splitbrain.harness.generator import Generator, clients, nemesis, phases, sleep, time_limit
 from splitbrain.harness.generator import any_ as either
 from splitbrain.harness.generator.steering import HurriedFaults, PausableClients, Steering
+from splitbrain.harness.generator.timing import rush_at_faults
 from splitbrain.harness.history.answers import AnswerCheck
 from splitbrain.harness.history.holders import Holders
 from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL, READS_CUT, STOPPED, Op
@@ -59,6 +60,7 @@ from splitbrain.harness.interfaces.protocols import Client, Cluster, Traced
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import FileOperation, PlannedFault
+from splitbrain.harness.products.client_programs import CLIENT
 from splitbrain.harness.products.fresh_keys import FreshKeys
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
@@ -138,9 +140,6 @@ class Controller:
         Raises:
             InfrastructureError: Docker, SSH, an image or a node failed. What was recorded stays.
         """
-        is_real = not isinstance(self.environment, Traced)
-        if is_real and (blind_spots := describe_blind_spots(self.environment, self.plan.options)):
-            self.run.write(BLIND_SPOTS_FILE, "\n".join(blind_spots).encode())
         loop = self.environment.new_event_loop()
         asyncio.set_event_loop(loop)
         switch_interval_s = sys.getswitchinterval()
@@ -194,10 +193,12 @@ class Controller:
             await self.system.wait_ready(cluster, self.settings, self.patience.start_s)
             if identity := await self.system.identity(cluster):
                 self.run.write("product.json", msgspec.json.format(msgspec.json.encode(identity), indent=2) + b"\n")
+        self._write_blind_spots()
         for observer in self.observers:
             observer.on_cluster(cluster)
         holders = Holders(lambda process: _home(cluster, process % self.plan.concurrency))
-        fault_nemesis = FaultNemesis(self.plan, faults, cluster, leaders.situation, holders.node)
+        head_start_s = HEAD_START_S if self._has_rushes(faults) else 0.0
+        fault_nemesis = FaultNemesis(self.plan, faults, cluster, leaders.situation, holders.node, head_start_s)
         triggered = any(fault.after is not None for fault in faults)
         leader = await self.system.leader(cluster) if triggered else None
         self.recorder = recorder = Recorder(
@@ -238,6 +239,16 @@ class Controller:
         if self.abandoned:
             recorder.record(Op(process=NEMESIS, type="info", f=INTERRUPTED, value="the run was told to end at once"))
         recorder.close()
+
+    def _write_blind_spots(self) -> None:
+        """Record which classes of bugs this environment and this client cannot show."""
+        if isinstance(self.environment, Traced):
+            return
+        sentences = describe_blind_spots(self.environment, self.plan.options)
+        if self._lacks_cas():
+            sentences.append('No compare-and-set was sent: the client does not list "cas" among its "operations".')
+        if sentences:
+            self.run.write(BLIND_SPOTS_FILE, "\n".join(sentences).encode())
 
     def _follow_leader(
         self, leaders: Leaders, faults: Sequence[PlannedFault], recorder: Recorder, interpreter: Interpreter
@@ -308,7 +319,7 @@ class Controller:
         async with self._main(2 * plan.time_limit_s + slack_s, stop), triggers as watch:
             steering = find_steering(self.observers)
             is_real = not isinstance(self.environment, Traced)
-            main = _main_phase(plan, self.workload, faults, self._script(faults), steering, is_real=is_real)
+            main = _main_phase(plan, self._work(faults), faults, self._script(faults), steering, is_real=is_real)
             await interpreter.run(main, stop=stop, impatient=self.workload.roles(plan).impatient)
         self._enter("heal")
         async with _deadline("heal", DEADLINES_S["heal"]):
@@ -316,6 +327,27 @@ class Controller:
                 await interpreter.run(phases(*overdue))
             await interpreter.run(phases(*fault_nemesis.lifting_ops()))
             await fault_nemesis.heal()
+
+    def _has_rushes(self, faults: Sequence[PlannedFault]) -> bool:
+        """Whether clients hurry at each fault. A simulation needs no luck: its triggers can aim at a message."""
+        is_real = not isinstance(self.environment, Traced)
+        return is_real and self.plan.operations is None and any(fault.episode for fault in faults)
+
+    def _lacks_cas(self) -> bool:
+        """Whether the workload would send compare-and-sets to a client program that has not offered them."""
+        options = self.plan.options
+        is_wanted = bool(options.get("cas") and options.get(CLIENT.name))
+        return is_wanted and "cas" not in (self.system.find_operations() or ())
+
+    def _work(self, faults: Sequence[PlannedFault]) -> Generator:
+        """The generator of the clients' operations."""
+        plan = self.plan
+        if plan.operations is not None:
+            return clients(main_script(plan.operations, plan.concurrency))
+        if self._lacks_cas():
+            plan = msgspec.structs.replace(plan, options=plan.options | {"cas": False})
+        work = self.workload.paced(plan)
+        return rush_at_faults(work) if self._has_rushes(faults) else work
 
     def _script(self, faults: Sequence[PlannedFault]) -> Generator:
         """The generator that starts and stops the faults."""
@@ -508,7 +540,7 @@ def _home(cluster: Cluster, worker: int) -> str:
 
 def _main_phase(
     plan: Plan,
-    workload: Workload,
+    work: Generator,
     faults: Sequence[PlannedFault],
     script: Generator,
     steering: Steering | None,
@@ -516,10 +548,6 @@ def _main_phase(
     is_real: bool,
 ) -> Generator:
     """Build the generator of the main phase: client operations and faults side by side, until the time limit."""
-    if plan.operations is not None:
-        work = clients(main_script(plan.operations, plan.concurrency))
-    else:
-        work = workload.paced(plan)
     if steering is not None:
         work = PausableClients(work, steering)
         script = HurriedFaults(script, steering) if script else None

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from splitbrain.harness.faults.catalogue import available_faults
-from splitbrain.harness.faults.schedule.episodes import EPISODES, feasible
+from splitbrain.harness.faults.schedule.episodes import EPISODES, list_feasible
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import FAULT_FIELDS
 from splitbrain.harness.runs.promises import find_promised, may_kill_all
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 NEEDED: Final = ("partition", "kill")
 """A default run that cannot inject these would test little. It is refused, with advice."""
 KINDS: Final = (*NEEDED, "pause", "clock", "power")
-OPENING: Final = (
+FIRST_EPISODES: Final = (
     "cut-leader",
     "kill-leader",
     "clock-in-cut",
@@ -55,8 +55,8 @@ def with_default_faults(test: Test) -> Plan:
     if "power" in kinds and find_promised(test, ["power"]) != find_promised(test, []):
         kinds.remove("power")
     keeps_data = may_kill_all(test)
-    possible = [name for name in feasible(kinds, nodes=plan.nodes, keeps_data=keeps_data) if name in EPISODES]
-    opening = OPENING if keeps_data else ("cut-then-kill", *OPENING)
+    possible = [name for name in list_feasible(kinds, nodes=plan.nodes, keeps_data=keeps_data) if name in EPISODES]
+    opening = FIRST_EPISODES if keeps_data else ("cut-then-kill", *FIRST_EPISODES)
     names = tuple(name for name in dict.fromkeys((*opening, *possible)) if name in possible)
     used = {kind for name in names for kind in EPISODES[name].kinds}
     return replace(plan, episodes=names, nemesis=tuple(kind for kind in kinds if kind in used), combine=True)

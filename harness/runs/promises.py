@@ -99,14 +99,11 @@ def find_promised(test: Resolved, faults: Collection[str] | None = None) -> froz
 
 
 def may_kill_all(test: Resolved) -> bool:
-    """Whether all nodes may be killed at once: durability is promised, or the server uses {data}.
-
-    What the user declares with `--promises` comes first.
-    """
+    """Whether all nodes may be killed at once: durability is promised, or the server uses {data}."""
+    if "{data}" in str(test.plan.options.get("server", "")):
+        return True
     promises = promises_of(test.plan, test.system)
-    if promises is None:
-        return "{data}" in str(test.plan.options.get("server", ""))
-    if "durability" not in promises.guarantees:
+    if promises is None or "durability" not in promises.guarantees:
         return False
     return promises.promise(settings_of(test.plan, test.system), frozenset({"kill"}), "durability").holds
 

@@ -244,8 +244,8 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
     system_options = tuple(system.options)
     if isinstance(system, OwnServer) or CLIENT.name in plan.options:
         system_options = (*system_options, CLIENT)
-    # Few client programs support compare-and-set.
-    lacks_cas = CLIENT in system_options or "cas" not in system.operations
+    # A client program says only when it runs whether it has compare-and-set.
+    lacks_cas = CLIENT not in system_options and "cas" not in system.operations
     if lacks_cas and any(option.name == "cas" for option in workload.options):
         plan = msgspec.structs.replace(plan, options={"cas": False, **plan.options})
     return Selection(

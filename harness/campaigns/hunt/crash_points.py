@@ -31,7 +31,7 @@ EVENTS: Final = {"rename": 1.0, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
 """The share of each call. A sync changes nothing that a restarted server could see, unless the power fails."""
 TEMPORARY: Final = re.compile(r"\b(tmp|temp)\b")
 TEMPORARY_SHARE: Final = 0.3
-"""A server that starts ignores its temporary files, as a rule."""
+"""Servers usually ignore temporary files when they start."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -45,7 +45,8 @@ class Crash:
     def describe(self) -> str:
         """Such as "kill of all nodes just after `dump` is renamed"."""
         nodes = "all nodes" if self.target == ALL else "one node"
-        return f"{self.kind} of {nodes} {self.trigger.describe()}"
+        what = "power failure" if self.kind == "power" else self.kind
+        return f"{what} of {nodes} {self.trigger.describe()}"
 
     def plan(self, at_s: float, duration_s: float) -> PlannedFault:
         """The fault that waits for the operation from `at_s` on."""

@@ -23,7 +23,7 @@ from splitbrain.harness.campaigns.hunt.dealer import Dealer
 from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
 from splitbrain.harness.faults.blind_spots import describe_blind_spots
 from splitbrain.harness.faults.catalogue import available_faults
-from splitbrain.harness.faults.schedule.episodes import UNIT_S_MIN, draw_episodes, feasible, find_episode
+from splitbrain.harness.faults.schedule.episodes import ELECTION_S_MIN, draw_episodes, find_episode, list_feasible
 from splitbrain.harness.history.profile import Profile
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS
 from splitbrain.harness.plan import Plan, Setting
@@ -32,7 +32,7 @@ from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.products.choices import Choice, find_choices, reopen, with_values
 from splitbrain.harness.randomness.streams import Random, Streams
 from splitbrain.harness.runs.command import format_value
-from splitbrain.harness.runs.default_faults import KINDS, OPENING
+from splitbrain.harness.runs.default_faults import FIRST_EPISODES, KINDS
 from splitbrain.harness.runs.promises import find_judged, find_promised, may_kill_all
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.reports.hunt import Column
@@ -42,33 +42,35 @@ WORKLOADS: Final = {
     "register": 4.0,
     "append": 2.0,
     "counter": 1.2,
-    "session": 1.0,
-    "txn": 1.0,
+    "txn": 2.0,
+    "session": 0.5,
     "set": 0.5,
     "queue": 0.5,
     "lock": 0.5,
 }
-"""The share of each workload. A list or a counter shows every write that is applied twice, which a register hides."""
-LOADS: Final = {1.0: 4.0, 3.0: 2.5, 0.25: 0.5}
-"""The share of each multiple of the usual rate. Races need a high one; logs that differ by one entry need a low one."""
+"""The weight of each workload. A list or a counter shows every write that is applied twice, which a register hides."""
+LOADS: Final = {1.0: 4.0, 3.0: 3.5, 0.25: 0.4}
+"""The weight of each multiple of the usual rate. Races need a high one; nearly equal logs need a low one."""
 SCHEDULERS: Final = {"fifo": 2.0, "random": 2.0, "pct": 1.0}
 PCT_DEPTHS: Final = (2, 3, 4)
-FAULTS_A_ROUND: Final = (3, 4)
+FAULTS_PER_ROUND: Final = (3, 4)
 """How many episodes or kinds of faults a round has, in turn, if it is long enough."""
-CRASHES_A_ROUND: Final = 6
+MORE_ON_REAL_NODES: Final = 2
+"""A real round has more, because it takes seconds to set up and to tear down."""
+CRASHES_PER_ROUND: Final = 6
 CRASH_EVERY: Final = 3
 """Every nth round crashes at file operations, beside one episode."""
-ELECTIONS_AN_EPISODE: Final = 6
+ELECTIONS_PER_EPISODE: Final = 6
 """About how long an episode and its pause last, in election times."""
 LONGEST_ROUND_S: Final = 60.0
 UNDECIDED_MAX: Final = 3
-"""A workload is given up after this many rounds without a decided one, if another one works."""
+"""Drop a workload after this many undecided rounds, if it never had a decided one and another workload did."""
 NO_FAULTS: Final = "no faults"
 
 
 @dataclass(frozen=True, kw_only=True)
 class _Setting:
-    """Something of the server that varies: one of its options, or a choice in a command."""
+    """A server setting that rounds vary: one of its options, or a choice in a command."""
 
     source: str | Choice
     values: Mapping[Column, Setting]
@@ -90,26 +92,28 @@ class Swarm:
     def __init__(self, fields: Fields, base_image: str | None = None) -> None:
         """Take the fields that the user has set, as `resolve` does, and raise what it raises."""
         described = resolve(fields, base_image=base_image)
-        self._set = {*fields, *described.system.defaults}
+        self._user_fields = {*fields, *described.system.defaults}
         self._fields = dict(fields)
         self._available = available_faults(described.build_environment(), described.plan.options)
-        if not self._set & {"nemesis", "faults", "episodes"}:
+        if not self._user_fields & {"nemesis", "faults", "episodes"}:
             self._fields["nemesis"] = tuple(kind for kind in KINDS if kind in self._available)
         self._typed_options: Mapping[str, Setting] = fields.get("options", {})
         self._is_length_set = "time_limit_s" in fields
-        self._is_rate_set = "rate" in self._set
+        self._is_rate_set = "rate" in self._user_fields
 
         self.test = resolve(self._fields, base_image=base_image)
         self.plan = reopen(self.test.plan, self._typed_options)
         self.profile = Profile()
-        self.chooses_workload = not {"workload", "operations"} & self._set
+        self.chooses_workload = not {"workload", "operations"} & self._user_fields
         # Episodes choose their own targets and times.
-        self._uses_episodes = not self._set & {"faults", "target", "partition", "interval_s", "duration_s"}
+        self._uses_episodes = not self._user_fields & {"faults", "target", "partition", "interval_s", "duration_s"}
         self.fault_names = self._list_fault_names()
 
+        has_long_rounds = self._uses_episodes and not self.test.environment.is_simulated
+        self._fault_counts = [count + MORE_ON_REAL_NODES * has_long_rounds for count in FAULTS_PER_ROUND]
         self._dealer = Dealer()
         self._rounds = 0
-        self._trusts_watch = True
+        self._may_stop_early = True
         self._workloads = self._resolve_workloads()
         self._promised: dict[tuple[str, frozenset[str]], bool] = {}
         self._unpromised: list[str] = []
@@ -128,9 +132,9 @@ class Swarm:
         if self.plan.episodes:
             return list(self.plan.episodes)
         if self._uses_episodes:
-            names = feasible(self.plan.nemesis, nodes=self.plan.nodes, keeps_data=may_kill_all(self.test))
+            names = list_feasible(self.plan.nemesis, nodes=self.plan.nodes, keeps_data=may_kill_all(self.test))
             if names:
-                return [name for name in dict.fromkeys((*OPENING, *names)) if name in names]
+                return [name for name in dict.fromkeys((*FIRST_EPISODES, *names)) if name in names]
         self._uses_episodes = False
         return list(self.plan.nemesis) or [NO_FAULTS]
 
@@ -232,10 +236,10 @@ class Swarm:
         """The main phase of the next round: long enough for its episodes, unless the user has set it."""
         if self._is_length_set:
             return self.plan.time_limit_s
-        return round(min(max(FAULTS_A_ROUND) * self._estimate_episode_s(), LONGEST_ROUND_S), 1)
+        return round(min(max(self._fault_counts) * self._estimate_episode_s(), LONGEST_ROUND_S), 1)
 
     def _estimate_episode_s(self) -> float:
-        return ELECTIONS_AN_EPISODE * max(UNIT_S_MIN, self.profile.election_s) + self.profile.recovery_s
+        return ELECTIONS_PER_EPISODE * max(ELECTION_S_MIN, self.profile.election_s) + self.profile.recovery_s
 
     def draw(self, seed: int, length_s: float) -> tuple[Plan, Draw]:
         """Draw the next round, with this seed and a main phase of this length.
@@ -254,7 +258,7 @@ class Swarm:
             # The first episode replaces the leader. What a crash did to a follower often shows only once it leads.
             fault_names = self.fault_names[:1]
         else:
-            fault_names = self._deal_faults(test, min(fitting, FAULTS_A_ROUND[self._rounds % 2]), hand)
+            fault_names = self._deal_faults(test, min(fitting, self._fault_counts[self._rounds % 2]), hand)
         kinds = {crash.kind for crash in crashes}.union(*map(self._find_kinds, fault_names))
 
         plan = reopen(test.plan, self._typed_options)
@@ -273,15 +277,13 @@ class Swarm:
             changes["combine"] = True
         elif plan.faults is None and plan.nemesis:
             changes["nemesis"] = tuple(fault_names)
-            if "target" not in self._set and not may_kill_all(test):
+            if "target" not in self._user_fields and not may_kill_all(test):
                 changes["target"] = "one"
         if self._crash_kinds:
             changes["watch_files"] = bool(crashes) or self._crash_points.wants_to_watch(settings)
-        if "cas" in plan.options and "cas" not in self._typed_options and "cas" in (self._supported or ()):
-            changes["options"] = plan.options | {"cas": True}
         if test.environment.is_simulated:
             changes["world"] = self._deal_world(plan.world, hand, random)
-        elif self._trusts_watch and isinstance(test.workload, Streamed) and not plan.checkers and not plan.promises:
+        elif self._may_stop_early and isinstance(test.workload, Streamed) and not plan.checkers and not plan.promises:
             # A round must not end at a violation that is no finding.
             changes["stop_on_violation"] = plan.stop_on_violation or find_promised(test, kinds) == find_judged(test)
 
@@ -301,9 +303,9 @@ class Swarm:
         kinds: frozenset[str] = frozenset()
         for _ in range(count):
             weights = {}
-            for rank, name in enumerate(self.fault_names):
+            for name in self.fault_names:
                 if name not in names and self._is_promised(test, kinds | self._find_kinds(name)):
-                    weights[name] = 1 / (1 + rank / len(self.fault_names))  # the last has half the share of the first
+                    weights[name] = find_episode(name).weight if self._uses_episodes else 1.0
             if not weights:
                 break
             names.append(self._dealer.deal(weights, hand))
@@ -317,7 +319,7 @@ class Swarm:
         if not weights:
             return []
         hand.append(CRASH_POINTS)
-        return [self._dealer.deal(weights, []) for _ in range(CRASHES_A_ROUND)]
+        return [self._dealer.deal(weights, []) for _ in range(CRASHES_PER_ROUND)]
 
     def _plan_crashes(self, crashes: Sequence[Crash], length_s: float, random: Random) -> list[PlannedFault]:
         """Arm the crashes one after another, so that the cluster can take new writes between them."""
@@ -373,7 +375,7 @@ class Swarm:
         if plan.watch_files and facts.operations:
             self._crash_points.learn(facts.file_operations, draw.settings)
         if facts.was_stopped_in_vain:
-            self._trusts_watch = False
+            self._may_stop_early = False
         if is_decided:
             self._decided_workloads.add(plan.workload)
         else:
@@ -383,15 +385,15 @@ class Swarm:
         """The classes of bugs that no round can show, and how to get them, as sentences."""
         sentences = describe_blind_spots(self.test.build_environment(), self.plan.options)
         if not may_kill_all(self.test):
-            sentences.append(
-                "Bugs in recovery from the disk cannot show, because nothing says that the system keeps its data:"
-                " give your server {data}, or promise durability with --promises."
-            )
+            reason = "durability is not promised with these options"
+            if "server" in self.plan.options:
+                reason = "nothing says that the system keeps its data: give your server {data}, or promise durability"
+            sentences.append(f"Bugs in recovery from the disk cannot show, because {reason}.")
         left_out = [kind for kind in KINDS if kind in self._available and kind not in self.plan.nemesis]
         if left_out:
-            sentences.append(f"Bugs that need {' or '.join(left_out)} cannot show: add that to --nemesis.")
+            sentences.append(f"Not tested: {' and '.join(left_out)} faults. Add them to --nemesis.")
         if self._unpromised:
-            sentences.append(f"Not tried, because nothing is promised then: {', '.join(self._unpromised)}.")
+            sentences.append(f"Skipped, because the system promises nothing under them: {', '.join(self._unpromised)}.")
         return sentences
 
     def describe_lessons(self) -> list[str]:

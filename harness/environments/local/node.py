@@ -17,7 +17,7 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any
 
@@ -83,6 +83,7 @@ class LocalNode(SupervisedNode):
         self._disk_folders = () if volume is None else (volume.folder.parent, volume.folder)
         self._prefix = prefix
         self._written: Files = {}
+        self._last_seen: dict[str, Collection[int]] = {}  # the pids of each program
         files.mkdir(parents=True)
         data.mkdir(exist_ok=True)
         for log in self.logs.values():
@@ -158,12 +159,14 @@ class LocalNode(SupervisedNode):
                 await asyncio.sleep(server.PAUSE_S)
         finally:
             self.keepers[program] = keeper  # only now, because a keeper without children counts as ended
+        await self._read_state(program)
 
     async def _signal(self, program: str, action: Action) -> None:
+        if action == "kill":
+            self._kill_known(program)
+            await asyncio.sleep(0)  # the other nodes of this fault die now, too
         if await self._read_state(program) == "stopped":
             return
-        if action == "kill":  # without waiting for a thread, so that the nodes of one fault die together
-            server.send(server.descendants(self.keepers[program].pid), signal.SIGKILL)
         if action in ("kill", "stop"):
             await self._act(program, action)
             return
@@ -172,6 +175,13 @@ class LocalNode(SupervisedNode):
             if action == "pause":
                 self.paused.add(program)
             await self._act(program, action)
+
+    def _kill_known(self, program: str) -> None:
+        """Kill the processes that were last seen. A search takes milliseconds, in which a server finishes its work."""
+        keeper = self.keepers.get(program)
+        if keeper is not None and keeper.poll() is None:
+            pids = [pid for pid in self._last_seen.get(program, ()) if server.is_descendant(pid, keeper.pid)]
+            server.send(pids, signal.SIGKILL)
 
     async def _act(self, program: str, action: Action) -> None:
         try:
@@ -183,7 +193,9 @@ class LocalNode(SupervisedNode):
         keeper = self.keepers.get(program)
         if keeper is None or keeper.poll() is not None:
             return "stopped"
-        state = server.state(keeper.pid)
+        family = server.descendants(keeper.pid)
+        self._last_seen[program] = family
+        state = server.state_of(family)
         if state == "stopped":
             await asyncio.to_thread(keeper.wait)  # it ends a moment after the last process of its program
         if state == "paused" and self._is_traced and program not in self.paused:

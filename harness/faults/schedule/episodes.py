@@ -31,17 +31,19 @@ FAULTS_MAX: Final = 100_000
 """Bounds the list of a very long run."""
 PAUSE_S: Final = (0.4, 0.7)
 """The shortest pause between two episodes. Clients read back the recent writes in it."""
-LOOK_S: Final = 0.4
+STALE_READS_S: Final = 0.4
 """How long clients need to ask an old leader for what its successor has written."""
-UNIT_S_MIN: Final = 0.4
+ELECTION_S_MIN: Final = 0.4
 JUMP_MS: Final = (2_000.0, 30_000.0)
 """How far a clock jumps: further than a lease lasts."""
+MINOR: Final = 0.3
+"""The weight of an episode that adds little to the others."""
 QUORUM_NODES: Final = 3
 """The smallest cluster that can lose a node and still have a majority."""
 
 
 @dataclass(frozen=True)
-class Draw:
+class FaultMaker:
     """Draws the faults of an episode. `unit_s` is the time that an election takes."""
 
     unit_s: float
@@ -75,12 +77,12 @@ class Draw:
             draw=self.random.getrandbits(32),
         )
 
-    def depose(self, kind: str, *, cue: Cue = "started", at_s: float = 0.0) -> PlannedFault:
+    def replace_leader(self, kind: str, *, cue: Cue = "started", at_s: float = 0.0) -> PlannedFault:
         """Hit the leader until a successor serves, and a little longer, so that clients can see both."""
-        return self.fault(kind, "leader", max(LOOK_S, self.units(0.7, 1.5)), until="served", cue=cue, at_s=at_s)
+        return self.fault(kind, "leader", max(STALE_READS_S, self.units(0.7, 1.5)), until="served", cue=cue, at_s=at_s)
 
 
-Chain = Callable[[Draw], list[PlannedFault]]
+Chain = Callable[[FaultMaker], list[PlannedFault]]
 
 
 @dataclass(frozen=True)
@@ -88,33 +90,34 @@ class Episode:
     """One row of the table.
 
     Attributes:
-        summary: What it does.
         kinds: The kinds of its faults.
-        draw: Draws its faults, in order.
+        build: Draws its faults, in order.
+        weight: How often a hunt tries it. One that is mostly contained in others has less than 1.
         needs_disk: Whether a correct system survives it only if its nodes keep their data when they restart.
         nodes_min: The smallest cluster in which it makes sense.
     """
 
-    summary: str
     kinds: frozenset[str]
-    draw: Chain
+    build: Chain
+    weight: float = 1.0
     needs_disk: bool = False
     nodes_min: int = 1
 
 
 EPISODES: Final[dict[str, Episode]] = {}
-"""By name, the most productive first. `find_episode` also has one for every other kind of fault."""
+"""By name. `find_episode` also has one for every other kind of fault."""
 
 
-def _episode(name: str, kinds: str, *, needs_disk: bool = False, nodes_min: int = 2) -> Callable[[Chain], Chain]:
-    """Enter a function into the table. The first line of its docstring is the summary."""
+def _episode(
+    name: str, kinds: str, *, weight: float = 1.0, needs_disk: bool = False, nodes_min: int = 2
+) -> Callable[[Chain], Chain]:
+    """Enter a function into the table."""
 
-    def enter(draw: Chain) -> Chain:
-        summary = (draw.__doc__ or name).splitlines()[0]
+    def enter(build: Chain) -> Chain:
         EPISODES[name] = Episode(
-            summary=summary, kinds=frozenset(kinds.split()), draw=draw, needs_disk=needs_disk, nodes_min=nodes_min
+            kinds=frozenset(kinds.split()), build=build, weight=weight, needs_disk=needs_disk, nodes_min=nodes_min
         )
-        return draw
+        return build
 
     return enter
 
@@ -123,7 +126,7 @@ def _episode(name: str, kinds: str, *, needs_disk: bool = False, nodes_min: int 
 
 
 @_episode("cut-leader", "partition")
-def _cut_leader(draw: Draw) -> list[PlannedFault]:
+def _cut_leader(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off until its successor serves.
 
     The old leader may go on reading, or acknowledge what it has not replicated. The new one may serve before it has
@@ -132,27 +135,27 @@ def _cut_leader(draw: Draw) -> list[PlannedFault]:
     return [draw.fault("partition", "leader", draw.units(1.0, 2.5), until="served")]
 
 
-@_episode("cut-then-kill", "partition kill", nodes_min=QUORUM_NODES)
-def _cut_then_kill(draw: Draw) -> list[PlannedFault]:
+@_episode("cut-then-kill", "partition kill", weight=MINOR, nodes_min=QUORUM_NODES)
+def _cut_then_kill(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off, then kill its successor.
 
     This is the one kill that a store without a disk must survive. The cut shows that it can replace a leader at all.
     The dead node returns empty only after the others have elected and committed without it, so its forgotten vote and
     log decide nothing.
     """
-    cut = draw.depose("partition")
+    cut = draw.replace_leader("partition")
     assert cut.duration_s is not None
-    return [cut, draw.depose("kill", cue="replaced", at_s=round(cut.duration_s + draw.units(0.5, 1.5), 6))]
+    return [cut, draw.replace_leader("kill", cue="replaced", at_s=round(cut.duration_s + draw.units(0.5, 1.5), 6))]
 
 
 @_episode("kill-leader", "kill", needs_disk=True, nodes_min=1)
-def _kill_leader(draw: Draw) -> list[PlannedFault]:
+def _kill_leader(draw: FaultMaker) -> list[PlannedFault]:
     """Kill the leader, and start it again when another is elected."""
     return [draw.fault("kill", "leader", draw.units(0.1, 1.0), until="elected")]
 
 
 @_episode("clock-in-cut", "partition clock")
-def _clock_in_cut(draw: Draw) -> list[PlannedFault]:
+def _clock_in_cut(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off and set its clock back, so that a lease on the wall clock outlives the election."""
     cut = draw.fault("partition", "leader", draw.units(1.0, 2.0), until="served")
     assert cut.duration_s is not None
@@ -161,24 +164,24 @@ def _clock_in_cut(draw: Draw) -> list[PlannedFault]:
 
 
 @_episode("cut-successors", "partition")
-def _cut_successors(draw: Draw) -> list[PlannedFault]:
+def _cut_successors(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off, then each successor as soon as it is elected.
 
     The logs diverge, and entries of old generations are committed or overwritten (figure 8 of the Raft paper).
     """
     first = draw.fault("partition", "leader", draw.units(0.02, 0.5), until="elected")
     second = draw.fault("partition", "leader", draw.units(0.02, 0.5), until="elected", cue="lifted")
-    return [first, second, draw.depose("partition", cue="lifted")]
+    return [first, second, draw.replace_leader("partition", cue="lifted")]
 
 
-@_episode("pause-leader", "pause", nodes_min=1)
-def _pause_leader(draw: Draw) -> list[PlannedFault]:
+@_episode("pause-leader", "pause", weight=0.6, nodes_min=1)
+def _pause_leader(draw: FaultMaker) -> list[PlannedFault]:
     """Pause the leader until its successor serves. It wakes up among old requests, and believes that it leads."""
-    return [draw.depose("pause")]
+    return [draw.replace_leader("pause")]
 
 
-@_episode("wake-in-cut", "pause partition")
-def _wake_in_cut(draw: Draw) -> list[PlannedFault]:
+@_episode("wake-in-cut", "pause partition", weight=0.6)
+def _wake_in_cut(draw: FaultMaker) -> list[PlannedFault]:
     """Pause the leader, and let it wake up behind a cut, where nobody can tell it of its successor."""
     pause = draw.fault("pause", "leader", draw.units(0.2, 0.5), until="served")
     return [pause, draw.fault("partition", THERE, draw.units(1.2, 2.0), until="served")]
@@ -187,25 +190,25 @@ def _wake_in_cut(draw: Draw) -> list[PlannedFault]:
 # ── nodes restart ────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _crash_all_after_cut(draw: Draw, kind: str) -> list[PlannedFault]:
-    cut = draw.depose("partition")
+def _crash_all_after_cut(draw: FaultMaker, kind: str) -> list[PlannedFault]:
+    cut = draw.replace_leader("partition")
     return [cut, draw.fault(kind, "all", draw.units(0.05, 0.3), cue="lifted", at_s=draw.units(0.05, 1.5))]
 
 
-@_episode("kill-all-after-cut", "partition kill", needs_disk=True)
-def _kill_all_after_cut(draw: Draw) -> list[PlannedFault]:
+@_episode("kill-all-after-cut", "partition kill", weight=1.5, needs_disk=True)
+def _kill_all_after_cut(draw: FaultMaker) -> list[PlannedFault]:
     """Kill all nodes right after a cut, while the old leader repairs its log. Each must recover from its own disk."""
     return _crash_all_after_cut(draw, "kill")
 
 
-@_episode("power-all", "power", needs_disk=True, nodes_min=1)
-def _power_all(draw: Draw) -> list[PlannedFault]:
+@_episode("power-all", "power", weight=1.5, needs_disk=True, nodes_min=1)
+def _power_all(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the power of all nodes under load. What was acknowledged before it was synced is gone."""
     return [draw.fault("power", "all", draw.units(0.05, 0.3))]
 
 
-@_episode("restart-voter", "partition kill", needs_disk=True, nodes_min=QUORUM_NODES)
-def _restart_voter(draw: Draw) -> list[PlannedFault]:
+@_episode("restart-voter", "partition kill", weight=0.6, needs_disk=True, nodes_min=QUORUM_NODES)
+def _restart_voter(draw: FaultMaker) -> list[PlannedFault]:
     """Restart the node that has voted for a successor, then cut the successor off instead of the old leader.
 
     A voter that forgets its generation obeys the old leader again.
@@ -217,89 +220,91 @@ def _restart_voter(draw: Draw) -> list[PlannedFault]:
     return [cut, restart, moved]
 
 
-@_episode("lagging-successor", "partition kill", needs_disk=True, nodes_min=QUORUM_NODES)
-def _lagging_successor(draw: Draw) -> list[PlannedFault]:
+@_episode("lagging-successor", "partition kill", weight=1.5, needs_disk=True, nodes_min=QUORUM_NODES)
+def _lagging_successor(draw: FaultMaker) -> list[PlannedFault]:
     """Let a follower fall far behind and catch up, perhaps from a snapshot. Then make it lead."""
     behind = draw.fault("kill", "follower-1", draw.units(4.0, 8.0))
     # The other follower misses the last writes, so it cannot win the election.
     rival = draw.fault("partition", "follower-2", draw.units(0.5, 0.7), cue="lifted", at_s=draw.units(2.0, 3.0))
-    return [behind, rival, draw.depose("kill", at_s=draw.units(0.3, 0.4))]
+    return [behind, rival, draw.replace_leader("kill", at_s=draw.units(0.3, 0.4))]
 
 
-@_episode("kill-in-cut", "partition kill", needs_disk=True)
-def _kill_in_cut(draw: Draw) -> list[PlannedFault]:
+@_episode("kill-in-cut", "partition kill", weight=0.6, needs_disk=True)
+def _kill_in_cut(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off, and restart it there, with entries that nobody else has."""
     cut = draw.fault("partition", "leader", draw.units(1.0, 2.0), until="served")
     return [cut, draw.fault("kill", THERE, draw.units(0.05, 0.5), at_s=draw.units(0.2, 1.2))]
 
 
-@_episode("restart-in-election", "partition kill", needs_disk=True, nodes_min=QUORUM_NODES)
-def _restart_in_election(draw: Draw) -> list[PlannedFault]:
+@_episode("restart-in-election", "partition kill", weight=MINOR, needs_disk=True, nodes_min=QUORUM_NODES)
+def _restart_in_election(draw: FaultMaker) -> list[PlannedFault]:
     """Restart a voter quickly during an election. One that forgets its vote gives it twice."""
-    cut = draw.depose("partition")
+    cut = draw.replace_leader("partition")
     return [cut, draw.fault("kill", VOTER, 0.0, at_s=draw.units(0.5, 1.2))]
 
 
-@_episode("kill-all", "kill", needs_disk=True, nodes_min=1)
-def _kill_all(draw: Draw) -> list[PlannedFault]:
+@_episode("kill-all", "kill", weight=1.5, needs_disk=True, nodes_min=1)
+def _kill_all(draw: FaultMaker) -> list[PlannedFault]:
     """Kill all nodes under load."""
     return [draw.fault("kill", "all", draw.units(0.05, 0.5))]
 
 
-@_episode("kill-successors", "kill", needs_disk=True)
-def _kill_successors(draw: Draw) -> list[PlannedFault]:
+@_episode("kill-successors", "kill", weight=0.6, needs_disk=True)
+def _kill_successors(draw: FaultMaker) -> list[PlannedFault]:
     """Kill the leader, then each successor as soon as it is elected."""
     first = draw.fault("kill", "leader", 0.0, until="elected")
     second = draw.fault("kill", "leader", 0.0, until="elected", cue="lifted")
-    return [first, second, draw.depose("kill", cue="lifted")]
+    return [first, second, draw.replace_leader("kill", cue="lifted")]
 
 
-@_episode("power-all-after-cut", "partition power", needs_disk=True)
-def _power_all_after_cut(draw: Draw) -> list[PlannedFault]:
+@_episode("power-all-after-cut", "partition power", weight=0.6, needs_disk=True)
+def _power_all_after_cut(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the power of all nodes right after a cut. A vote or a repair of the log that was not synced is undone."""
     return _crash_all_after_cut(draw, "power")
 
 
-@_episode("power-followers", "partition power", needs_disk=True, nodes_min=QUORUM_NODES)
-def _power_followers(draw: Draw) -> list[PlannedFault]:
+@_episode("power-followers", "partition power", weight=MINOR, needs_disk=True, nodes_min=QUORUM_NODES)
+def _power_followers(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the power of the followers, and let them elect without the leader. They must have what they confirmed."""
-    return [draw.fault("power", "followers", draw.units(0.3, 0.5)), draw.depose("partition")]
+    return [draw.fault("power", "followers", draw.units(0.3, 0.5)), draw.replace_leader("partition")]
 
 
 # ── links fail in part ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
-@_episode("lost-replies", "partition")
-def _lost_replies(draw: Draw) -> list[PlannedFault]:
-    """Drop what the leader sends, briefly and then for good. It does what followers forward, and they ask again."""
+@_episode("lost-replies", "partition", weight=0.6)
+def _lost_replies(draw: FaultMaker) -> list[PlannedFault]:
+    """Drop what the leader sends, briefly and then for good.
+
+    It executes forwarded requests, but its replies are lost, so followers retry.
+    """
     brief = draw.fault("partition", "leader", draw.units(0.3, 0.8), shape="mute")
-    lasting = draw.fault(
-        "partition", "leader", draw.units(0.3, 1.0), until="served", cue="lifted", at_s=draw.units(0.3, 0.8)
-    )
-    return [brief, replace(lasting, partition="mute")]
+    duration_s = draw.units(0.3, 1.0)
+    at_s = draw.units(0.3, 0.8)
+    return [brief, draw.fault("partition", "leader", duration_s, until="served", cue="lifted", at_s=at_s, shape="mute")]
 
 
 @_episode("deaf-leader", "partition")
-def _deaf_leader(draw: Draw) -> list[PlannedFault]:
-    """Drop what the leader receives. Followers store entries that it never learns to be committed."""
+def _deaf_leader(draw: FaultMaker) -> list[PlannedFault]:
+    """Drop what the leader receives. Followers store its entries, but it never sees their acknowledgements."""
     return [draw.fault("partition", "leader", draw.units(0.5, 1.5), until="elected", shape="deaf")]
 
 
-@_episode("bridge", "partition", nodes_min=QUORUM_NODES)
-def _bridge(draw: Draw) -> list[PlannedFault]:
+@_episode("bridge", "partition", weight=MINOR, nodes_min=QUORUM_NODES)
+def _bridge(draw: FaultMaker) -> list[PlannedFault]:
     """Let two sides see each other only through one follower, so that each can have a majority."""
     return [draw.fault("partition", VOTER, draw.units(0.5, 1.5), until="elected", shape="bridge")]
 
 
-@_episode("cut-follower", "partition")
-def _cut_follower(draw: Draw) -> list[PlannedFault]:
+@_episode("cut-follower", "partition", weight=MINOR)
+def _cut_follower(draw: FaultMaker) -> list[PlannedFault]:
     """Cut a follower off, and the leader as soon as the follower is back. The follower must not serve or win."""
     behind = draw.fault("partition", VOTER, draw.units(1.0, 3.0))
-    return [behind, draw.depose("partition", cue="lifted")]
+    return [behind, draw.replace_leader("partition", cue="lifted")]
 
 
-@_episode("splits", "partition")
-def _splits(draw: Draw) -> list[PlannedFault]:
+@_episode("splits", "partition", weight=MINOR)
+def _splits(draw: FaultMaker) -> list[PlannedFault]:
     """Split the cluster three times in a row, at random. That soon separates every pair (Majumdar and Niksic, 2018)."""
     shapes = ("random-halves", "random-halves", "majorities-ring", "blocks", "one-way")
     return [
@@ -308,19 +313,46 @@ def _splits(draw: Draw) -> list[PlannedFault]:
     ]
 
 
-@_episode("skew-clocks", "partition clock")
-def _skew_clocks(draw: Draw) -> list[PlannedFault]:
+@_episode("skew-clocks", "partition clock", weight=0.6)
+def _skew_clocks(draw: FaultMaker) -> list[PlannedFault]:
     """Cut the leader off while the clocks of the others are wrong. Leases end early, and timestamps go backwards."""
     jump = draw.fault("clock", "followers", draw.units(1.0, 2.0), until="served")
     offset_ms = draw.random.choice((-1, 1)) * round(draw.random.uniform(*JUMP_MS))
-    return [replace(jump, offset_ms=offset_ms), draw.depose("partition")]
+    return [replace(jump, offset_ms=offset_ms), draw.replace_leader("partition")]
 
 
 @_episode("cut-with-slow-links", "partition latency")
-def _cut_with_slow_links(draw: Draw) -> list[PlannedFault]:
+def _cut_with_slow_links(draw: FaultMaker) -> list[PlannedFault]:
     """Replace the leader while links are slow, which widens every gap between storing, committing and applying."""
     slow = draw.fault("latency", "all", draw.units(1.0, 2.0), until="served")
-    return [slow, draw.depose("partition", at_s=draw.units(0.5, 1.0))]
+    return [slow, draw.replace_leader("partition", at_s=draw.units(0.5, 1.0))]
+
+
+@_episode("cut-everyone", "partition")
+def _cut_everyone(draw: FaultMaker) -> list[PlannedFault]:
+    """Cut all links. The leader gives up its pending writes, but may be elected again and commit them after all."""
+    return [draw.fault("partition", "all", draw.units(1.0, 3.0))]
+
+
+# ── a node that has missed writes returns to an election ─────────────────────────────────────────────────────────────
+
+
+@_episode("stale-candidate", "partition pause", nodes_min=QUORUM_NODES)
+def _stale_candidate(draw: FaultMaker) -> list[PlannedFault]:
+    """Pause a follower, and wake it up just after the leader is cut off. It has had no time to catch up."""
+    behind = draw.fault("pause", VOTER, draw.units(0.02, 0.5), until="last")
+    return [behind, draw.replace_leader("partition", at_s=draw.units(0.7, 1.5))]
+
+
+@_episode("stale-after-restart", "partition kill pause", needs_disk=True, nodes_min=QUORUM_NODES)
+def _stale_after_restart(draw: FaultMaker) -> list[PlannedFault]:
+    """Cut a follower off, restart all nodes, and let it return just when the next leader is paused.
+
+    If generations start again after the restart, the follower's old log looks newer than the others.
+    """
+    behind = draw.fault("partition", VOTER, draw.units(0.02, 0.3), until="last")
+    restart = draw.fault("kill", "all", draw.units(0.05, 0.3), at_s=draw.units(0.2, 0.5))
+    return [behind, restart, draw.replace_leader("pause", cue="lifted", at_s=draw.units(2.5, 3.5))]
 
 
 # ── drawing ──────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -339,21 +371,21 @@ def find_episode(name: str) -> Episode:
     except PlanError as error:
         raise PlanError(f"There is no episode {name!r}.{nearest(name, EPISODES)}") from error
 
-    def draw_one(draw: Draw) -> list[PlannedFault]:
+    def draw_one(draw: FaultMaker) -> list[PlannedFault]:
         target = draw.random.choice(("leader", "leader", "one"))
         return [draw.fault(name, target, draw.units(0.5, 6.0))]
 
     ends_process = kind.holds and name not in ("pause", "freeze")
     return Episode(
-        summary=f"{kind.summary.capitalize()}.",
         kinds=frozenset({name}),
-        draw=draw_one,
+        build=draw_one,
+        weight=MINOR if any(name in episode.kinds for episode in EPISODES.values()) else 1.0,
         needs_disk=ends_process or "disks" in kind.needs,
         nodes_min=2 if "net" in kind.needs else 1,
     )
 
 
-def feasible(kinds: Collection[str], *, nodes: int, keeps_data: bool) -> list[str]:
+def list_feasible(kinds: Collection[str], *, nodes: int, keeps_data: bool) -> list[str]:
     """List the episodes that a correct system survives, and that need only these kinds of faults.
 
     Args:
@@ -380,7 +412,7 @@ def draw_episodes(names: Sequence[str], profile: Profile, length_s: float, rando
         length_s: The length of the main phase.
         random: The source of all choices.
     """
-    draw = Draw(unit_s=max(UNIT_S_MIN, profile.election_s), random=random)
+    draw = FaultMaker(unit_s=max(ELECTION_S_MIN, profile.election_s), random=random)
     # With its pause, hardly any episode is shorter than two elections.
     count = max(len(names), math.ceil(length_s / (2 * draw.unit_s))) if names else 0
     waiting = list(names)
@@ -391,7 +423,7 @@ def draw_episodes(names: Sequence[str], profile: Profile, length_s: float, rando
         if not waiting:
             waiting = random.sample(names, len(names))
         name = waiting.pop(0)
-        first, *others = find_episode(name).draw(draw)
+        first, *others = find_episode(name).build(draw)
         pause_s = round(max(random.uniform(*PAUSE_S), profile.recovery_s), 6)
         chain = [replace(first, at_s=pause_s, cue="started"), *others]
         faults += [replace(fault, episode=f"{name}#{number}") for fault in chain]

@@ -182,7 +182,8 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
         step = self.steps[position]
         fault = self.faults[step.index]
         if step.state == "in force":
-            return self._find_release_ns(step) + _to_ns(fault.duration_s or 0.0)
+            release_ns = self._find_release_ns(step)
+            return None if release_ns is None else release_ns + _to_ns(fault.duration_s or 0.0)
         if step.state != "waiting":
             return None
         if position == 0:
@@ -209,12 +210,14 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
         kind = self.faults[self.steps[position].index].kind
         return any(self.faults[step.index].kind == kind and step.ended_ns is None for step in self.steps[:position])
 
-    def _find_release_ns(self, step: Step) -> int:
-        """When the duration of a fault in force begins to count."""
+    def _find_release_ns(self, step: Step) -> int | None:
+        """When the duration of a fault in force begins to count; None if it waits for another step."""
         assert step.began_ns is not None
         fault = self.faults[step.index]
         if not fault.until:
             return step.began_ns
+        if fault.until == "last":
+            return self.steps[-1].began_ns
         happened_ns = step.elected_ns if fault.until == "elected" and not self.is_blind else step.served_ns
         if happened_ns is None:
             return step.began_ns + self.pace.limit_wait_ns(fault)
@@ -277,7 +280,7 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
         for step in self.steps:
             is_replaced = step.state == "in force" and step.elected_ns is None and leader not in (None, step.leader)
             steps.append(replace(step, elected_ns=now_ns) if is_replaced else step)
-            if is_replaced and step.began_ns is not None and self.faults[step.index].until:
+            if is_replaced and step.began_ns is not None and self.faults[step.index].until in ("elected", "served"):
                 pace = pace.with_election(now_ns - step.began_ns)
         return replace(self, leader=leader, is_blind=leader is None, pace=pace, steps=tuple(steps))
 

@@ -114,3 +114,14 @@ def test_every_workload_asks_every_node_in_the_end(name):
     main = simulate(clients(limit(40, workload.generator(plan))), answer, concurrency=2)
     final = simulate(clients(workload.final_reads(plan, main)), answer, concurrency=2)
     assert {op.node for op in invocations(final)} >= NODES
+
+
+def test_on_real_nodes_the_slowest_failed_writes_are_looked_for(monkeypatch):
+    monkeypatch.setattr("splitbrain.workloads.register.REFUSED_MAX", 2)
+    events = []
+    for number, wait_ms in enumerate([1, 300, 2, 900]):
+        write = Op(process=number, f="write", key=f"w{number}", value=number, time=0)
+        events += [write, Op(process=number, type="fail", f="write", key=write.key, value=number, time=wait_ms * MS)]
+    reads = REGISTER.final_reads(Plan(nodes=3, on="local"), events)
+    history = simulate(clients(reads), lambda op: (op.ok(None), MS))
+    assert {op.key for op in history} == {"w1", "w3"}

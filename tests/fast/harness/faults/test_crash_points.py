@@ -1,6 +1,7 @@
 """Crash points: how a held server meets the nemesis, what the history says, and what an environment cannot show."""
 
 import asyncio
+from unittest.mock import ANY
 
 import pytest
 
@@ -8,7 +9,7 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.environments.docker.node_image.file_calls import FileCall, Reports
 from splitbrain.harness.faults.blind_spots import describe_blind_spots
 from splitbrain.harness.faults.catalogue import validate_faults
-from splitbrain.harness.faults.crash_points import HOLD_S, CrashPoints
+from splitbrain.harness.faults.crash_points import HOLD_S, REST_S, REST_S_MAX, CrashPoints
 from splitbrain.harness.faults.schedule.script import TRIGGERED, WITHDRAWN
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -34,7 +35,7 @@ class BusyFiles:
         return list(points)
 
 
-def follow(nemesis, fault=AT_RENAME):
+def follow(nemesis, faults=(AT_RENAME,)):
     """Run `nemesis(points, files)` beside the crash points; returns (seconds, f, node) of each announcement."""
     announced = []
     files = BusyFiles()
@@ -42,7 +43,7 @@ def follow(nemesis, fault=AT_RENAME):
     async def main():
         loop = asyncio.get_running_loop()
         began_s = loop.time()
-        points = CrashPoints([fault], files, announced.append, lambda: int((loop.time() - began_s) * 1e9), lambda: "n2")
+        points = CrashPoints(faults, files, announced.append, lambda: int((loop.time() - began_s) * 1e9), lambda: "n2")
         async with points.armed(["n1", "n2"]):
             await nemesis(points, files)
 
@@ -69,6 +70,19 @@ def test_a_server_is_held_until_its_fault_has_struck_and_the_point_fires_once():
     assert follow(nemesis) == [(1.0, TRIGGERED, "n1")]
 
 
+@pytest.mark.parametrize(("is_served", "second_s"), [(True, 3.1 + REST_S), (False, 1.1 + REST_S_MAX)])
+def test_after_a_crash_the_next_waits_until_the_cluster_has_served_for_a_moment(is_served, second_s):
+    async def nemesis(points, files):
+        await asyncio.sleep(1.1)
+        points.on_event(start(points, 0).ok())
+        await asyncio.sleep(2)
+        points.on_event(Op(process=0, f="write" if is_served else "read").ok())
+        await asyncio.sleep(4)
+
+    second = PlannedFault(kind="kill", at_s=2.0, target="all", after=Trigger("rename"))
+    assert follow(nemesis, [AT_RENAME, second])[1] == (round(second_s, 1), TRIGGERED, ANY)
+
+
 def test_a_busy_nemesis_loses_the_server_and_gets_a_later_call():
     async def nemesis(points, files):
         await asyncio.sleep(1.7)
@@ -77,7 +91,7 @@ def test_a_busy_nemesis_loses_the_server_and_gets_a_later_call():
         points.on_event(start(points, 0).ok())
 
     at_leader = PlannedFault(kind="kill", at_s=1.0, after=Trigger("rename", "leader"))
-    assert follow(nemesis, at_leader) == [(1.0, TRIGGERED, "n2"), (1.5, WITHDRAWN, None), (2.0, TRIGGERED, "n2")]
+    assert follow(nemesis, [at_leader]) == [(1.0, TRIGGERED, "n2"), (1.5, WITHDRAWN, None), (2.0, TRIGGERED, "n2")]
 
 
 @pytest.mark.parametrize("index", [0, 7], ids=["refused", "another fault comes first"])

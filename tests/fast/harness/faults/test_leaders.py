@@ -67,8 +67,14 @@ def test_where_no_node_stands_out_faults_take_turns_for_good():
     ("leader", "only_writer", "expected"), [("n1", None, "n3"), ("n1", "n2", "n2"), ("n2", None, "n2")]
 )
 def test_of_a_pair_the_one_that_led_or_acknowledges_or_sends_more_leads(leader, only_writer, expected):
-    links = {("n2", "n3"): Traffic(20, 2_000), ("n3", "n2"): Traffic(20, 6_000)}
+    links = {("n2", "n3"): Traffic(10, 1_000), ("n3", "n2"): Traffic(10, 3_000)}
     assert choose_hub(links, leader, only_writer) == expected
+
+
+@pytest.mark.parametrize(("sent", "expected"), [(30_000, "n3"), (11_000, "n2")])
+def test_much_traffic_of_a_pair_corrects_a_guess_if_it_is_clear(sent, expected):
+    links = {("n2", "n3"): Traffic(100, 10_000), ("n3", "n2"): Traffic(100, sent)}
+    assert choose_hub(links, "n2", None) == expected
 
 
 def cut_in_turn(nodes, count, length_s):

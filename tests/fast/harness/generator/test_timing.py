@@ -18,6 +18,7 @@ from splitbrain.harness.generator import (
     time_limit,
 )
 from splitbrain.harness.generator.simulate import perfect, quick
+from splitbrain.harness.generator.timing import RUSH_FACTOR, RUSH_NS, rush_at_faults
 from splitbrain.harness.history.op import NEMESIS, Op
 
 MS = 1_000_000
@@ -105,3 +106,14 @@ def test_cycle_times_gives_each_its_periods_and_goes_on_where_it_was(seed):
         assert op.f == ("a" if op.time % (300 * MS) < 100 * MS else "b"), op
     assert len(invocations(history, "a")) >= 15
     assert len(invocations(history, "b")) >= 30
+
+
+def test_clients_rush_when_a_fault_begins_and_then_keep_their_rate():
+    reads = rush_at_faults(clients(delay(0.1, repeat(Op(f="read")))))
+    faults = nemesis([sleep(1), Op(f="start-kill"), sleep(1), Op(f="stop-kill")])
+    history = quick(time_limit(3, any_(reads, faults)))
+    times = [op.time for op in history if op.type == "invoke" and op.f == "read"]
+    rushed = [time for time in times if 1000 * MS < time <= 1000 * MS + RUSH_NS]
+    assert len(rushed) == RUSH_FACTOR * RUSH_NS // (100 * MS)
+    assert {after - before for before, after in pairwise(times)} == {100 * MS, 100 * MS // RUSH_FACTOR}
+    assert len(times) == 30 + len(rushed)

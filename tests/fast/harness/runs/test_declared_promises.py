@@ -96,7 +96,13 @@ def test_a_plan_says_which_of_its_guarantees_are_promised(arguments: str, promis
 
 @pytest.mark.parametrize(
     ("server", "promises", "expected"),
-    [("serve", (), False), ("serve {data}", (), True), ("serve", ("durability",), True), ("{data}", ("pram",), False)],
+    [
+        ("serve", (), False),
+        ("serve {data}", (), True),
+        ("serve", ("durability",), True),
+        ("{data}", ("pram",), True),
+        ("serve", ("pram",), False),
+    ],
 )
 def test_all_nodes_are_killed_only_where_data_must_survive(
     server: str, promises: tuple[str, ...], expected: bool

@@ -95,6 +95,8 @@ def test_a_server_is_running_if_any_of_its_processes_is(keeper: subprocess.Popen
 def test_a_kill_leaves_no_process(paused: bool, keeper: subprocess.Popen[bytes]) -> None:
     processes = server.descendants(keeper.pid)
     assert len(processes) == len(NAMES)
+    assert all(server.is_descendant(pid, keeper.pid) for pid in processes)
+    assert not server.is_descendant(os.getpid(), keeper.pid)
     if paused:
         server.strike(keeper.pid, signal.SIGSTOP)
     server.strike(keeper.pid, signal.SIGKILL)

@@ -135,9 +135,8 @@ def test_a_client_gets_the_workloads_that_it_has_offered():
         return valid(case, supported=frozenset({"read", "write", "cas", "increment"}))
 
     first, *later = [case.plan for case in draw_rounds(Hunt(own("db"), HuntOptions(rounds=12)), offer)]
-    assert (first.workload, first.options["cas"]) == ("register", False)
+    assert first.workload == "register"
     assert {plan.workload for plan in later} == {"register", "counter", "session"}
-    assert all(plan.options["cas"] for plan in later if plan.workload == "register")
 
 
 def test_a_client_that_offers_no_list_gets_one_workload():

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.harness.faults.schedule.checking import check_lists
-from splitbrain.harness.faults.schedule.episodes import EPISODES, draw_episodes, feasible
+from splitbrain.harness.faults.schedule.episodes import EPISODES, draw_episodes, list_feasible
 from splitbrain.harness.faults.schedule.pacing import EpisodeScript
 from splitbrain.harness.faults.schedule.recording import exact_plan
 from splitbrain.harness.generator.context import ThreadContext
@@ -93,13 +93,13 @@ def test_every_episode_is_drawn_before_one_is_repeated():
 
 
 def test_a_store_without_a_disk_loses_only_a_leader_that_can_be_replaced():
-    names = feasible([*ALL_KINDS, "restart", "crash-loop", "corrupt"], nodes=3, keeps_data=False)
+    names = list_feasible([*ALL_KINDS, "restart", "crash-loop", "corrupt"], nodes=3, keeps_data=False)
     harmless = ("partition", "pause", "clock", "latency")
     kills = [fault for fault in draw(names) if fault.kind not in harmless]
     assert {(fault.kind, fault.target, fault.cue, fault.until) for fault in kills} == {
         ("kill", "leader", "replaced", "served")
     }
-    assert feasible(["partition", "kill"], nodes=1, keeps_data=False) == []
+    assert list_feasible(["partition", "kill"], nodes=1, keeps_data=False) == []
 
 
 def test_a_fast_system_gets_thirty_faults_a_minute():
@@ -143,3 +143,11 @@ def test_the_recorded_plan_keeps_what_the_run_waited_for():
     assert len(exact_plan(Plan(), faults, model.events, 0).faults) == started + 1
     waiting = PlannedFault(kind="kill", after=Trigger("elected", count=99))
     assert exact_plan(Plan(), [waiting], [], 0).faults == (waiting,)
+
+
+def test_a_fault_can_last_until_the_last_one_of_its_episode_has_begun():
+    behind = PlannedFault(kind="pause", episode="e", until="last", duration_s=0.2)
+    other = PlannedFault(kind="kill", episode="e", at_s=1.0, duration_s=0.1)
+    last = PlannedFault(kind="partition", episode="e", cue="lifted", at_s=2.0, duration_s=1.0)
+    paused, _, cut = Model(election_s=0.3).run([behind, other, last], 10.0)
+    assert paused.stop_ns - cut.start_ns == 2 * TICK_NS
