@@ -111,7 +111,9 @@ def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
         program = shlex.join(["env", f"PYTHONPATH={BUILD / subject.name}", sys.executable, f"{HERE}/syncobj/server.py"])
         settings = "{choose:30,5000} {choose:0.3,5}" if may_choose else "5000 5"
         server = f"{program} {{node}} {{peers}} {{data}} {settings}"
-        return ["--server", server, "--client", f"{RAFTSTORE} client --operations read,write"]
+        options = ["--server", server, "--client", f"{RAFTSTORE} client --operations read,write"]
+        # The library does not sync. Any power failure loses writes, which would hide the bugs that we look for.
+        return [*options, "--nemesis", "partition,kill,pause,clock"] if may_choose else options
     switches = f"--reads {subject.reads}"
     if not subject.is_correct:
         switches += f" --mistake {subject.name}"

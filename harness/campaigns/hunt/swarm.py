@@ -55,8 +55,8 @@ SCHEDULERS: Final = {"fifo": 2.0, "random": 2.0, "pct": 1.0}
 PCT_DEPTHS: Final = (2, 3, 4)
 FAULTS_PER_ROUND: Final = (3, 4)
 """How many episodes or kinds of faults a round has, in turn, if it is long enough."""
-MORE_ON_REAL_NODES: Final = 2
-"""A real round has more, because it takes seconds to set up and to tear down."""
+MORE_ON_REAL_NODES: Final = 1
+"""A real round has more, because it takes seconds to set up and to tear down. Its faults also take time to inject."""
 CRASHES_PER_ROUND: Final = 6
 CRASH_EVERY: Final = 3
 """Every nth round crashes at file operations, beside one episode."""
@@ -110,7 +110,7 @@ class Swarm:
         self.fault_names = self._list_fault_names()
 
         has_long_rounds = self._uses_episodes and not self.test.environment.is_simulated
-        self._fault_counts = [count + MORE_ON_REAL_NODES * has_long_rounds for count in FAULTS_PER_ROUND]
+        self._more_faults = MORE_ON_REAL_NODES if has_long_rounds else 0
         self._dealer = Dealer()
         self._rounds = 0
         self._may_stop_early = True
@@ -236,7 +236,8 @@ class Swarm:
         """The main phase of the next round: long enough for its episodes, unless the user has set it."""
         if self._is_length_set:
             return self.plan.time_limit_s
-        return round(min(max(self._fault_counts) * self._estimate_episode_s(), LONGEST_ROUND_S), 1)
+        episodes = max(FAULTS_PER_ROUND) + 2 * self._more_faults
+        return round(min(episodes * self._estimate_episode_s(), LONGEST_ROUND_S), 1)
 
     def _estimate_episode_s(self) -> float:
         return ELECTIONS_PER_EPISODE * max(ELECTION_S_MIN, self.profile.election_s) + self.profile.recovery_s
@@ -258,7 +259,8 @@ class Swarm:
             # The first episode replaces the leader. What a crash did to a follower often shows only once it leads.
             fault_names = self.fault_names[:1]
         else:
-            fault_names = self._deal_faults(test, min(fitting, self._fault_counts[self._rounds % 2]), hand)
+            count = FAULTS_PER_ROUND[self._rounds % 2] + self._more_faults
+            fault_names = self._deal_faults(test, min(fitting, count), hand)
         kinds = {crash.kind for crash in crashes}.union(*map(self._find_kinds, fault_names))
 
         plan = reopen(test.plan, self._typed_options)
