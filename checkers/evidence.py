@@ -98,10 +98,15 @@ class Evidence:
         return self.operations.invoke > (NEVER if marker is None else marker)
 
     @cached_property
+    def need_a_server(self) -> Rows:
+        """The operations that cannot succeed without a server."""
+        local = [code for code, f in enumerate(self.operations.fs) if f in LOCAL]
+        return ~np.isin(self.operations.f, local)
+
+    @cached_property
     def served(self) -> Rows:
         """The operations that show that the cluster served."""
-        local = [code for code, f in enumerate(self.operations.fs) if f in LOCAL]
-        served: Rows = (self.operations.status == OK) & ~np.isin(self.operations.f, local)
+        served: Rows = (self.operations.status == OK) & self.need_a_server
         return served
 
     @cached_property
@@ -182,9 +187,11 @@ def _need_enough_successes(evidence: Evidence) -> Iterator[Gap]:
     successes = int(np.count_nonzero(evidence.served & main))
     if evidence.is_scenario or successes >= SUCCESSES_MIN or not np.any(evidence.operations.status == OK):
         return
-    tried = int(np.count_nonzero(main))
+    tried = int(np.count_nonzero(main & evidence.need_a_server))
     share = f"{successes} of {tried:,} operations" if successes < tried else format_count(successes, "operation")
     detail = f"Only {share} succeeded before the final reads; a run needs {SUCCESSES_MIN}."
+    if np.any(main & ~evidence.need_a_server):
+        detail += " What consumers do is not counted."
     yield Gap(detail, FIX_ERRORS if tried >= 2 * SUCCESSES_MIN else "Raise --time-limit or --rate.")
 
 
@@ -210,10 +217,11 @@ def _need_service(evidence: Evidence) -> Iterator[Gap]:
     down_s = float(pauses_s[pauses_s >= OUTAGE_S].sum())
     length_s = (end_ns - begin_ns) / 1e9
     whole = f"of the {length_s:.1f} s before the final reads"
+    advice = MILDER if evidence.faults else FIX_ERRORS
     if pauses_s[-1] >= max(PATIENCE_S, DOWN_LAST_SHARE_MAX * length_s):
-        yield Gap(f"No operation succeeded in the last {pauses_s[-1]:.1f} {whole}.", MILDER)
+        yield Gap(f"No operation succeeded in the last {pauses_s[-1]:.1f} {whole}.", advice)
     elif down_s > DOWN_SHARE_MAX * length_s:
-        yield Gap(f"No operation succeeded for {down_s:.1f} {whole}.", MILDER)
+        yield Gap(f"No operation succeeded for {down_s:.1f} {whole}.", advice)
 
     mild = [fault for fault in evidence.faults if _leaves_a_majority(fault, evidence)]
     mild_s = sum(min(end_ns, fault.stop_ns or end_ns) - fault.start_ns for fault in mild) / 1e9

@@ -239,7 +239,7 @@ class _Block:
         else:
             for index, passed in enumerate(self.story.tested[:4]):
                 text = f"{passed.checker}: {passed.summary}"
-                yield from self._wrap_labelled("checked" if index == 0 else "", text, most=1)
+                yield from self._wrap_labelled("checked" if index == 0 else "", text, most=2)
         if shown := list_shown(result):
             yield from self._wrap_labelled("shown", " ".join(shown), most=None)
         elif result.plan and not result.claims:
