@@ -19,16 +19,11 @@ from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_count
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.answers import MALFORMED
+from splitbrain.harness.history.functions import READING_STEPS, READS, WRITES, list_steps
 from splitbrain.harness.history.operations import FAIL, INFO, OK
 from splitbrain.harness.history.result import ErrorCount, Gap
 from splitbrain.harness.history.verdict import Verdict
 
-READS: Final = frozenset({"read", "get", "contains", "dequeue", "pop", "drain", "poll", "events"})
-WRITES: Final = frozenset(
-    {"write", "cas", "put", "delete", "append", "add", "remove", "increment", "transfer", "enqueue", "push", "send"}
-)
-READING_STEPS: Final = ("r", "rr", "rp", "read", "poll")
-"""The steps of a transaction that change nothing."""
 STATUSES: Final = {"ok": OK, "fail": FAIL, "info": INFO}
 MISMATCH: Final = "mismatch"
 ERRORS_QUOTED: Final = 3
@@ -91,7 +86,7 @@ class Activity:
         is_read = f in READS
         is_write = f in WRITES
         if f == "txn":
-            words = [step[0] for step in _list_steps(argument)]
+            words = [step[0] for step in list_steps(argument)]
             is_read = any(word in READING_STEPS for word in words)
             is_write = any(word not in READING_STEPS for word in words)
         self.reads += is_read
@@ -105,7 +100,7 @@ class Activity:
         if f == "contains":
             self.has_seen_data |= result is True
         elif is_read and not self.has_seen_data:
-            values = [step[-1] for step in _list_steps(result)] if f in ("txn", "poll") else [result]
+            values = [step[-1] for step in list_steps(result)] if f in ("txn", "poll") else [result]
             self.has_seen_data = any(value not in (None, self.initial, [], {}, "") for value in values)
 
     def find_gaps(self) -> Iterator[Gap]:
@@ -118,11 +113,6 @@ class Activity:
             yield Gap(f"No read succeeded, of {self.reads:,} that were tried.", FIX_ERRORS)
         elif self.writes and not self.has_written and not self.has_seen_data:
             yield Gap(f"No write succeeded or was seen, of {self.writes:,} that were tried.", FIX_ERRORS)
-
-
-def _list_steps(value: Any) -> list[Sequence[Any]]:
-    steps = value if isinstance(value, list | tuple) else ()
-    return [step for step in steps if isinstance(step, list | tuple) and step]
 
 
 def count_errors(history: History) -> Counter[str]:

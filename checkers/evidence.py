@@ -29,7 +29,9 @@ from splitbrain.checkers.wording import format_count, format_times
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.effects import faults_of
+from splitbrain.harness.history.fault_families import NETWORK
 from splitbrain.harness.history.faults import FaultWindow, name_fault
+from splitbrain.harness.history.functions import CONSUMING
 from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NOT_WELL
 from splitbrain.harness.history.operations import INFO, NEVER, OK
 from splitbrain.harness.history.profile import learn_profile
@@ -47,14 +49,8 @@ PATIENCE_S: Final = 10.0
 """How long a cluster may take to recover from a fault, or a majority of its nodes to go on during faults."""
 UNPROVEN_SHARE_MAX: Final = 0.1
 """Among many overlapping faults, one may hide the evidence of another."""
-READS: Final = ("read", "txn", "contains", "drain")
+FINAL_READ_FUNCTIONS: Final = ("read", "txn", "contains", "drain")
 """Operations that must succeed among the final reads. Others may be refused, as when a queue is empty."""
-LOCAL: Final = ("assign", "subscribe", "poll")
-"""Operations of a log's consumers. They can succeed without a server, so they don't show that the cluster serves."""
-NETWORK: Final = frozenset(
-    {"partition", "reset", "port", "clog", "swizzle", "latency", "loss", "bandwidth"}
-    | {"packet", "packet-reorder", "packet-duplicate", "packet-corrupt"}
-)
 MILDER: Final = "Try a shorter --duration, a longer --interval, or another --target."
 LONGER: Final = "Raise --duration, and check that the servers use what the fault breaks."
 RUN_AGAIN: Final = "Run it again, to its end."
@@ -100,7 +96,7 @@ class Evidence:
     @cached_property
     def need_a_server(self) -> Rows:
         """The operations that cannot succeed without a server."""
-        local = [code for code, f in enumerate(self.operations.fs) if f in LOCAL]
+        local = [code for code, f in enumerate(self.operations.fs) if f in CONSUMING]
         return ~np.isin(self.operations.f, local)
 
     @cached_property
@@ -174,7 +170,7 @@ def _need_every_kind_of_operation(evidence: Evidence) -> Iterator[Gap]:
     functions = {operations.fs[code]: code for code in np.unique(operations.f).tolist()}
     for f, code in sorted(functions.items()):
         selected = operations.f == code
-        if f in READS and not evidence.is_scenario and np.any(selected & ~evidence.final):
+        if f in FINAL_READ_FUNCTIONS and not evidence.is_scenario and np.any(selected & ~evidence.final):
             selected &= ~evidence.final  # the final reads see only a cluster at rest
         if not np.any(operations.status[selected] == OK):
             yield Gap(f"None of the {np.count_nonzero(selected):,} operations {f!r} succeeded.", FIX_ERRORS)
@@ -487,7 +483,7 @@ def _need_final_reads(evidence: Evidence) -> Iterator[Gap]:
     operations = evidence.operations
     answered: dict[tuple[int, int, int], bool] = {}
     for row in np.flatnonzero(evidence.final).tolist():
-        if operations.fs[operations.f[row]] in READS:
+        if operations.fs[operations.f[row]] in FINAL_READ_FUNCTIONS:
             request = int(operations.f[row]), int(operations.key[row]), int(operations.argument[row])
             answered[request] = answered.get(request, False) or bool(operations.status[row] == OK)
     failed = sum(not answer for answer in answered.values())
@@ -544,10 +540,10 @@ def _need_watched_servers(evidence: Evidence) -> Iterator[Gap]:
     if servers.exits is None:
         yield Gap("Exits of servers cannot be seen in this environment.", is_tolerated=True)
         return
-    lost = {ending.node for ending in servers.exits if ending.code is None}
+    lost = {server_exit.node for server_exit in servers.exits if server_exit.code is None}
     if lost:
         yield Gap(f"The process that watched the server of {', '.join(sorted(lost))} was killed.", RUN_AGAIN)
-    exited = {ending.node for ending in servers.exits if ending.back_s is None}
+    exited = {server_exit.node for server_exit in servers.exits if server_exit.back_s is None}
     unknown = [node for node in evidence.plan.node_names() if servers.states.get(node) != RUNNING]
     unexplained = [node for node in unknown if node not in exited and not may_stay_down(node, evidence.faults)]
     if unexplained:
@@ -562,7 +558,7 @@ def _need_every_log(evidence: Evidence) -> Iterator[Gap]:
 def _describe_exits(evidence: Evidence) -> str:
     if not evidence.exits:
         return "No server exited unasked."
-    excuses = [find_excuse(ending, evidence.faults) for ending in evidence.exits]
+    excuses = [find_excuse(server_exit, evidence.faults) for server_exit in evidence.exits]
     if not all(excuses):
         return ""  # that is a violation
     first = describe_exit(evidence.exits[0])

@@ -14,16 +14,13 @@ from typing import Final
 from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.protocol import CheckerInfo
 from splitbrain.checkers.wording import format_count
+from splitbrain.harness.history.fault_families import PERMANENT_DAMAGE, TEMPORARY_DAMAGE
 from splitbrain.harness.history.faults import FaultWindow
-from splitbrain.harness.history.servers import NOT_LISTENING, RUNNING, ServerExit, Servers
+from splitbrain.harness.history.servers import NOT_LISTENING, RUNNING, ServerExit, Servers, describe_program
 from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
 
-LASTING: Final = frozenset({"corrupt", "disk-error", "disk-lying-fsync"})
-"""Faults whose damage stays: a server may stop at any time after them."""
-PASSING: Final = frozenset({"disk-full", "disk-read-only", "disk-slow", "disk-hung", "memory", "membership"})
-"""Faults under which a server may stop. It must run again once they are lifted."""
 GRACE_S: Final = 5.0
-"""How long after the lifting a server that ran into such a fault may take to stop."""
+"""How long after the lifting a server that ran into temporary damage may take to exit."""
 GUARANTEE: Final = "stability"
 ANOMALIES_MAX: Final = 100
 QUOTE_MAX: Final = 400
@@ -50,9 +47,9 @@ INFO: Final = CheckerInfo(name="servers", guarantees=(GUARANTEE,), kinds=(EXITED
 def check_servers(servers: Servers, faults: Sequence[FaultWindow]) -> Verdict | None:
     """A violation for the servers that failed without an excuse; None if none did."""
     anomalies = []
-    for ending in servers.exits or ():
-        if ending.code is not None and not find_excuse(ending, faults):
-            anomalies.append(Anomaly(EXITED.name, GUARANTEE, describe_exit(ending), ending.node))
+    for server_exit in servers.exits or ():
+        if server_exit.code is not None and not find_excuse(server_exit, faults):
+            anomalies.append(Anomaly(EXITED.name, GUARANTEE, describe_exit(server_exit), server_exit.node))
     accused = {anomaly.key for anomaly in anomalies}
     for node, state in servers.states.items():
         if node in accused or may_stay_down(node, faults):
@@ -67,50 +64,53 @@ def check_servers(servers: Servers, faults: Sequence[FaultWindow]) -> Verdict | 
     return with_facts(verdict, INFO)
 
 
-def find_excuse(ending: ServerExit, faults: Sequence[FaultWindow]) -> str:
+def find_excuse(server_exit: ServerExit, faults: Sequence[FaultWindow]) -> str:
     """Why a server was right to exit, as in "under disk-full-2"; "" if it was not."""
     for fault in faults:
-        if ending.node in fault.nodes and _explains(fault, ending):
+        if server_exit.node in fault.nodes and _explains(fault, server_exit):
             return f"under {fault.id}"
-    if ending.has_bad_disk:
+    if server_exit.has_bad_disk:
         return "after its disk had failed"
-    return "as the system declares" if ending.is_normal else ""
+    return "as the system declares" if server_exit.is_normal else ""
 
 
 def may_stay_down(node: str, faults: Sequence[FaultWindow]) -> bool:
     """Whether a fault has left this node in a state in which its server need not serve."""
     for fault in faults:
-        is_in_force = fault.kind in PASSING and fault.stop_ns is None
-        if node in fault.nodes and (fault.kind in LASTING or is_in_force):
+        is_in_force = fault.kind in TEMPORARY_DAMAGE and fault.stop_ns is None
+        if node in fault.nodes and (fault.kind in PERMANENT_DAMAGE or is_in_force):
             return True
     return False
 
 
 def find_nodes_that_may_crash(servers: Servers | None, faults: Sequence[FaultWindow]) -> frozenset[str]:
     """The nodes whose logs may report a crash that is no finding."""
-    nodes = {node for fault in faults if fault.kind in LASTING | PASSING for node in fault.nodes}
+    nodes = {node for fault in faults if fault.kind in PERMANENT_DAMAGE | TEMPORARY_DAMAGE for node in fault.nodes}
     exits = servers.exits or () if servers is not None else ()
-    return frozenset(nodes | {ending.node for ending in exits if ending.is_normal or ending.has_bad_disk})
+    return frozenset(
+        nodes | {server_exit.node for server_exit in exits if server_exit.is_normal or server_exit.has_bad_disk}
+    )
 
 
-def describe_exit(ending: ServerExit) -> str:
+def describe_exit(server_exit: ServerExit) -> str:
     """A sentence with the exit status and the last lines of the log."""
-    status = f"code {ending.code}, out of memory," if ending.out_of_memory else f"code {ending.code}"
-    when = f"at {ending.noticed_s:.1f} s"
-    if ending.started_s > 0:
-        when += f", {ending.noticed_s - ending.started_s:.1f} s after it was started again"
-    return f"{ending.node}: {ending.title} exited with {status} {when}. Last lines: {_shorten(ending.last_lines)}"
+    status = f"code {server_exit.code}, out of memory," if server_exit.out_of_memory else f"code {server_exit.code}"
+    when = f"at {server_exit.noticed_s:.1f} s"
+    if server_exit.started_s > 0:
+        when += f", {server_exit.noticed_s - server_exit.started_s:.1f} s after it was started again"
+    program = describe_program(server_exit.program)
+    return f"{server_exit.node}: {program} exited with {status} {when}. Last lines: {_shorten(server_exit.last_lines)}"
 
 
-def _explains(fault: FaultWindow, ending: ServerExit) -> bool:
-    if fault.kind not in LASTING | PASSING or ending.noticed_s < fault.start_ns / 1e9:
+def _explains(fault: FaultWindow, server_exit: ServerExit) -> bool:
+    if fault.kind not in PERMANENT_DAMAGE | TEMPORARY_DAMAGE or server_exit.noticed_s < fault.start_ns / 1e9:
         return False
-    if fault.kind in LASTING or fault.stop_ns is None:
+    if fault.kind in PERMANENT_DAMAGE or fault.stop_ns is None:
         return True
-    if ending.noticed_s > fault.stop_ns / 1e9 + GRACE_S:
+    if server_exit.noticed_s > fault.stop_ns / 1e9 + GRACE_S:
         return False
     # A server that is started on a repaired disk has not met the fault. One that joins a cluster again is still in it.
-    return fault.kind == "membership" or ending.started_s < fault.lifting_ns / 1e9
+    return fault.kind == "membership" or server_exit.started_s < fault.lifting_ns / 1e9
 
 
 def _describe_absence(node: str, state: str, servers: Servers) -> str:
@@ -118,10 +118,10 @@ def _describe_absence(node: str, state: str, servers: Servers) -> str:
     if state == NOT_LISTENING:
         lines = _shorten(servers.last_lines.get(node, "unknown"))
         return f"{node}: the server runs, but accepts no connections although every fault is over. Last lines: {lines}"
-    for ending in servers.exits or ():
-        was_given_up = ending.is_normal and ending.back_s is None
-        if ending.node == node and state != RUNNING and was_given_up:
-            return f"It exited again and again. {describe_exit(ending)}"
+    for server_exit in servers.exits or ():
+        was_given_up = server_exit.is_normal and server_exit.back_s is None
+        if server_exit.node == node and state != RUNNING and was_given_up:
+            return f"It exited again and again. {describe_exit(server_exit)}"
     return ""
 
 

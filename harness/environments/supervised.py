@@ -23,8 +23,8 @@ from splitbrain.harness.base.calls import call
 from splitbrain.harness.base.clock import wall_ns
 from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.base.passwords import make_password
-from splitbrain.harness.history.servers import KILLED, ServerExit, quote_log
-from splitbrain.harness.interfaces.product_protocol import SERVER, Members, Start, is_listening
+from splitbrain.harness.history.servers import KILLED, ServerExit, describe_program, quote_log
+from splitbrain.harness.interfaces.product_protocol import Members, Start, is_listening
 from splitbrain.harness.interfaces.protocols import Cluster, Net, ProcessState
 from splitbrain.harness.interfaces.system import System
 
@@ -85,7 +85,7 @@ class Program:
     @property
     def title(self) -> str:
         """Its name in a sentence."""
-        return "the server" if self.name == SERVER else f"the program {self.name}"
+        return describe_program(self.name)
 
     @property
     def will_be_restarted(self) -> bool:
@@ -284,7 +284,7 @@ class SupervisedNode(ABC):
             program.launched_s = asyncio.get_running_loop().time()
             program.failure = ""
             for ending in self.exits:
-                if ending.title == program.title and ending.back_s is None:
+                if ending.program == program.name and ending.back_s is None:
                     ending.back_s = program.launched_s
             if start.ready_port and program is not programs[-1]:
                 await self._wait_for_port(program)
@@ -357,7 +357,7 @@ class SupervisedNode(ABC):
         self.exits.append(
             ServerExit(
                 node=self.name,
-                title=program.title,
+                program=program.name,
                 code=ending.code if ending.code >= 0 else None,
                 last_lines=quote_log(ending.log),
                 out_of_memory=ending.out_of_memory,

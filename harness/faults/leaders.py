@@ -26,8 +26,8 @@ from typing import Final
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.functions import is_write
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
-from splitbrain.harness.history.profile import is_write
 from splitbrain.harness.interfaces.protocols import Cluster, Cut, ObservesNodes, ReadsFilters, Traffic
 
 Look = Callable[[], Awaitable[Situation]]

@@ -18,14 +18,13 @@ from typing import Final
 
 import numpy as np
 
+from splitbrain.harness.history.fault_families import KILLING, PAUSING, SILENCING
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.operations import OK
-from splitbrain.harness.history.servers import ServerExit
+from splitbrain.harness.history.servers import SERVER, ServerExit
 
-SILENCING: Final = frozenset({"kill", "stop", "power", "pause", "freeze", "corrupt"})
-"""Kinds of faults that keep a node's server from answering until they are lifted."""
-OF_PROCESSES: Final = frozenset({"kill", "stop", "power", "pause", "freeze", "restart"})
+NEED_A_SERVER: Final = KILLING | PAUSING | {"restart"}
 """Kinds of faults that need a living server."""
 
 
@@ -44,16 +43,16 @@ def faults_of(history: History, exits: Sequence[ServerExit] = ()) -> list[FaultW
 
 
 def _has_hit_nothing(history: History, fault: FaultWindow, exits: Sequence[ServerExit]) -> bool:
-    if fault.kind not in OF_PROCESSES or not fault.nodes:
+    if fault.kind not in NEED_A_SERVER or not fault.nodes:
         return False
     began_s = fault.start_ns / 1e9
     injected_s = (history.events[fault.certain_from].time or 0) / 1e9  # the injection itself may notice the exit
     down = set()
-    for ending in exits:
-        is_back = ending.back_s is not None and ending.back_s < began_s
-        is_aimed_at = ending.title in ("the server", f"the program {fault.program}")
-        if is_aimed_at and ending.started_s < began_s and ending.noticed_s <= injected_s and not is_back:
-            down.add(ending.node)
+    for server_exit in exits:
+        is_back = server_exit.back_s is not None and server_exit.back_s < began_s
+        is_aimed_at = server_exit.program in (SERVER, fault.program)
+        if is_aimed_at and server_exit.started_s < began_s and server_exit.noticed_s <= injected_s and not is_back:
+            down.add(server_exit.node)
     return down.issuperset(fault.nodes)
 
 

@@ -8,21 +8,19 @@
 from __future__ import annotations
 
 import statistics
-from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 import msgspec
 
 from splitbrain.harness.history.circumstances import LEADER
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
+from splitbrain.harness.history.functions import is_write
 from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NEMESIS, Op
 
 GUESS_S: Final = 0.5
 """The time of an election or a recovery that has not been measured."""
 SAMPLES_MAX: Final = 200
-READS: Final = frozenset({"read", "contains", "assign", "subscribe", "poll", "watch", "events"})
-"""Operations that can succeed without a leader."""
 KNOWN_BY: Final = {
     "status": "The servers said who leads.",
     "log": "The servers' logs said who leads.",
@@ -39,13 +37,11 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
         elections_s: From a fault that hit the leader until a successor was seen.
         recoveries_s: From the end of all faults until a write that began afterwards was acknowledged.
         leader_known_by: A key of `KNOWN_BY`; "" if nobody looked for a leader.
-        file_operations: How often the servers made each call on their files.
     """
 
     elections_s: tuple[float, ...] = ()
     recoveries_s: tuple[float, ...] = ()
     leader_known_by: str = ""
-    file_operations: dict[str, int] = {}
 
     @property
     def election_s(self) -> float:
@@ -63,7 +59,6 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
             elections_s=(*self.elections_s, *newer.elections_s)[-SAMPLES_MAX:],
             recoveries_s=(*self.recoveries_s, *newer.recoveries_s)[-SAMPLES_MAX:],
             leader_known_by=newer.leader_known_by or self.leader_known_by,
-            file_operations=dict(Counter(self.file_operations) + Counter(newer.file_operations)),
         )
 
     def describe(self) -> str:
@@ -78,25 +73,14 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
         return " ".join(sentences)
 
 
-def is_write(op: Op) -> bool:
-    """Whether this is an event of a client's operation that needs a leader."""
-    return op.process != NEMESIS and op.f not in READS
-
-
-def learn_profile(events: Sequence[Op], file_operations: Mapping[str, int] | None = None) -> Profile:
-    """Measure a system in the history of a run.
-
-    Args:
-        events: The whole history.
-        file_operations: Counts of the calls on files that the run saw, by any name.
-    """
+def learn_profile(events: Sequence[Op]) -> Profile:
+    """Measure a system in the whole history of a run."""
     windows = fault_windows(events)
     sightings = [op for op in events if op.process == NEMESIS and op.f == LEADER_SEEN and isinstance(op.value, dict)]
     return Profile(
         elections_s=tuple(_measure_elections(windows, sightings[-SAMPLES_MAX:])),
         recoveries_s=tuple(_measure_recoveries(events)[-SAMPLES_MAX:]),
         leader_known_by=str(sightings[-1].value.get("known_by", "")) if sightings else "",
-        file_operations=dict(file_operations or {}),
     )
 
 

@@ -10,6 +10,8 @@ from typing import Final
 import msgspec
 
 FILE: Final = "servers.json"
+SERVER: Final = "server"
+"""The name of the program of a system that runs only one."""
 RUNNING: Final = "running"
 NOT_LISTENING: Final = "not listening"
 KILLED: Final = 137
@@ -24,7 +26,7 @@ class ServerExit(msgspec.Struct, kw_only=True):
     A cluster gives times on its event loop's clock. In `Servers`, they count from the beginning of the history.
 
     Attributes:
-        title: The program's name in a sentence: "the server".
+        program: Its name among the programs of the node.
         code: Its exit status; 128 plus the number of the signal that killed it; None if the harness lost track of it.
         last_lines: The end of its log, on one line.
         is_normal: Whether the system declares such exits as its normal behaviour.
@@ -34,7 +36,7 @@ class ServerExit(msgspec.Struct, kw_only=True):
     """
 
     node: str
-    title: str = "the server"
+    program: str = SERVER
     code: int | None
     last_lines: str
     out_of_memory: bool = False
@@ -65,6 +67,11 @@ class Servers(msgspec.Struct, frozen=True, kw_only=True):
     events: int | None
 
 
+def describe_program(name: str) -> str:
+    """The name of a program in a sentence: "the server", or "the program sentinel"."""
+    return "the server" if name == SERVER else f"the program {name}"
+
+
 def parse_servers(content: bytes) -> Servers | None:
     """The content of the file; None if it is empty or damaged."""
     try:
@@ -78,14 +85,16 @@ def excuse_kills(servers: Servers) -> Servers:
 
     >>> killed = ServerExit(node="n1", code=KILLED, last_lines="", started_s=0, noticed_s=1)
     >>> crashed = ServerExit(node="n2", code=1, last_lines="", started_s=0, noticed_s=1)
-    >>> [ending.code for ending in excuse_kills(Servers(exits=(killed, crashed), states={}, events=None)).exits]
+    >>> [server_exit.code for server_exit in excuse_kills(Servers(exits=(killed, crashed), states={}, events=None)).exits]
     [None, 1]
     """
     if servers.exits is None:
         return servers
     exits = [
-        msgspec.structs.replace(ending, code=None) if ending.code == KILLED and not ending.out_of_memory else ending
-        for ending in servers.exits
+        msgspec.structs.replace(server_exit, code=None)
+        if server_exit.code == KILLED and not server_exit.out_of_memory
+        else server_exit
+        for server_exit in servers.exits
     ]
     return msgspec.structs.replace(servers, exits=tuple(exits))
 

@@ -13,8 +13,6 @@ from typing import Final, Protocol
 
 from splitbrain.harness.base.errors import InfrastructureError
 
-SERVER: Final = "server"
-"""The name of the program of a system that runs only one."""
 CONNECT_S: Final = 2.0
 
 

@@ -29,8 +29,8 @@ from splitbrain.harness.base import system_files
 from splitbrain.harness.base.calls import call
 from splitbrain.harness.base.errors import PlanError, SetupError, nearest
 from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.servers import SERVER
 from splitbrain.harness.interfaces.product_protocol import (
-    SERVER,
     Members,
     Node,
     Patience,

@@ -16,8 +16,8 @@ from splitbrain.checkers.compose import checked
 from splitbrain.checkers.protocol import RECHECK_ENDS, Budget, Checker
 from splitbrain.checkers.recheck import recheck
 from splitbrain.harness.history import History
+from splitbrain.harness.history.functions import is_read_only
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.scans import WRITES
 from splitbrain.harness.history.verdict import AnomalyKind, Verdict
 from splitbrain.harness.interfaces.matrix.anomalies import CONFLICTING_UPDATES, CORRUPT, NEED_A_LOSS
 
@@ -48,11 +48,7 @@ def judge_updates(history: History, checkers: Sequence[Checker], budget: Budget)
 
 def _is_read(op: Op) -> bool:
     """Whether this is the successful completion of an operation that changes nothing."""
-    if op.process == NEMESIS or op.type != "ok":
-        return False
-    if op.f == "txn":
-        return not any(step[0] in WRITES for step in op.value)
-    return op.f == "read"
+    return op.process != NEMESIS and op.type == "ok" and is_read_only(op)
 
 
 def _without_answer(op: Op) -> Op:

@@ -81,14 +81,14 @@ class ExitWatch:
         now_s = self._loop.time()
         if event["Action"] == "start":
             self._started_s[node] = now_s
-            for ending in self.exits:
-                if ending.node == node and ending.back_s is None:
-                    ending.back_s = now_s
+            for server_exit in self.exits:
+                if server_exit.node == node and server_exit.back_s is None:
+                    server_exit.back_s = now_s
         elif self._expected[node]:
             self._expected[node] -= 1
         else:
             code = int(event["Actor"]["Attributes"]["exitCode"])
-            ending = ServerExit(
+            server_exit = ServerExit(
                 node=node,
                 code=code,
                 last_lines=quote_log(log),
@@ -96,6 +96,6 @@ class ExitWatch:
                 started_s=self._started_s[node],
                 noticed_s=now_s,
             )
-            self.exits.append(ending)
-            if ending.is_normal:
+            self.exits.append(server_exit)
+            if server_exit.is_normal:
                 self._restart(node)

@@ -19,8 +19,8 @@ from msgspec.structs import replace
 from splitbrain.harness.faults.schedule.script import FAR, RETRY_NS, SECOND_NS, State
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
+from splitbrain.harness.history.functions import is_write
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
-from splitbrain.harness.history.profile import is_write
 from splitbrain.harness.interfaces.product_protocol import Patience
 from splitbrain.harness.plan.script import PlannedFault
 
