@@ -84,12 +84,13 @@ def may_stay_down(node: str, faults: Sequence[FaultWindow]) -> bool:
 
 
 def find_nodes_that_may_crash(servers: Servers | None, faults: Sequence[FaultWindow]) -> frozenset[str]:
-    """The nodes whose logs may report a crash that is no finding."""
+    """The nodes whose logs may report an allowed crash."""
     nodes = {node for fault in faults if fault.kind in PERMANENT_DAMAGE | TEMPORARY_DAMAGE for node in fault.nodes}
-    exits = servers.exits or () if servers is not None else ()
-    return frozenset(
-        nodes | {server_exit.node for server_exit in exits if server_exit.is_normal or server_exit.has_bad_disk}
-    )
+    if servers is not None:
+        for server_exit in servers.exits or ():
+            if server_exit.is_normal or server_exit.has_bad_disk:
+                nodes.add(server_exit.node)
+    return frozenset(nodes)
 
 
 def describe_exit(server_exit: ServerExit) -> str:

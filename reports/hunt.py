@@ -7,6 +7,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from splitbrain.harness.history.verdict import FAILED
 from splitbrain.reports.text import count_text, counted
 
 NAMED_MAX: Final = 6
@@ -59,7 +60,7 @@ class Column(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Row(msgspec.Struct, frozen=True, kw_only=True):
-    """One way to hurt the system.
+    """An episode, a kind of fault, or a crash point.
 
     Attributes:
         drawn: How many of the finished rounds had drawn it.
@@ -100,7 +101,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         columns, rows: The grid of what was tried.
         blind_spots: The classes of bugs that it could not show, and how to get them, as sentences.
         problems: Why rounds proved nothing.
-        repeated: How many simulated rounds were made twice, to check that they are deterministic.
+        repeated: How many simulated rounds ran twice, to check that they are deterministic.
         page: The path of its page.
     """
 
@@ -131,10 +132,14 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
             return self.findings[0].headline
         if not self.rounds:
             return "No round ended, so nothing was tested"
+        if self.outcome == "harness":
+            failed = sum(self.outcomes.get(outcome, 0) for outcome in FAILED)
+            rest = f"; nothing found in {counted(self.decided, 'decided round')}" if self.decided else ""
+            return f"{count_text(failed)} of {counted(self.rounds, 'round')} failed{rest}"
         if not self.decided:
-            return "No round proves anything"
+            return "No round reached a verdict"
         if self.outcome == "untested":
-            return f"Only {self.decided} of {counted(self.rounds, 'round')} prove anything"
+            return f"Only {self.decided} of {counted(self.rounds, 'round')} reached a verdict"
         return f"Nothing found in {counted(self.decided, 'decided round')}"
 
     def describe_effort(self) -> str:

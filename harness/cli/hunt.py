@@ -16,7 +16,7 @@ from splitbrain.harness.base import shutdown
 from splitbrain.harness.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.base.output import one_line
 from splitbrain.harness.campaigns.executors import open_workers
-from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions, RoundNews, write_report
+from splitbrain.harness.campaigns.hunt.campaign import FinishedRound, Hunt, HuntOptions, write_report
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.tally import CampaignResult
@@ -28,7 +28,6 @@ from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.runs.progress import StatusLine
 from splitbrain.harness.runs.records import read_story
 from splitbrain.harness.runs.resolve import enter_namespace, require_available, select
-from splitbrain.reports.hunt import Finding
 from splitbrain.reports.terminal.hunt import format_summary
 
 SINGLE_KINDS: Final = ("partition", "kill")
@@ -90,7 +89,7 @@ def main(argv: Sequence[str]) -> int:
         options,
         shard=given.shard or WHOLE,
         base_image=typed.base_image,
-        on_round=lambda news: _print_round(news, as_json=given.json),
+        on_round=lambda ended: _print_round(ended, as_json=given.json),
     )
     if given.executor is None:
         require_available(hunt.swarm.test)
@@ -125,20 +124,20 @@ def _parse_plan(words: Sequence[str], given: argparse.Namespace) -> tuple[argpar
     return typed, fields
 
 
-def _print_round(news: RoundNews, *, as_json: bool) -> None:
+def _print_round(ended: FinishedRound, *, as_json: bool) -> None:
     """Print a line for each real round, but only for those simulated ones that matter. A finding gets its story."""
     out: TextIO = sys.stderr if as_json else sys.stdout
-    case = news.round
-    has_failed = news.outcome in FAILED
-    if news.findings or has_failed or not case.is_simulated:
-        means = one_line(case.draw.describe(briefly=True))
-        out.write(f"{news.seconds:6.0f} s  round {case.number:<3} {news.outcome:<9} {means}\n")
+    case = ended.round
+    has_failed = ended.outcome in FAILED
+    if ended.findings or has_failed or not case.is_simulated:
+        drawn = one_line(case.draw.describe(briefly=True))
+        out.write(f"{ended.seconds:6.0f} s  round {case.number:<3} {ended.outcome:<9} {drawn}\n")
     if has_failed:
-        out.write(f"{'':10}{one_line(news.result.reason)}\n")
-    if news.findings:
+        out.write(f"{'':10}{one_line(ended.result.reason)}\n")
+    if ended.findings:
         shutdown.exit_code = 1
         if not as_json:
-            _print_story(Run(Path(news.findings[0].run)))
+            _print_story(Run(Path(ended.findings[0].run)))
     out.flush()
 
 
@@ -181,12 +180,14 @@ def _reduce_findings(hunt: Hunt, result: CampaignResult, given: argparse.Namespa
         finally:
             status.clear()
         is_other_run = reduced.run.path != Path(first.run)
-        changes = {
-            "plan": str(reduced.plan_path),
-            "reduced": str(reduced.run.path) if is_other_run else "",
-            "tried": reduced.story.tried,
-        }
-        findings = [_change_if(finding, number, changes) for finding in findings]
+        for position, finding in enumerate(findings):
+            if finding.round == number:
+                findings[position] = msgspec.structs.replace(
+                    finding,
+                    plan=str(reduced.plan_path),
+                    reduced=str(reduced.run.path) if is_other_run else "",
+                    tried=reduced.story.tried,
+                )
         if is_other_run and not given.json:
             _print_story(reduced.run)
         if reduced.is_interrupted:
@@ -194,7 +195,3 @@ def _reduce_findings(hunt: Hunt, result: CampaignResult, given: argparse.Namespa
             break
     hunt.report = msgspec.structs.replace(hunt.report, findings=tuple(findings))
     write_report(result.folder, hunt.report)
-
-
-def _change_if(finding: Finding, number: int, changes: dict[str, Any]) -> Finding:
-    return msgspec.structs.replace(finding, **changes) if finding.round == number else finding

@@ -85,17 +85,16 @@ def excuse_kills(servers: Servers) -> Servers:
 
     >>> killed = ServerExit(node="n1", code=KILLED, last_lines="", started_s=0, noticed_s=1)
     >>> crashed = ServerExit(node="n2", code=1, last_lines="", started_s=0, noticed_s=1)
-    >>> [server_exit.code for server_exit in excuse_kills(Servers(exits=(killed, crashed), states={}, events=None)).exits]
+    >>> servers = Servers(exits=(killed, crashed), states={}, events=None)
+    >>> [server_exit.code for server_exit in excuse_kills(servers).exits]
     [None, 1]
     """
     if servers.exits is None:
         return servers
-    exits = [
-        msgspec.structs.replace(server_exit, code=None)
-        if server_exit.code == KILLED and not server_exit.out_of_memory
-        else server_exit
-        for server_exit in servers.exits
-    ]
+    exits = []
+    for server_exit in servers.exits:
+        was_killed = server_exit.code == KILLED and not server_exit.out_of_memory
+        exits.append(msgspec.structs.replace(server_exit, code=None) if was_killed else server_exit)
     return msgspec.structs.replace(servers, exits=tuple(exits))
 
 

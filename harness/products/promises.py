@@ -42,7 +42,7 @@ class Break:
         self._guarantees = frozenset(guarantees.split())
         self.reason = reason
         self.faults = frozenset(faults.split())
-        self._anomalies = frozenset(anomalies.split())
+        self.anomalies = frozenset(anomalies.split())
         self._options = options
 
     def applies(self, configuration: Configuration, faults: Faults, guarantee: str) -> bool:
@@ -55,15 +55,15 @@ class Break:
 
     def explains(self, anomaly: str) -> bool:
         """Whether it can cause an anomaly of this kind."""
-        if self._anomalies:
-            return anomaly in self._anomalies
+        if self.anomalies:
+            return anomaly in self.anomalies
         return can_explain(anomaly, loses_writes="durability" in self._guarantees)
 
 
 def stale_reads(**options: Collection[Setting]) -> Break:
     """Declare that with these options a node serves reads from its local, possibly stale copy."""
     guarantees = "linearizability read-your-writes monotonic-reads transactions"
-    return Break(guarantees, "a node answers from what it has, and may lag behind", "", "", **options)
+    return Break(guarantees, "a node answers from what it has, and may lag behind", faults="", anomalies="", **options)
 
 
 class PromiseTable:
@@ -97,7 +97,7 @@ class PromiseTable:
         self.dimensions = dimensions
         self.workloads = workloads
         self.guarantees = guarantees
-        self._breaks = breaks
+        self.breaks = breaks
         self._isolation = isolation
         named = sorted(kind for exception in breaks for kind in exception.faults)
         self.faults = tuple(frozenset(kinds.split("+")) - {""} for kinds in dict.fromkeys((*FAULTS, *faults, *named)))
@@ -124,7 +124,7 @@ class PromiseTable:
             if not is_forbidden(kept, broken, anomaly):
                 return Promise(False, f"transactions keep only the level {kept.name}")
             guarantee = "transactions"
-        for exception in self._breaks:
+        for exception in self.breaks:
             if exception.applies(configuration, faults, guarantee) and (not anomaly or exception.explains(anomaly)):
                 return Promise(False, exception.reason)
         return Promise(True, "nothing in the product's documentation excludes it")

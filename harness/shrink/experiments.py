@@ -33,7 +33,8 @@ SINGLES_MAX: Final = 4
 RARE_RUNS: Final = 6
 RARE_SHARE: Final = 0.3
 """An excerpt is rare if a smaller share than this fails, in at least RARE_RUNS runs."""
-CHANCE_MAX: Final = 0.05
+SIGNIFICANCE: Final = 0.05
+"""The largest p-value at which a fault counts as needed."""
 UNKNOWN_MAX: Final = 3
 """The experiments end after this many runs in a row that could not be made or judged."""
 
@@ -64,7 +65,7 @@ class Count:
 
 
 def is_needed(with_fault: Count, without: Count) -> bool:
-    """Whether chance hardly explains that only runs with a fault failed (Fisher's exact test, one-sided).
+    """Whether only runs with a fault failed, and the difference is significant (Fisher's exact test, one-sided).
 
     >>> is_needed(Count(runs=5, failures=3), Count(runs=8)), is_needed(Count(runs=5, failures=3), Count(runs=2))
     (True, False)
@@ -72,18 +73,18 @@ def is_needed(with_fault: Count, without: Count) -> bool:
     if without.failures:
         return False
     failures = with_fault.failures
-    return comb(with_fault.runs, failures) <= CHANCE_MAX * comb(with_fault.runs + without.runs, failures)
+    return comb(with_fault.runs, failures) <= SIGNIFICANCE * comb(with_fault.runs + without.runs, failures)
 
 
 def describe_control(fault: str, without: Count, *, is_certain: bool) -> str:
     """Say what the runs without a fault showed. `fault` is a phrase such as "a kill of the leader"."""
     if not without.runs:
         return f"May need {fault}; no run was made without it."
-    counts = f"{without.failures} of {without.runs} runs fail without it"
     if without.failures:
-        return f"Is more frequent with {fault}; {counts}."
+        return f"It also fails without {fault}, in {without.failures} of {without.runs} runs."
+    counts = f"0 of {without.runs} runs fail without it"
     if without.others:
-        counts = f"0 of {without.runs} runs show it without that, but {without.others} show another anomaly"
+        counts = f"without it, 0 of {without.runs} runs show this anomaly, and {without.others} show another"
     return f"{'Needs' if is_certain else 'May need'} {fault}; {counts}."
 
 

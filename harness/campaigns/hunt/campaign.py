@@ -3,8 +3,9 @@
 Only findings and the first few failed rounds are kept, and everything else is counted. So neither memory nor disk use
 grows with the rounds that find nothing.
 
-A real round profits from every round that has ended. A simulated one learns from the first round, and from those that
-began at least `LAG` rounds before it. So the same seed gives the same rounds, however many are made at the same time.
+On a real cluster, each round uses the results of all finished rounds. A simulated round uses only those of the first
+round, and of the rounds that began at least `LAG` rounds before it. So the same seed gives the same rounds, however
+many run at the same time.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import math
 import re
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
@@ -42,6 +43,7 @@ from splitbrain.reports.text import counted
 DEFAULT_LIMIT_S: Final = 300.0
 REAL_JOBS: Final = 2
 LAG: Final = 256
+"""How many simulated rounds may begin before the result of an earlier one is needed."""
 TWICE_EVERY: Final = 20
 """Every nth simulated round is repeated, to check that the simulation is deterministic."""
 GRACE_S: Final = 3.0
@@ -75,7 +77,7 @@ class HuntOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
 
 
 @dataclass(frozen=True, kw_only=True)
-class RoundNews:
+class FinishedRound:
     """A round that has ended, for whoever shows the progress.
 
     Attributes:
@@ -112,7 +114,7 @@ class Hunt(Campaign):
         *,
         shard: Shard = WHOLE,
         base_image: str | None = None,
-        on_round: Callable[[RoundNews], None] | None = None,
+        on_round: Callable[[FinishedRound], None] | None = None,
     ) -> None:
         """Check the plan. The time begins to count with the first round.
 
@@ -149,7 +151,7 @@ class Hunt(Campaign):
         self._begun = 0
         self._began_s: dict[int, float] = {}  # by the number of each round that is under way
         self._overhead_s = OVERHEAD_GUESS_S
-        self._lessons: deque[tuple[Round, CaseResult[RoundFacts]]] = deque()
+        self._unlearned: deque[tuple[Round, CaseResult[RoundFacts]]] = deque()
         self._learned = 0
 
         self._outcomes: Counter[str] = Counter()
@@ -164,7 +166,7 @@ class Hunt(Campaign):
     # ── which rounds ─────────────────────────────────────────────────────────────────────────────────────────────────
 
     def choose_jobs(self, executor: str | None) -> int | None:
-        """How many rounds to make at once if the user does not say; None for the default of every campaign.
+        """How many rounds to run at once if the user does not say; None for the default of every campaign.
 
         A real cluster mostly waits. So a second one fits beside it, if each node has a folder of its own.
         """
@@ -179,7 +181,11 @@ class Hunt(Campaign):
         if self._began_ns is None:
             self._began_ns = clock.monotonic_ns()
         number = self.shard.number + self._begun * self.shard.count
-        length_s = self._fit_length_s() if number <= self._last_number and self._catch_up() else None
+        if number > self._last_number:
+            return None
+        if not self._catch_up():
+            return None
+        length_s = self._fit_length_s()
         if length_s is None:
             return None
         plan, draw = self._draw(number, length_s)
@@ -199,15 +205,15 @@ class Hunt(Campaign):
 
     def _catch_up(self) -> bool:
         """Learn from the rounds that the next one depends on. Returns whether they have all ended."""
-        needed = self._learned + len(self._lessons)
+        needed = self._learned + len(self._unlearned)
         if self._is_simulated:
             needed = min(self._begun, max(1, self._begun - LAG))
         self._learn(needed)
         return self._learned >= needed
 
     def _learn(self, rounds: float) -> None:
-        while self._lessons and self._learned < rounds:
-            case, result = self._lessons.popleft()
+        while self._unlearned and self._learned < rounds:
+            case, result = self._unlearned.popleft()
             self.swarm.learn(case.plan, case.draw, result.facts or RoundFacts(), is_decided=result.is_decided)
             self._learned += 1
 
@@ -261,14 +267,15 @@ class Hunt(Campaign):
         seconds = self._seconds()
         overhead_s = seconds - self._began_s.pop(case.number) - case.plan.time_limit_s
         if result.outcome == "valid":
-            # A mean that forgets, because the first round may have built an image.
-            self._overhead_s = max(0.0, (self._overhead_s + min(overhead_s, 10 * self._overhead_s + 1)) / 2)
+            # A moving average. Each sample is capped, because the first round may have built an image.
+            capped_s = min(overhead_s, 10 * self._overhead_s + 1)
+            self._overhead_s = max(0.0, (self._overhead_s + capped_s) / 2)
         outcome = NOT_PROMISED if result.outcome == "violation" and not facts.broken else result.outcome
         self._outcomes[outcome] += 1
         self._operations += facts.operations
         self._faults += facts.faults
         self._repeated += case.twice
-        self._lessons.append((case, result))
+        self._unlearned.append((case, result))
         self._fill_grid(case, result, facts)
         if not result.is_decided:
             self._add_problem(case, result, outcome)
@@ -279,8 +286,8 @@ class Hunt(Campaign):
         gives_up = self._failures_in_a_row >= (FAILURES_AT_FIRST if has_never_worked else FAILURES_IN_A_ROW)
         self.is_over = gives_up or (bool(self.findings) and not self._options.keep_going)
         if self._on_round is not None:
-            news = RoundNews(round=case, result=result, outcome=outcome, seconds=seconds, findings=new_findings)
-            self._on_round(news)
+            ended = FinishedRound(round=case, result=result, outcome=outcome, seconds=seconds, findings=new_findings)
+            self._on_round(ended)
 
     def _fill_grid(self, case: Round, result: CaseResult[RoundFacts], facts: RoundFacts) -> None:
         triggers = [fault.after for fault in case.plan.faults or () if fault.after is not None]
@@ -304,7 +311,7 @@ class Hunt(Campaign):
         elif len(self._problems) < PROBLEMS_MAX:
             reason = result.reason
             if outcome == NOT_PROMISED:
-                reason = f"It broke only what the system does not promise with {case.draw.describe()}."
+                reason = f"The round broke only guarantees that are not promised with {case.draw.describe()}."
             run = "" if result.run is None else str(result.run.path)
             self._problems[name] = Problem(round=case.number, outcome=outcome, reason=reason, run=run)
 
@@ -326,7 +333,7 @@ class Hunt(Campaign):
                 promised=broken.promised,
                 round=case.number,
                 found_s=round(seconds, 1),
-                means=case.draw.without_idle_crashes(facts.happened).describe(),
+                means=replace(case.draw, crashes=facts.crashes).describe(),
                 run=str(result.run.path),
                 plan=str(result.run.file("plan.json")),
             )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
@@ -17,6 +17,7 @@ from splitbrain.harness.plan.script import FileOperation
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.promises import sort_anomalies
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.shrink.suspects import describe_fault
 from splitbrain.reports.hunt import Column
 from splitbrain.reports.text import counted
 
@@ -36,10 +37,6 @@ class Draw:
     crashes: tuple[str, ...] = ()
     settings: tuple[Column, ...] = ()
     columns: tuple[Column, ...] = ()
-
-    def without_idle_crashes(self, happened: Collection[str]) -> Draw:
-        """Leave out the crashes at points that are not among those that `happened`."""
-        return replace(self, crashes=tuple(crash for crash in self.crashes if crash.endswith(tuple(happened))))
 
     def describe(self, *, briefly: bool = False) -> str:
         """Such as "cut-leader, kill-all; workload register, snapshot-every 20". `briefly` only counts crash points."""
@@ -66,6 +63,7 @@ class RoundFacts:
     Attributes:
         broken: The anomalies that break a promise, the most severe kind first.
         happened: The episodes, kinds of faults and crash points that took effect, named as the rows of the grid.
+        crashes: The crashes at crash points that took effect, in words.
         operations, faults: How many operations clients sent, and how many faults took effect.
         profile, file_operations: What it measured of the system.
         supported: The `f` values that the clients understand; None if they have not said.
@@ -75,6 +73,7 @@ class RoundFacts:
 
     broken: tuple[Broken, ...] = ()
     happened: frozenset[str] = frozenset()
+    crashes: tuple[str, ...] = ()
     operations: int = 0
     faults: int = 0
     profile: Profile = field(default_factory=Profile)
@@ -93,7 +92,7 @@ class Round(Case[RoundFacts]):
         draw: How its plan came about.
         twice: Whether to repeat a simulated run, and compare.
         known: The kinds of anomaly that the hunt has runs of. A round with no other kind writes no reports.
-        may_be_unsupported: Whether the hunt chose the workload, so that a client which lacks it is no mistake.
+        may_be_unsupported: Whether the hunt chose the workload, so that a client which lacks it is not an error.
     """
 
     number: int = 1
@@ -122,6 +121,7 @@ class Round(Case[RoundFacts]):
         facts = RoundFacts(
             broken=_find_broken_promises(finished),
             happened=frozenset(happened),
+            crashes=describe_effective_crashes(self.plan, events),
             operations=finished.result.counts.operations,
             faults=len(happened),
             profile=learn_profile(events),
@@ -137,7 +137,7 @@ class Round(Case[RoundFacts]):
         if facts.differs:  # no verdict of such a simulation can be trusted
             reason = f"Two equal runs differ: {facts.differs}"
             return replace(result, outcome="harness", reason=reason, is_decided=False)
-        # What is not promised may have hidden what is, so such a violation is no evidence.
+        # An allowed anomaly may have hidden a real one, so a round with one does not count as decided.
         return replace(result, is_decided=outcome == "valid")
 
 
@@ -156,6 +156,18 @@ def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:
                 name = fault.after.describe()
         names.append(name)
     return names
+
+
+def describe_effective_crashes(plan: Plan, events: Sequence[Op]) -> tuple[str, ...]:
+    """Name the planned faults that waited for a file call and took effect, each wording once."""
+    if plan.faults is None:
+        return ()
+    crashes = []
+    for window in fault_windows(events):
+        fault = plan.faults[events[window.start_index].value["planned"]]
+        if window.had_effect and fault.after is not None and fault.after.file:
+            crashes.append(describe_fault(fault))
+    return tuple(dict.fromkeys(crashes))
 
 
 def _find_broken_promises(finished: FinishedRun) -> tuple[Broken, ...]:

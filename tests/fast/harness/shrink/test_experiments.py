@@ -104,8 +104,8 @@ def test_a_smaller_plan_that_failed_only_once_gives_way_to_one_that_fails_often(
         (Count(runs=8), True, "Needs a kill; 0 of 8 runs fail without it."),
         (Count(runs=2), False, "May need a kill; 0 of 2 runs fail without it."),
         (Count(), False, "May need a kill; no run was made without it."),
-        (Count(runs=6, failures=1), False, "Is more frequent with a kill; 1 of 6 runs fail without it."),
-        (Count(runs=8, others=2), True, "Needs a kill; 0 of 8 runs show it without that, but 2 show another anomaly."),
+        (Count(runs=6, failures=1), False, "It also fails without a kill, in 1 of 6 runs."),
+        (Count(runs=8, others=2), True, "Needs a kill; without it, 0 of 8 runs show this anomaly, and 2 show another."),
     ],
 )
 def test_a_sentence_claims_no_more_than_its_controls_show(control: Count, is_certain: bool, expected: str) -> None:

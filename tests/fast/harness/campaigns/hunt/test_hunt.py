@@ -15,12 +15,14 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.hunt import campaign
 from splitbrain.harness.campaigns.hunt.campaign import LAG, Hunt, HuntOptions
-from splitbrain.harness.campaigns.hunt.rounds import Broken, RoundFacts
+from splitbrain.harness.campaigns.hunt.rounds import Broken, RoundFacts, describe_effective_crashes
 from splitbrain.harness.campaigns.options import Shard
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main
+from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.profile import Profile
-from splitbrain.harness.plan.script import FileOperation
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan.script import FileOperation, PlannedFault, Trigger
 from splitbrain.harness.products.choices import find_choices
 from splitbrain.harness.runs.resolve import resolve
 from tests.support.campaigns import make_cases_here, workers_here
@@ -143,7 +145,9 @@ def test_a_client_that_offers_no_list_gets_one_workload():
     assert {case.plan.workload for case in draw_rounds(Hunt(own("db"), HuntOptions(rounds=8)))} == {"register"}
 
 
-def test_crashes_begin_with_the_rarest_call_and_use_the_settings_under_which_it_happens():
+def test_crashes_begin_with_the_rarest_call_and_use_the_settings_under_which_it_happens(monkeypatch):
+    monkeypatch.setattr(campaign, "LAG", 0)
+
     def watch(case):
         return valid(case, file_operations=FILES if case.plan.options["snapshot_entries"] else FILES[1:])
 
@@ -153,6 +157,9 @@ def test_crashes_begin_with_the_rarest_call_and_use_the_settings_under_which_it_
     assert crashing[0].draw.crashes[0] == "kill of all nodes just after `snapshot` is renamed"
     triggers = Counter(fault.after.file for case in crashing for fault in case.plan.faults if fault.after)
     assert triggers["snapshot"] > triggers["log"] > 0
+    for case in crashing:
+        if any(fault.after and fault.after.file == "snapshot" for fault in case.plan.faults):
+            assert case.plan.options["snapshot_entries"] > 0
 
 
 def test_only_a_server_with_a_data_folder_loses_all_its_nodes():
@@ -170,7 +177,9 @@ def test_only_a_server_with_a_data_folder_loses_all_its_nodes():
 def test_faults_under_which_nothing_is_promised_are_not_drawn():
     weak = {**STORE, "workload": "register", "options": {"fsync": "never"}}
     hunt = Hunt(weak, HuntOptions(rounds=20))
-    assert not any("power" in case.plan.nemesis for case in draw_rounds(hunt))
+    kinds = {fault.kind for case in draw_rounds(hunt) for fault in case.plan.faults}
+    assert "kill" in kinds
+    assert "power" not in kinds
     with pytest.raises(PlanError, match="promises nothing"):
         Hunt({**weak, "nemesis": ("power",)}, HuntOptions())
 
@@ -201,6 +210,23 @@ def test_a_failed_round_neither_ends_a_hunt_nor_hides_a_finding(tmp_path):
     report = run_hunt(Hunt(STORE, HuntOptions(rounds=9)), {1: failure, 4: failure, 9: violation("a")}, tmp_path)
     assert report.outcome == "violation"
     assert [(problem.reason, problem.rounds) for problem in report.problems] == [("Its worker broke.", 2)]
+
+
+def test_the_headline_of_a_hunt_that_fails_names_its_failed_rounds(tmp_path):
+    failure = CaseResult(outcome="harness", reason="Its worker broke.")
+    report = run_hunt(Hunt(STORE, HuntOptions(rounds=4)), {2: failure}, tmp_path)
+    assert report.headline == "1 of 4 rounds failed; nothing found in 3 decided rounds"
+
+
+def test_a_finding_names_only_the_crashes_that_took_effect():
+    point = Trigger("rename", file="dump", when="after")
+    faults = tuple(PlannedFault(kind=kind, target="all", after=point) for kind in ("kill", "power"))
+    events = [
+        Op(index=0, process=NEMESIS, type="invoke", f="start-power", value={"planned": 1}),
+        Op(index=1, process=NEMESIS, type="ok", f="start-power", value={"planned": 1, "proven": True}),
+    ]
+    crashes = describe_effective_crashes(Plan(faults=faults), events)
+    assert crashes == ("a power failure of all nodes just after `dump` is renamed",)
 
 
 def test_a_hunt_gives_up_if_no_round_can_start(tmp_path):

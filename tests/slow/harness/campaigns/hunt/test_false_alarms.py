@@ -41,4 +41,4 @@ def test_no_alarm_in_many_seeds(seeds):
     results = [make_here(Round(name="store", plan=swarm.draw(seed, length_s=3.2)[0])) for seed in seeds]
     assert [result for result in results if result.outcome in ("violation", "harness")] == []
     seeds.note(0)
-    assert len(results) == len(seeds)
+    assert sum(result.is_decided for result in results) >= 0.8 * len(results)
