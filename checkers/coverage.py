@@ -63,7 +63,7 @@ class Activity:
 
     @classmethod
     def of(cls, history: History) -> Activity:
-        """Read as little of a history as decides the matter."""
+        """The activity of a history. It stops at the first successful read and write."""
         operations = history.operations
         activity = cls.before(history.header)
         functions = {operations.fs[code] for code in np.unique(operations.f).tolist()}
@@ -110,9 +110,9 @@ class Activity:
         elif not self.successes:
             yield Gap(f"None of the {self.operations:,} operations succeeded.", FIX_ERRORS)
         elif self.reads and not self.has_read:
-            yield Gap(f"No read succeeded, of {self.reads:,} that were tried.", FIX_ERRORS)
+            yield Gap(f"No read succeeded ({self.reads:,} tried).", FIX_ERRORS)
         elif self.writes and not self.has_written and not self.has_seen_data:
-            yield Gap(f"No write succeeded or was seen, of {self.writes:,} that were tried.", FIX_ERRORS)
+            yield Gap(f"No write succeeded or was seen ({self.writes:,} tried).", FIX_ERRORS)
 
 
 def count_errors(history: History) -> Counter[str]:
@@ -127,7 +127,7 @@ def count_errors(history: History) -> Counter[str]:
 
 
 def find_commonest(errors: Counter[str]) -> tuple[ErrorCount, ...]:
-    """The three commonest errors. A compare-and-set that finds another value has none."""
+    """The three commonest errors. The mismatch of a compare-and-set is not counted."""
     shortened = Counter[str]()
     for error, count in errors.items():
         if error.startswith(MALFORMED):  # each quotes its own request

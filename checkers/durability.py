@@ -28,6 +28,9 @@ none. So a read does not count if the history shows that it lagged:
 - its node did not lead, and either the write had been seen before, or some read is known to have lagged: in that way,
   or by what its node said it had applied.
 
+    write 17 → ok   read on n2: 12   read on n1: 17   write 23 → ok          n2 lagged: 17 was seen later
+    write 17 → ok   read on the leader: 12            write 23 → ok          17 is missed: nobody saw it again
+
 A node leads if it has acknowledged a write, and since that began no other node has acknowledged one, and no fault has
 begun or ended. A read that names no node is taken for one of the leader. But where followers pass writes on, an
 acknowledgement shows no leader. That is assumed if, outside faults, the acknowledging node changed at least ten times,

@@ -1,12 +1,12 @@
 """The evidence that each claim about a run needs, compared with what was recorded.
 
-    claims = weigh_claims(Evidence(history, plan, servers))
+    claims = weigh_claims(RecordedRun(history, plan, servers))
 
 `NEEDS` lists the evidence by claim. Each need yields a `Gap` for whatever it does not find, and a claim with a gap is
 not shown. "The guarantees held" needs all of these claims: one gap makes the run untested, whatever the checkers say.
-The exception is a gap that is tolerated. It says what a valid run did not test.
+A tolerated gap does not: reports list it under "limits", as something that a valid run did not test.
 
-    kill n1 n2 n3 at 0.1 s … start them at 20 s, final reads succeed        untested: nothing succeeded for 19.9 of 20 s
+    kill n1 n2 n3 at 0.1 s … start them at 20 s, final reads succeed        untested: unavailable for 19.9 of 20 s
 
 Limits: a fault that left no trace in the product counts as long as its evidence says that it took effect.
 """
@@ -40,27 +40,27 @@ from splitbrain.harness.history.servers import FILE, RUNNING, ServerExit, Server
 from splitbrain.harness.plan import Plan
 
 SUCCESSES_MIN: Final = 20
-"""The floor: how many operations must succeed before the final reads."""
+"""How many operations must succeed before the final reads."""
 DOWN_SHARE_MAX: Final = 0.9
 """How much of the time before the final reads a cluster may be down, in outages of `OUTAGE_S` or more."""
 DOWN_LAST_SHARE_MAX: Final = 0.5
 """The largest share of that time for an outage that lasts until the end and exceeds `PATIENCE_S`."""
 PATIENCE_S: Final = 10.0
-"""How long a cluster may take to recover from a fault, or a majority of its nodes to go on during faults."""
+"""How long an outage may last at the end of a run, or during faults that spare a majority."""
 UNPROVEN_SHARE_MAX: Final = 0.1
-"""Among many overlapping faults, one may hide the evidence of another."""
+"""The share of faults that may lack evidence: overlapping faults can hide each other's."""
 FINAL_READ_FUNCTIONS: Final = ("read", "txn", "contains", "drain")
 """Operations that must succeed among the final reads. Others may be refused, as when a queue is empty."""
-MILDER: Final = "Try a shorter --duration, a longer --interval, or another --target."
-LONGER: Final = "Raise --duration, and check that the servers use what the fault breaks."
-RUN_AGAIN: Final = "Run it again, to its end."
+ADVICE_MILDER_FAULTS: Final = "Try a shorter --duration, a longer --interval, or another --target."
+ADVICE_LONGER_FAULTS: Final = "Raise --duration, and check that the servers use what the fault breaks."
+ADVICE_RERUN: Final = "Run it again and let it finish."
 
 Rows = npt.NDArray[np.bool_]
 """A selection of operations."""
 
 
 @dataclass(frozen=True)
-class Evidence:
+class RecordedRun:
     """What was recorded for a run, and what was expected of it.
 
     Attributes:
@@ -132,14 +132,14 @@ class Evidence:
         return count_errors(self.history)
 
     @cached_property
-    def misfits(self) -> Counter[str]:
+    def malformed_answers(self) -> Counter[str]:
         """The errors that stand for an answer which did not fit its request."""
         return Counter({error: count for error, count in self.errors.items() if error.startswith(MALFORMED)})
 
-    def count_leaders(self, *means: str) -> int:
-        """How many leaders in a row the history names that became known by one of these means."""
+    def count_leaders(self, *sources: str) -> int:
+        """Count the `LEADER_SEEN` events with one of these sources, which are keys of `profile.KNOWN_BY`."""
         values = [op.value for op in self.history.fault_events if op.f == LEADER_SEEN and isinstance(op.value, dict)]
-        return sum(value.get("known_by") in means for value in values)
+        return sum(value.get("known_by") in sources for value in values)
 
     def find_marker(self, f: str) -> int | None:
         """The index of the controller's event `f`, or None."""
@@ -156,185 +156,192 @@ class Evidence:
         return self.find_answering(self.served)
 
 
-Need = Callable[[Evidence], Iterator[Gap]]
+Need = Callable[[RecordedRun], Iterator[Gap]]
 
 
 # ── the clients worked ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _need_every_kind_of_operation(evidence: Evidence) -> Iterator[Gap]:
-    operations = evidence.operations
-    if gaps := list(Activity.of(evidence.history).find_gaps()):
+def _need_every_kind_of_operation(run: RecordedRun) -> Iterator[Gap]:
+    operations = run.operations
+    if gaps := list(Activity.of(run.history).find_gaps()):
         yield from gaps
         return
     functions = {operations.fs[code]: code for code in np.unique(operations.f).tolist()}
     for f, code in sorted(functions.items()):
         selected = operations.f == code
-        if f in FINAL_READ_FUNCTIONS and not evidence.is_scenario and np.any(selected & ~evidence.final):
-            selected &= ~evidence.final  # the final reads see only a cluster at rest
+        if f in FINAL_READ_FUNCTIONS and not run.is_scenario and np.any(selected & ~run.final):
+            selected &= ~run.final  # the final reads see only a cluster at rest
         if not np.any(operations.status[selected] == OK):
-            yield Gap(f"None of the {np.count_nonzero(selected):,} operations {f!r} succeeded.", FIX_ERRORS)
+            yield Gap(f"No {f} operation succeeded ({np.count_nonzero(selected):,} tried).", FIX_ERRORS)
     if functions.keys() <= {"read", "contains"}:
         yield Gap("Nothing was written.", "Let the clients write, too.")
 
 
-def _need_enough_successes(evidence: Evidence) -> Iterator[Gap]:
-    main = ~evidence.final
-    successes = int(np.count_nonzero(evidence.served & main))
-    if evidence.is_scenario or successes >= SUCCESSES_MIN or not np.any(evidence.operations.status == OK):
+def _need_enough_successes(run: RecordedRun) -> Iterator[Gap]:
+    main = ~run.final
+    successes = int(np.count_nonzero(run.served & main))
+    if run.is_scenario or successes >= SUCCESSES_MIN or not np.any(run.operations.status == OK):
         return
-    tried = int(np.count_nonzero(main & evidence.need_a_server))
+    tried = int(np.count_nonzero(main & run.need_a_server))
     share = f"{successes} of {tried:,} operations" if successes < tried else format_count(successes, "operation")
     detail = f"Only {share} succeeded before the final reads; a run needs {SUCCESSES_MIN}."
-    if np.any(main & ~evidence.need_a_server):
+    if np.any(main & ~run.need_a_server):
         detail += " What consumers do is not counted."
     yield Gap(detail, FIX_ERRORS if tried >= 2 * SUCCESSES_MIN else "Raise --time-limit or --rate.")
 
 
-def _need_fitting_answers(evidence: Evidence) -> Iterator[Gap]:
+def _need_fitting_answers(run: RecordedRun) -> Iterator[Gap]:
     """A client that garbles answers may hide any anomaly."""
-    if count := evidence.misfits.total():
+    if count := run.malformed_answers.total():
         what = "1 answer did not fit its request" if count == 1 else f"{count:,} answers did not fit their requests"
-        first = next(iter(evidence.misfits)).removeprefix(MALFORMED)
-        yield Gap(f"Error of the client: {what}. The first: {first}.", "Correct the client.")
+        first = next(iter(run.malformed_answers)).removeprefix(MALFORMED)
+        yield Gap(f"Client error: {what}. The first: {first}.", "Fix the client.")
 
 
-def _need_service(evidence: Evidence) -> Iterator[Gap]:
-    operations = evidence.operations
-    main = (operations.invoke_ns >= 0) & ~evidence.final
-    if evidence.is_scenario or not np.any(main) or not np.any(evidence.served):
+def _need_service(run: RecordedRun) -> Iterator[Gap]:
+    operations = run.operations
+    main = (operations.invoke_ns >= 0) & ~run.final
+    if run.is_scenario or not np.any(main) or not np.any(run.served):
         return
     responses_ns = operations.response_ns[main]
     begin_ns = int(operations.invoke_ns[main].min())
-    last_ns = operations.invoke_ns[main].max()
-    end_ns = int(min(max(last_ns, responses_ns.max()), max(last_ns, evidence.plan.time_limit_s * 1e9)))
-    served_ns = np.sort(responses_ns[evidence.served[main] & (responses_ns >= 0)])
+    # The main phase ends with its last answer, but at the time limit if answers come later than that.
+    last_answer_ns = min(responses_ns.max(), run.plan.time_limit_s * 1e9)
+    end_ns = int(max(operations.invoke_ns[main].max(), last_answer_ns))
+    served_ns = np.sort(responses_ns[run.served[main] & (responses_ns >= 0)])
     pauses_s = np.diff(np.concatenate([[begin_ns], served_ns, [end_ns]])) / 1e9
     down_s = float(pauses_s[pauses_s >= OUTAGE_S].sum())
     length_s = (end_ns - begin_ns) / 1e9
     whole = f"of the {length_s:.1f} s before the final reads"
-    advice = MILDER if evidence.faults else FIX_ERRORS
+    advice = ADVICE_MILDER_FAULTS if run.faults else FIX_ERRORS
     if pauses_s[-1] >= max(PATIENCE_S, DOWN_LAST_SHARE_MAX * length_s):
         yield Gap(f"No operation succeeded in the last {pauses_s[-1]:.1f} {whole}.", advice)
     elif down_s > DOWN_SHARE_MAX * length_s:
-        yield Gap(f"No operation succeeded for {down_s:.1f} {whole}.", advice)
+        yield Gap(f"The cluster was unavailable for {down_s:.1f} {whole}.", advice)
+    yield from _find_outage_of_a_majority(run, end_ns)
 
-    mild = [fault for fault in evidence.faults if _leaves_a_majority(fault, evidence)]
+
+def _find_outage_of_a_majority(run: RecordedRun, end_ns: int) -> Iterator[Gap]:
+    mild = [fault for fault in run.faults if _leaves_a_majority(fault, run)]
     mild_s = sum(min(end_ns, fault.stop_ns or end_ns) - fault.start_ns for fault in mild) / 1e9
-    if mild_s >= PATIENCE_S and not any(_has_served_during(fault, evidence) for fault in mild):
+    if mild_s >= PATIENCE_S and not any(_has_served_during(fault, run) for fault in mild):
         detail = f"No operation succeeded in {mild_s:.1f} s of faults that left a majority of the nodes alone."
         yield Gap(detail, "If the system needs long to replace a leader, raise --duration.")
 
 
-def _leaves_a_majority(fault: FaultWindow, evidence: Evidence) -> bool:
+def _leaves_a_majority(fault: FaultWindow, run: RecordedRun) -> bool:
     """Whether most nodes were neither hit by this fault nor by another one at the same time, and see one another."""
     stop = NEVER if fault.stop_index is None else fault.stop_index
-    active = [other for other in evidence.faults if other.overlaps(fault.start_index, stop)]
+    active = [other for other in run.faults if other.overlaps(fault.start_index, stop)]
     hit = {node for other in active for node in other.nodes}
     in_blocks = any(len(other.sides) > 2 for other in active)
-    return 2 * len(hit) < evidence.plan.nodes and not in_blocks
+    return 2 * len(hit) < run.plan.nodes and not in_blocks
 
 
-def _has_served_during(fault: FaultWindow, evidence: Evidence) -> bool:
-    operations = evidence.operations
+def _has_served_during(fault: FaultWindow, run: RecordedRun) -> bool:
+    operations = run.operations
     stop = NEVER if fault.stop_index is None else fault.stop_index
-    return bool(np.any(evidence.served & (operations.invoke > fault.start_index) & (operations.completion < stop)))
+    return bool(np.any(run.served & (operations.invoke > fault.start_index) & (operations.completion < stop)))
 
 
-def _describe_operations(evidence: Evidence) -> str:
-    successes = np.count_nonzero(evidence.operations.status == OK)
-    return f"{successes:,} of {len(evidence.operations):,} operations succeeded."
+def _describe_operations(run: RecordedRun) -> str:
+    successes = np.count_nonzero(run.operations.status == OK)
+    return f"{successes:,} of {len(run.operations):,} operations succeeded."
 
 
 # ── the faults took effect ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _find_idle_kinds(evidence: Evidence, kinds: Sequence[str]) -> Iterator[Gap]:
+def _find_idle_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[Gap]:
     """Those of these kinds of faults that had no effect. It is fine if one cut was never met, but not all."""
     for kind in kinds:
-        same_kind = [fault for fault in evidence.faults if fault.kind == kind]
+        same_kind = [fault for fault in run.faults if fault.kind == kind]
         missed = [fault for fault in same_kind if fault.reached is False]
         if not same_kind:
-            errors = [op.error for op in evidence.history.fault_events if op.f == f"start-{kind}" and op.error]
+            errors = [op.error for op in run.history.fault_events if op.f == f"start-{kind}" and op.error]
             why = f" ({errors[-1]})" if errors else ""
             yield Gap(f"No {name_fault(kind)} was injected{why}.", "Raise --time-limit, or try another --target.")
         elif all(fault.hit_nothing for fault in same_kind):
             yield Gap(f"Every {name_fault(kind)} hit a server that had exited already.", "Try another --target.")
         elif missed and not any(fault.reached for fault in same_kind):
             measured = "".join(missed[-1].evidence[-1:])
-            yield Gap(f"No fault of the kind {kind} reached the servers: {measured}.", LONGER)
+            yield Gap(f"No {kind} fault reached the servers: {measured}.", ADVICE_LONGER_FAULTS)
 
 
-def _may_leave_out_kinds(evidence: Evidence) -> bool:
+def _may_leave_out_kinds(run: RecordedRun) -> bool:
     """Episodes are drawn from the kinds that may happen. One fault that took effect makes them a test."""
-    plan = evidence.plan
+    plan = run.plan
     has_episodes = bool(plan.episodes) or any(fault.episode for fault in plan.faults or ())
-    return has_episodes and any(fault.had_effect for fault in evidence.faults)
+    return has_episodes and any(fault.had_effect for fault in run.faults)
 
 
-def _need_every_kind_of_fault(evidence: Evidence) -> Iterator[Gap]:
-    if _may_leave_out_kinds(evidence):
+def _need_every_kind_of_fault(run: RecordedRun) -> Iterator[Gap]:
+    if _may_leave_out_kinds(run):
         return
-    plan = evidence.plan
+    plan = run.plan
     # A fault with a trigger is not required where there are others, since the trigger may never fire.
     timed = {fault.kind for fault in plan.faults or () if fault.is_timed}
-    yield from _find_idle_kinds(evidence, sorted(timed) or plan.nemesis)
+    yield from _find_idle_kinds(run, sorted(timed) or plan.nemesis)
 
 
-def _need_proven_faults(evidence: Evidence) -> Iterator[Gap]:
-    faults = [fault for fault in evidence.faults if not fault.hit_nothing]
+def _need_proven_faults(run: RecordedRun) -> Iterator[Gap]:
+    faults = [fault for fault in run.faults if not fault.hit_nothing]
     proven_kinds = {fault.kind for fault in faults if fault.injected_proven}
     uninjected = [fault for fault in faults if not fault.injected_proven]
-    unlifted = [] if evidence.is_scenario else [fault for fault in faults if not fault.lifted_proven]
+    unlifted = [] if run.is_scenario else [fault for fault in faults if not fault.lifted_proven]
     for verb, unproven in (("took effect", uninjected), ("was lifted", unlifted)):
-        is_rare = len(unproven) <= UNPROVEN_SHARE_MAX * len(faults) and not evidence.is_scenario
+        is_rare = len(unproven) <= UNPROVEN_SHARE_MAX * len(faults) and not run.is_scenario
         is_harmless = all(fault.kind in proven_kinds and fault.stop_index is not None for fault in unproven)
         if unproven and not (is_rare and is_harmless):
-            detail = f"There is no evidence that {_name_some(unproven)} {verb}."
-            yield Gap(detail, "See what was measured, under Faults on the page.")
+            detail = f"There is no evidence that {_name_first(unproven)} {verb}."
+            yield Gap(detail, 'See "Faults" in report.html.')
 
 
-def _need_unrefuted_faults(evidence: Evidence) -> Iterator[Gap]:
-    refutations = [fault.refutation for fault in evidence.faults if fault.refutation]
+def _need_unrefuted_faults(run: RecordedRun) -> Iterator[Gap]:
+    refutations = [fault.refutation for fault in run.faults if fault.refutation]
     if refutations:
         more = f" The same holds for {format_count(len(refutations) - 1, 'more fault')}." if refutations[1:] else ""
         yield Gap(f"{refutations[0]}{more}", "Check that the client names the node that really answered.")
 
 
-def _need_a_packet_to_meet_a_fault(evidence: Evidence) -> Iterator[Gap]:
-    """A short fault that nothing met is no sign of a mistake. But such faults alone are no test."""
-    faults = evidence.faults
+def _need_a_packet_to_meet_a_fault(run: RecordedRun) -> Iterator[Gap]:
+    """A short fault may drop no packet. If none of the faults dropped one, the run tested nothing."""
+    faults = run.faults
     if any(fault.kind not in NETWORK or fault.reached for fault in faults):
         return
     if any(fault.is_unmet for fault in faults):
-        yield Gap("The only faults were network faults, and no packet of a server met them.", LONGER)
+        yield Gap(
+            "The only faults were network faults, and they affected no traffic between the servers.",
+            ADVICE_LONGER_FAULTS,
+        )
 
 
-def _need_operations_during_faults(evidence: Evidence) -> Iterator[Gap]:
-    if evidence.faults and not evidence.during_faults and not evidence.is_scenario:
+def _need_operations_during_faults(run: RecordedRun) -> Iterator[Gap]:
+    if run.faults and not run.during_faults and not run.is_scenario:
         yield Gap("No operation ran during a fault.", "Raise --rate or --duration.")
 
 
-def _describe_faults(evidence: Evidence) -> str:
-    if not evidence.faults:
+def _describe_faults(run: RecordedRun) -> str:
+    if not run.faults:
         return ""
-    effective = sum(fault.had_effect for fault in evidence.faults)
-    faults = format_count(len(evidence.faults), "fault")
-    if effective < len(evidence.faults):
+    effective = sum(fault.had_effect for fault in run.faults)
+    faults = format_count(len(run.faults), "fault")
+    if effective < len(run.faults):
         faults = f"{effective:,} of {faults}"
-    during = format_count(evidence.during_faults, "operation")
+    during = format_count(run.during_faults, "operation")
     return f"{faults} took effect; {during} ran during faults."
 
 
-def _need_every_planned_fault(evidence: Evidence) -> Iterator[Gap]:
-    if _may_leave_out_kinds(evidence):
+def _note_skipped_faults(run: RecordedRun) -> Iterator[Gap]:
+    if _may_leave_out_kinds(run):
         # The reports list the kinds that never happened (`reports/strength.py`).
-        for gap in _find_idle_kinds(evidence, sorted({fault.kind for fault in evidence.faults})):
+        for gap in _find_idle_kinds(run, sorted({fault.kind for fault in run.faults})):
             yield Gap(gap.detail, is_tolerated=True)
-    starts = [op for op in evidence.history.fault_events if op.f.startswith("start-")]
-    injected = {fault.start_index for fault in evidence.faults}
+    starts = [op for op in run.history.fault_events if op.f.startswith("start-")]
+    injected = {fault.start_index for fault in run.faults}
     # More episodes are drawn than fit into a run. Their faults count as planned once they are tried.
-    listed = {index: fault for index, fault in enumerate(evidence.plan.faults or ()) if not fault.episode}
+    listed = {index: fault for index, fault in enumerate(run.plan.faults or ()) if not fault.episode}
     kinds = {index: fault.kind for index, fault in listed.items()}
     done = set()
     for op in starts:
@@ -348,31 +355,31 @@ def _need_every_planned_fault(evidence: Evidence) -> Iterator[Gap]:
     reasons = [op.error.partition(": ")[2] or op.error for op in starts if op.type == "fail" and op.error]
     for index, fault in listed.items():
         if index not in done and fault.after is not None:
-            reasons.append(f"its moment never came: {fault.after.describe()}")
+            reasons.append(f"its trigger never fired: {fault.after.describe()}")
     named = ", ".join(format_count(count, name_fault(kind)) for kind, count in left_out.items())
     why = f" ({Counter(reasons).most_common(1)[0][0]})" if reasons else ""
     yield Gap(f"{format_count(left_out.total(), 'planned fault')} did not run: {named}{why}.", is_tolerated=True)
 
 
-def _name_some(faults: Sequence[FaultWindow]) -> str:
+def _name_first(faults: Sequence[FaultWindow]) -> str:
     return faults[0].id if len(faults) == 1 else f"{faults[0].id} and {len(faults) - 1} more"
 
 
 # ── several nodes answered, and the leader changed ───────────────────────────────────────────────────────────────────
 
 
-def _need_several_nodes(evidence: Evidence) -> Iterator[Gap]:
+def _need_several_nodes(run: RecordedRun) -> Iterator[Gap]:
     """Nodes that replicate nothing would pass, if the clients heard from only one of them."""
-    plan = evidence.plan
-    if plan.nodes == 1 or len(evidence.answering) > 1 or not np.any(evidence.served):
+    plan = run.plan
+    if plan.nodes == 1 or len(run.answering) > 1 or not np.any(run.served):
         return
-    if not evidence.answering:
+    if not run.answering:
         yield Gap("The client does not say which nodes answered.", is_tolerated=True)
         return
-    detail = f"Only {evidence.answering[0]} of the {plan.nodes} nodes ever answered."
-    if not plan.nemesis or evidence.is_scenario:
+    detail = f"Only {run.answering[0]} of the {plan.nodes} nodes ever answered."
+    if not plan.nemesis or run.is_scenario:
         yield Gap(detail, is_tolerated=True)
-    elif evidence.servers is not None and evidence.servers.only_leader_answers:
+    elif run.servers is not None and run.servers.only_leader_answers:
         yield Gap(detail, is_tolerated=True, caveat="no change of leader was tested")
     else:
         declaration = "--only-leader-answers true" if plan.system == "own" else "`only_leader_answers = True`"
@@ -380,9 +387,9 @@ def _need_several_nodes(evidence: Evidence) -> Iterator[Gap]:
         yield Gap(detail, advice)
 
 
-def _describe_nodes(evidence: Evidence) -> str:
-    nodes = evidence.plan.nodes
-    answering = evidence.answering
+def _describe_nodes(run: RecordedRun) -> str:
+    nodes = run.plan.nodes
+    answering = run.answering
     if nodes == 1 or not answering:
         return ""
     if len(answering) >= nodes:
@@ -390,54 +397,54 @@ def _describe_nodes(evidence: Evidence) -> str:
     return f"{len(answering)} of {nodes} nodes answered: {', '.join(answering)}."
 
 
-def _count_inferred_changes(evidence: Evidence) -> int:
-    return max(0, evidence.count_leaders("traffic", "answers") - 1)
+def _count_inferred_changes(run: RecordedRun) -> int:
+    return max(0, run.count_leaders("traffic", "answers") - 1)
 
 
-def _need_a_change_of_leader(evidence: Evidence) -> Iterator[Gap]:
-    if evidence.plan.nodes == 1 or evidence.is_scenario:
+def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[Gap]:
+    if run.plan.nodes == 1 or run.is_scenario:
         return
-    if evidence.changes_of_leader or _count_inferred_changes(evidence):
+    if run.changes_of_leader or _count_inferred_changes(run):
         return
-    if evidence.changes_of_leader is None and evidence.faults and evidence.plan.system == "own":
-        yield Gap("No change of leader was seen: nothing says who leads (--leader-command).", is_tolerated=True)
+    if run.changes_of_leader is None and run.faults and run.plan.system == "own":
+        yield Gap("No change of leader was seen: the leader is unknown (--leader-command).", is_tolerated=True)
     else:
         yield Gap("No change of leader was seen.", is_tolerated=True)
 
 
-def _describe_leaders(evidence: Evidence) -> str:
+def _describe_leaders(run: RecordedRun) -> str:
     sentences = []
-    if evidence.changes_of_leader:
-        sentences.append(f"The leader changed at least {format_times(evidence.changes_of_leader)}.")
-    elif inferred := _count_inferred_changes(evidence):
+    if run.changes_of_leader:
+        sentences.append(f"The leader changed at least {format_times(run.changes_of_leader)}.")
+    elif inferred := _count_inferred_changes(run):
         sentences.append(f"The leader probably changed {format_times(inferred)}.")
-    if evidence.find_marker(LEADER_SEEN) is not None:
-        sentences.append(learn_profile(evidence.history.events).describe())
+    if run.find_marker(LEADER_SEEN) is not None:
+        sentences.append(learn_profile(run.history.events).describe())
     return " ".join(sentences)
 
 
 # ── sessions hopped ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _must_hop(evidence: Evidence) -> bool:
-    return evidence.plan.workload == "session" and evidence.plan.nodes > 1 and not evidence.is_scenario
+def _must_hop(run: RecordedRun) -> bool:
+    return run.plan.workload == "session" and run.plan.nodes > 1 and not run.is_scenario
 
 
-def _need_hops(evidence: Evidence) -> Iterator[Gap]:
-    if not _must_hop(evidence) or not np.any(evidence.served):
+def _need_hops(run: RecordedRun) -> Iterator[Gap]:
+    if not _must_hop(run) or not np.any(run.served):
         return
-    after_own_write, after_read = _count_hops(evidence.operations)
+    after_own_write, after_read = _count_hops(run.operations)
     advice = "Let every node serve reads."
     if not after_own_write:
-        yield Gap("No session read what it had written from another node than took the write.", advice)
+        yield Gap("No session read its own write from a different node.", advice)
     if not after_read:
         yield Gap("No session read one key from two different nodes.", advice)
 
 
-def _describe_hops(evidence: Evidence) -> str:
-    if not _must_hop(evidence) or not np.any(evidence.served):
+def _describe_hops(run: RecordedRun) -> str:
+    if not _must_hop(run) or not np.any(run.served):
         return ""
-    after_own_write, _ = _count_hops(evidence.operations)
+    after_own_write, _ = _count_hops(run.operations)
     return f"{format_count(after_own_write, 'read')} followed the session's write on another node."
 
 
@@ -468,21 +475,23 @@ def _is_hop(before: int | None, node: int) -> bool:
 # ── the cluster recovered ────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _need_the_whole_history(evidence: Evidence) -> Iterator[Gap]:
-    servers = evidence.servers
-    recorded = len(evidence.history.events)
-    if evidence.find_marker(FINAL_READS) is None:
-        yield Gap("The run ended before the final reads.", RUN_AGAIN)
+def _need_the_whole_history(run: RecordedRun) -> Iterator[Gap]:
+    servers = run.servers
+    recorded = len(run.history.events)
+    if run.find_marker(FINAL_READS) is None:
+        yield Gap("The run ended before the final reads.", ADVICE_RERUN)
     elif servers is None or servers.events is None:
-        yield Gap("Nothing shows that the run reached its end.", RUN_AGAIN)
+        yield Gap("Nothing shows that the run reached its end.", ADVICE_RERUN)
     elif recorded < servers.events:
-        yield Gap(f"The history has only {recorded:,} of the {servers.events:,} events that were recorded.", RUN_AGAIN)
+        yield Gap(
+            f"The history has only {recorded:,} of the {servers.events:,} events that were recorded.", ADVICE_RERUN
+        )
 
 
-def _need_final_reads(evidence: Evidence) -> Iterator[Gap]:
-    operations = evidence.operations
+def _need_final_reads(run: RecordedRun) -> Iterator[Gap]:
+    operations = run.operations
     answered: dict[tuple[int, int, int], bool] = {}
-    for row in np.flatnonzero(evidence.final).tolist():
+    for row in np.flatnonzero(run.final).tolist():
         if operations.fs[operations.f[row]] in FINAL_READ_FUNCTIONS:
             request = int(operations.f[row]), int(operations.key[row]), int(operations.argument[row])
             answered[request] = answered.get(request, False) or bool(operations.status[row] == OK)
@@ -494,26 +503,26 @@ def _need_final_reads(evidence: Evidence) -> Iterator[Gap]:
         yield Gap(f"{failed:,} of {len(answered):,} final reads never succeeded.", advice)
 
 
-def _need_a_healthy_cluster(evidence: Evidence) -> Iterator[Gap]:
+def _need_a_healthy_cluster(run: RecordedRun) -> Iterator[Gap]:
     advice = "Look at the servers' logs, or raise --quiet-period."
-    excused = [node for node in evidence.plan.node_names() if may_stay_down(node, evidence.faults)]
-    if silent := [node for node in _find_silent_nodes(evidence) if node not in excused]:
+    excused = [node for node in run.plan.node_names() if may_stay_down(node, run.faults)]
+    if silent := [node for node in _find_silent_nodes(run) if node not in excused]:
         yield Gap(f"{', '.join(silent)} answered none of the final reads, not even with an error.", advice)
-    elif evidence.find_marker(NOT_WELL) is None:
+    elif run.find_marker(NOT_WELL) is None:
         return
-    elif np.any(evidence.served & evidence.final):
-        yield Gap("The cluster served again, but was not seen to recover fully.", is_tolerated=True)
+    elif np.any(run.served & run.final):
+        yield Gap("The cluster served again, but did not report itself healthy.", is_tolerated=True)
     else:
         yield Gap("The cluster did not recover.", advice)
 
 
-def _find_silent_nodes(evidence: Evidence) -> list[str]:
+def _find_silent_nodes(run: RecordedRun) -> list[str]:
     """The nodes that were asked several times in the final reads, and let every request time out."""
-    operations = evidence.operations
-    events = evidence.history.events
+    operations = run.operations
+    events = run.history.events
     timeouts = Counter[str]()
     heard = set()
-    for row in np.flatnonzero(evidence.final & (operations.completion >= 0)).tolist():
+    for row in np.flatnonzero(run.final & (operations.completion >= 0)).tolist():
         asked = events[int(operations.invoke[row])].node
         error = events[int(operations.completion[row])].error or ""
         if asked is None:
@@ -525,46 +534,48 @@ def _find_silent_nodes(evidence: Evidence) -> list[str]:
     return sorted(node for node, count in timeouts.items() if count > 1 and node not in heard)
 
 
-def _describe_recovery(_: Evidence) -> str:
+def _describe_recovery(_: RecordedRun) -> str:
     return "The cluster was healthy at the end."
 
 
 # ── no server failed ─────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _need_watched_servers(evidence: Evidence) -> Iterator[Gap]:
-    servers = evidence.servers
+def _need_watched_servers(run: RecordedRun) -> Iterator[Gap]:
+    servers = run.servers
     if servers is None:
-        yield Gap(f"Nothing says whether servers exited: {FILE} is missing or damaged.", RUN_AGAIN)
+        yield Gap(f"Nothing says whether servers exited: {FILE} is missing or damaged.", ADVICE_RERUN)
         return
     if servers.exits is None:
         yield Gap("Exits of servers cannot be seen in this environment.", is_tolerated=True)
         return
     lost = {server_exit.node for server_exit in servers.exits if server_exit.code is None}
     if lost:
-        yield Gap(f"The process that watched the server of {', '.join(sorted(lost))} was killed.", RUN_AGAIN)
+        yield Gap(f"The process that watched the server of {', '.join(sorted(lost))} was killed.", ADVICE_RERUN)
     exited = {server_exit.node for server_exit in servers.exits if server_exit.back_s is None}
-    unknown = [node for node in evidence.plan.node_names() if servers.states.get(node) != RUNNING]
-    unexplained = [node for node in unknown if node not in exited and not may_stay_down(node, evidence.faults)]
+    unknown = [node for node in run.plan.node_names() if servers.states.get(node) != RUNNING]
+    unexplained = [node for node in unknown if node not in exited and not may_stay_down(node, run.faults)]
     if unexplained:
-        yield Gap(f"The server of {', '.join(unexplained)} was not seen to run at the end.", RUN_AGAIN)
+        yield Gap(
+            f"The server of {', '.join(unexplained)} could not be confirmed to be running at the end.", ADVICE_RERUN
+        )
 
 
-def _need_every_log(evidence: Evidence) -> Iterator[Gap]:
-    if evidence.unread_logs:
-        yield Gap(f"The log of {', '.join(evidence.unread_logs)} could not be read.", RUN_AGAIN)
+def _need_every_log(run: RecordedRun) -> Iterator[Gap]:
+    if run.unread_logs:
+        yield Gap(f"The log of {', '.join(run.unread_logs)} could not be read.", ADVICE_RERUN)
 
 
-def _describe_exits(evidence: Evidence) -> str:
-    if not evidence.exits:
+def _describe_exits(run: RecordedRun) -> str:
+    if not run.exits:
         return "No server exited unasked."
-    excuses = [find_excuse(server_exit, evidence.faults) for server_exit in evidence.exits]
+    excuses = [find_excuse(server_exit, run.faults) for server_exit in run.exits]
     if not all(excuses):
         return ""  # that is a violation
-    first = describe_exit(evidence.exits[0])
+    first = describe_exit(run.exits[0])
     if len(excuses) == 1:
-        return f"One server stopped, {excuses[0]}, which is no finding. {first}"
-    return f"Servers stopped {len(excuses):,} times, which is no finding; first {excuses[0]}. {first}"
+        return f"One server exited {excuses[0]}, which is allowed. {first}"
+    return f"Servers exited {len(excuses):,} times, each for an allowed reason; the first {excuses[0]}. {first}"
 
 
 # ── the table ────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -578,15 +589,15 @@ NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
         _need_a_packet_to_meet_a_fault,
         _need_operations_during_faults,
     ),
-    "plan": (_need_every_planned_fault,),
-    "leader": (_need_a_change_of_leader,),
+    "plan": (_note_skipped_faults,),
+    "leader": (_note_an_unchanged_leader,),
     "nodes": (_need_several_nodes,),
     "sessions": (_need_hops,),
     "recovery": (_need_the_whole_history, _need_final_reads, _need_a_healthy_cluster),
     "servers": (_need_watched_servers, _need_every_log),
 }
 
-_DESCRIPTIONS: Final[Mapping[str, Callable[[Evidence], str]]] = {
+_DESCRIPTIONS: Final[Mapping[str, Callable[[RecordedRun], str]]] = {
     "operations": _describe_operations,
     "faults": _describe_faults,
     "leader": _describe_leaders,
@@ -598,13 +609,13 @@ _DESCRIPTIONS: Final[Mapping[str, Callable[[Evidence], str]]] = {
 """How a claim reads once it is shown. "" means that this run does not make it."""
 
 
-def weigh_claims(evidence: Evidence) -> tuple[Claim, ...]:
+def weigh_claims(run: RecordedRun) -> tuple[Claim, ...]:
     """Every claim that is shown, in words, and every claim that is not, with what it lacks."""
     claims = []
     for name, needs in NEEDS.items():
-        gaps = tuple(gap for need in needs for gap in need(evidence))
+        gaps = tuple(gap for need in needs for gap in need(run))
         if gaps:
             claims.append(Claim(name, gaps=gaps))
-        elif name in _DESCRIPTIONS and (shown := _DESCRIPTIONS[name](evidence)):
+        elif name in _DESCRIPTIONS and (shown := _DESCRIPTIONS[name](run)):
             claims.append(Claim(name, shown=shown))
     return tuple(claims)

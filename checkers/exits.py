@@ -65,10 +65,10 @@ def check_servers(servers: Servers, faults: Sequence[FaultWindow]) -> Verdict | 
 
 
 def find_excuse(server_exit: ServerExit, faults: Sequence[FaultWindow]) -> str:
-    """Why a server was right to exit, as in "under disk-full-2"; "" if it was not."""
+    """Why a server was right to exit, as in "after disk-full-2 began"; "" if it was not."""
     for fault in faults:
         if server_exit.node in fault.nodes and _explains(fault, server_exit):
-            return f"under {fault.id}"
+            return f"after {fault.id} began"
     if server_exit.has_bad_disk:
         return "after its disk had failed"
     return "as the system declares" if server_exit.is_normal else ""
@@ -122,10 +122,10 @@ def _describe_absence(node: str, state: str, servers: Servers) -> str:
     for server_exit in servers.exits or ():
         was_given_up = server_exit.is_normal and server_exit.back_s is None
         if server_exit.node == node and state != RUNNING and was_given_up:
-            return f"It exited again and again. {describe_exit(server_exit)}"
+            return f"{node} kept exiting, and was not started again. {describe_exit(server_exit)}"
     return ""
 
 
 def _shorten(lines: str) -> str:
-    """The end matters most."""
+    """Keep the last `QUOTE_MAX` characters."""
     return lines if len(lines) <= QUOTE_MAX else f"…{lines[-QUOTE_MAX:]}"

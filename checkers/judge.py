@@ -18,7 +18,7 @@ import numpy as np
 from splitbrain.checkers.availability import Availability, fault_measures
 from splitbrain.checkers.compose import check_all
 from splitbrain.checkers.coverage import Activity, Coverage, find_commonest, write_reason
-from splitbrain.checkers.evidence import Evidence, weigh_claims
+from splitbrain.checkers.evidence import RecordedRun, weigh_claims
 from splitbrain.checkers.exits import check_servers
 from splitbrain.checkers.protocol import Budget, Checker
 from splitbrain.checkers.statistics import Statistics
@@ -92,7 +92,7 @@ def judge_run(
         )
         checkers = [*checkers, availability]
     verdicts = check_all(history, [*checkers, Statistics()], budget)
-    evidence = Evidence(history=history, plan=plan, servers=servers, unread_logs=unread_logs, is_scenario=scripted)
+    evidence = RecordedRun(history=history, plan=plan, servers=servers, unread_logs=unread_logs, is_scenario=scripted)
     if servers is not None and (failed := check_servers(servers, evidence.faults)) is not None:
         verdicts.append(failed)
     claims = weigh_claims(evidence)
@@ -115,7 +115,7 @@ def judge_run(
     )
 
 
-def _sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], evidence: Evidence) -> Verdict:
+def _sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], evidence: RecordedRun) -> Verdict:
     """The verdict on the test itself. "valid" means that it was meaningful, and says nothing about the system."""
     name = Coverage.info.name
     counts = {
@@ -123,7 +123,7 @@ def _sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], eviden
         "faults_proven": sum(fault.proven for fault in evidence.faults),
         "operations_during_faults": evidence.during_faults,
         "changes_of_leader": evidence.changes_of_leader or 0,
-        "malformed_answers": evidence.misfits.total(),
+        "malformed_answers": evidence.malformed_answers.total(),
         "nodes_that_answered": len(evidence.answering),
     }
     gaps = [gap for claim in claims for gap in claim.gaps if not gap.is_tolerated]

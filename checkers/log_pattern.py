@@ -3,7 +3,7 @@
     LogPattern(folder=run.path / "nodes")         folder/<node>/<any file>
 
 A server that exits is found by `exits.py`. PATTERN is for crashes that it survives, and matches whole reports of
-runtimes, never a word: `panicked: false` is no crash. Products add their own patterns
+runtimes, never a word: `panicked: false` is not a crash. Products add their own patterns
 (`interfaces.system`): `crash_log` matches other lines that mean one, and `healthy_log` lines that do not, whatever they
 look like. Tracebacks are not included, as many servers log one whenever a peer is away.
 

@@ -22,6 +22,7 @@ Rank = tuple[int, int]
 NOBODY: Final[tuple[int, int]] = (-1, -1)
 CHANGES_MIN: Final = 10
 CHANGES_SHARE_MIN: Final = 0.2
+"""If the acknowledging node changes this often outside faults, in number and per write, followers forward writes."""
 
 
 class Access(NamedTuple):
@@ -81,11 +82,11 @@ class MissedWrites:
         last_seen: dict[Token, int] = {}
         for sighting in sightings:
             last_seen[sighting.token] = max(last_seen.get(sighting.token, -1), sighting.access.response)
-        suspects = self._find_unexplained(writes, sightings, last_seen)
-        if not suspects:
+        unexplained = self._find_unexplained(writes, sightings, last_seen)
+        if not unexplained:
             return
-        of_leaders = _Oldest([sighting for sighting in suspects if self._is_by_leader(sighting.access)])
-        of_all = _Oldest(suspects)
+        of_leaders = _Oldest([sighting for sighting in unexplained if self._is_by_leader(sighting.access)])
+        of_all = _Oldest(unexplained)
         for write, rank in writes:
             seen = last_seen.get(write.token, -1)
             by_leader = of_leaders.find_below(rank, after=max(write.response, seen))
@@ -104,7 +105,7 @@ class MissedWrites:
     def _find_unexplained(
         self, writes: Sequence[tuple[Access, Rank]], sightings: Sequence[Sighting], last_seen: dict[Token, int]
     ) -> list[Sighting]:
-        """Return the sightings that missed a write, but none that was seen later. Those that did have only lagged."""
+        """Return the stale reads that lag cannot explain. A read lagged if a write that it missed was seen later."""
         upcoming = sorted(writes, key=lambda ranked: ranked[0].response, reverse=True)
         newest: Rank = (-1, -1)
         # The acknowledged writes that are still to be seen, the highest rank on top: (negated rank, last seen).
@@ -139,7 +140,7 @@ class MissedWrites:
             return True
         if self._followers_acknowledge:
             return False
-        responses, leaders = self._reigns
+        responses, leaders = self._leaders_after_writes
         last = bisect_left(responses, access.invoke) - 1
         leader, since = leaders[last] if last >= 0 else NOBODY
         faults = self._fault_indexes
@@ -170,7 +171,7 @@ class MissedWrites:
         return [op.index for op in self._history.fault_events]
 
     @cached_property
-    def _reigns(self) -> tuple[list[int], list[tuple[int, int]]]:
+    def _leaders_after_writes(self) -> tuple[list[int], list[tuple[int, int]]]:
         """Return the events that acknowledge a write, and for each who leads after it.
 
         A leader is (node, the invocation of its latest write that began after all acknowledgements of other nodes), or

@@ -18,6 +18,7 @@ follower that serves no reads shows what it has once it leads.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
@@ -112,7 +113,9 @@ class WithReaders(msgspec.Struct, frozen=True):
         if step is None:
             return None
         op, work = step
-        return op, replace(self, work=work) if isinstance(op, Pending) else self._paced(ctx, work)
+        if isinstance(op, Pending):
+            return op, replace(self, work=work)
+        return op, self._paced(ctx, work)
 
     def _paced(self, ctx: Context, work: Generator) -> WithReaders:
         gap_ns = int(ctx.random.random() * self.spread_ns)
@@ -207,5 +210,5 @@ def _spread(keys: Sequence[Any], count: int) -> Sequence[Any]:
     >>> _spread("abcdefg", 3)
     'gda'
     """
-    step = max(1, -(-len(keys) // count))
+    step = max(1, math.ceil(len(keys) / count))
     return keys[::-step]

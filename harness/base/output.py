@@ -50,7 +50,7 @@ def lines(text: str) -> str:
 
 
 def encodable(text: str) -> str:
-    """Escape what UTF-8 cannot hold: the bytes of a path that is no text.
+    """Escape what UTF-8 cannot hold: the bytes of a path that is not valid UTF-8.
 
     >>> encodable("bad\\udcff")
     'bad\\\\udcff'

@@ -166,7 +166,7 @@ class Workbench:
         if is_worth_keeping:
             is_shown = finished.result.outcome == "violation" and finished.test.environment.is_simulated
             if is_shown and finished.recording is None:  # the page of a violation shows the messages
-                with suppress(OSError, StoreError):  # a full disk costs the messages, not the violation
+                with suppress(OSError, StoreError):  # keep the violation even if the disk is full
                     finished = replace(finished, recording=self.repeat(finished, "messages").recording)
             self.watchdog.on_phase("report")
             store = self.run.path.parents[1]  # <store>/<system>-<workload>/<run>

@@ -102,7 +102,8 @@ class CampaignResult:
         code = self.exit_code if exit_code is None else exit_code
         if self.is_interrupted:
             return 1 if code == 1 else 130
-        if self.error is None or (code == 1 and isinstance(self.error, StoreError)):  # a full disk hides no violation
+        # Report a violation even if the disk is full.
+        if self.error is None or (code == 1 and isinstance(self.error, StoreError)):
             return code
         return self.error.exit_code
 

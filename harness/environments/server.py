@@ -182,7 +182,8 @@ def descendants(keeper: int) -> dict[int, str]:
     while todo:
         for pid in children.get(todo.pop(), ()):
             todo.append(pid)
-            if int(fields[pid][3]) != keeper:
+            session = int(fields[pid][3])
+            if session != keeper:
                 family[pid] = fields[pid][0]
     return {pid: letter for pid, letter in family.items() if letter not in ENDED}
 

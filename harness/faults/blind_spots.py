@@ -20,7 +20,7 @@ BUGS: Final = {
 
 
 def describe_blind_spots(environment: Environment, options: Mapping[str, Any]) -> list[str]:
-    """One sentence for each class of bugs that cannot show here: why not, and how to get it.
+    """One sentence for each class of bugs that cannot be found here: why not, and how to get it.
 
     Args:
         environment: Where the nodes run. It need not have started anything.
@@ -32,5 +32,5 @@ def describe_blind_spots(environment: Environment, options: Mapping[str, Any]) -
     for fault, bugs in BUGS.items():
         if fault not in available:
             reason = lacking.get(fault, f"{environment.name} has no such fault; use --on local as root, or --on docker")
-            sentences.append(f"{bugs} cannot show here: {reason}.")
+            sentences.append(f"{bugs} cannot be found here: {reason}.")
     return sentences

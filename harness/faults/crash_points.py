@@ -26,7 +26,7 @@ from splitbrain.harness.interfaces.protocols import Cluster, Files, ObservesNode
 from splitbrain.harness.plan.script import FILE_CALLS, FileOperation, PlannedFault, Trigger, mask_numbers
 
 HOLD_S: Final = 0.5
-"""How long a server is held for a nemesis that is busy, and how long it is then left in peace."""
+"""How long a server is held for a nemesis that is busy, and how long the crash point then stays disarmed."""
 REST_S: Final = 0.7
 """After a crash, the next one waits until the cluster has acknowledged writes for this long."""
 REST_S_MAX: Final = 5.0
@@ -92,7 +92,7 @@ class CrashPoints:
             for task in tasks:
                 task.cancel()
             raise
-        # A question that is under way could arm a node again, so the tasks end by themselves.
+        # A `watch` call in flight could arm a node again, so let the tasks finish.
         is_over.set()
         await asyncio.gather(*tasks)
 
@@ -148,7 +148,7 @@ class CrashPoints:
                 return
             point.is_taken = False
             point.settled.clear()
-            self._tell(TRIGGERED, {"planned": index, "node": node})
+            self._announce_event(TRIGGERED, {"planned": index, "node": node})
             if point.trigger.delay_s:
                 point.armed_ns = None
                 return
@@ -157,10 +157,10 @@ class CrashPoints:
             if point.is_taken:
                 await point.settled.wait()
             if point.armed_ns is not None:
-                self._tell(WITHDRAWN, {"planned": index})
+                self._announce_event(WITHDRAWN, {"planned": index})
                 point.armed_ns = self._now_ns() + round(HOLD_S * 1e9)
 
-    def _tell(self, what: str, value: Mapping[str, object]) -> None:
+    def _announce_event(self, what: str, value: Mapping[str, object]) -> None:
         self._announce(Op(process=NEMESIS, type="info", f=what, time=self._now_ns(), value=value))
 
 

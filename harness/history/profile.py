@@ -26,7 +26,7 @@ KNOWN_BY: Final = {
     "log": "The servers' logs said who leads.",
     "traffic": "The leader was inferred from the traffic between the nodes.",
     "answers": "The leader was inferred from which node acknowledges writes.",
-    "turns": "No leader could be seen, so faults took every node in turn.",
+    "turns": "No leader could be seen, so faults targeted each node in turn.",
 }
 
 

@@ -180,7 +180,7 @@ def decoded(text: bytes) -> Any:
     except UNREADABLE as error:
         raise MalformedError(f"this is not JSON ({json_problem(error)}): {shown(text)}") from error
     if (name := find_repeated_name(text)) is not None:
-        raise MalformedError(f"an object has the field {shown(name)} twice, so its meaning is open: {shown(text)}")
+        raise MalformedError(f"an object has the field {shown(name)} twice, so it is ambiguous: {shown(text)}")
     return value
 
 

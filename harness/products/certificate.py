@@ -28,7 +28,7 @@ class Certificate:
 
 def make_certificate(cluster: Members) -> Certificate:
     """Make the certificate for the hosts of a cluster. Ed25519 is deterministic, so all calls agree."""
-    # Here, since they would slow the start of every product.
+    # Imported late: cryptography would slow the start of every product.
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat

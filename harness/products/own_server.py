@@ -100,7 +100,7 @@ class OwnServer(System):
         Option("ready_command", "", "succeeds once a node is ready; empty: when its port is open"),
         Option("leader_command", "", "prints the name or the address of the leader; empty: it is inferred"),
         Option("only_leader_answers", False, "whether clients are served by the leader alone"),
-        Option("normal_exits", "", "exit statuses that are no finding, such as 0,75, or any; the server is restarted"),
+        Option("normal_exits", "", "exit statuses that are allowed, such as 0,75, or any; the server is restarted"),
     )
     settings: Mapping[str, Any] = {option.name: option.default for option in options}
     _current_folder = ""  # set if the servers run on this machine

@@ -174,7 +174,7 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
         history = judge.read_within(budget, file, load, file, options)
         result = _judge(history, options, budget, run)
         if run is not None and result.outcome != "violation" and _read_violation(run) is not None:
-            sys.stderr.write("These options ask another question. The run's stored violation stands.\n")
+            sys.stderr.write("These options differ from the run's, so its stored violation stands.\n")
         progress("looking for the simplest example")
         return Checked(result, stories.story_within(budget.limit_s(REPORTS_END), result, history), history=history)
     except RecursionError as error:
@@ -250,7 +250,7 @@ def _may_replace(stored: Result, result: Result, budget: Budget) -> bool:
 def _keep_violation(run: Run, stored: Result) -> Checked:
     from splitbrain.harness.runs.records import read_story
 
-    sys.stderr.write("This check decided less than an earlier one, so the stored violation stands.\n")
+    sys.stderr.write("This check was less conclusive than an earlier one, so the stored violation stands.\n")
     return Checked(stored, read_story(run) or stories.story_without_history(stored), run)
 
 

@@ -27,7 +27,7 @@ POLL_S: Final = 0.2
 async def wait_until_caught_up(
     nodes: Sequence[str], open_client: Callable[[str], Client], latest: Question, quiet_s: float, timeout_s: float
 ) -> None:
-    """Wait as the module describes.
+    """Wait until every answering node shows the latest write, or the period is over.
 
     Args:
         nodes: The nodes to ask.

@@ -173,7 +173,7 @@ def compare_with_scenario(finished: FinishedRun) -> Played:
 def _find_unexpected(steps: Sequence[Step], malfunctions: Sequence[Verdict]) -> list[str]:
     """A sentence for each kind of malfunction that no `expect` names."""
     expected = {step.words["what"] for step in steps if step.kind == "expect"}
-    # A malfunction that is no violation is an error of the client, which nothing can expect.
+    # A malfunction that is not a violation is an error of the client, which nothing can expect.
     errors = [verdict.reason for verdict in malfunctions if verdict.answer != "invalid"]
     if "nothing broken" in expected:  # that line reports all violations
         return errors

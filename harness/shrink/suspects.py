@@ -1,7 +1,7 @@
 """Builds short plans from the faults of a failing run on a real cluster.
 
-No seed decides such a run: next time, another node leads. So a plan names its targets by the roles that they had, and
-keeps the triggers of its faults. It has only some of the faults, and lasts only as long as these need.
+Such a run is not deterministic: next time, another node leads. So a plan names its targets by the roles that they
+had, and keeps the triggers of its faults. It has only some of the faults, and lasts only as long as these need.
 
 Limits: a fault keeps its target if the roles of its nodes are unknown.
 """
@@ -106,13 +106,20 @@ def guess_excerpts(suspects: Sequence[Suspect], first_s: float, last_s: float, l
     before = [episode for episode in episodes if _end_s(episode) < first_s]
     during = episodes[len(before) :]
     # A write is most often lost in the episode that it ran into, and a read is most often wrong in its own.
-    choices = [during[:1], before[-1:] + during[:1], during[-1:], during[:2], during[-2:], before[-2:] + during]
+    choices = [
+        during[:1],  # the episode in which the witness begins
+        before[-1:] + during[:1],  # that one, and the one before it
+        during[-1:],  # the episode in which the witness ends
+        during[:2],
+        during[-2:],
+        before[-2:] + during,
+    ]
     guesses = [cut_around([fault for episode in choice for fault in episode], last_s) for choice in choices]
     everything = tuple(fault for episode in episodes for fault in episode)
     # The last guess keeps the beginning, since a server may first have to fill its log.
     guesses.append(Excerpt(everything, 0.0, min(length_s, last_s + TAIL_S)))
     if not during and before:
-        # The witness follows an episode. That it needs none is less likely.
+        # Try the last episode before the witness first, and the run without faults second.
         guesses.insert(0, guesses[1])
     return list(dict.fromkeys(guesses))
 

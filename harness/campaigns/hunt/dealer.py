@@ -1,7 +1,7 @@
 """Chooses among alternatives so that each gets its share, and so that new combinations come first.
 
-Dice would leave gaps: in twenty rounds, they miss some of ten equal alternatives four times out of five. The dealer is
-the greedy method of pairwise testing (Cohen et al., The AETG System, 1997), with weights.
+Independent random draws leave gaps: in twenty rounds, they miss some of ten equal alternatives four times out of five.
+The dealer is the greedy method of pairwise testing (Cohen et al., The AETG System, 1997), with weights.
 
 >>> dealer = Dealer()
 >>> hands = []
@@ -33,7 +33,7 @@ class Dealer:
         """Add the alternative that is furthest behind its share to a hand, and return it.
 
         Args:
-            weights: The share of each alternative, above zero. Of equals, the first is dealt.
+            weights: The weight of each alternative, above zero. Of equals, the first is dealt.
             hand: What the same round has been dealt so far.
         """
 
@@ -43,7 +43,7 @@ class Dealer:
             return (self._uses[card] + meetings / max(1, len(hand)) + 0.5) / weights[card]
 
         card = min(weights, key=measure_use)
-        if len(weights) > 1:  # what had no rival must not use up its share
+        if len(weights) > 1:  # a forced choice does not count against the weight
             self._uses[card] += 1
         for other in hand:
             self._pairs[other, card] += 1

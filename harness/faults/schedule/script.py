@@ -123,7 +123,7 @@ class FaultScript(msgspec.Struct, frozen=True):
         states = []
         for fault in faults:
             if fault.episode:
-                states.append(FaultState("refused"))
+                states.append(FaultState("refused"))  # so that this script skips it: `EpisodeScript` runs it
             else:
                 states.append(FaultState(next_ns=round(fault.at_s * SECOND_NS) if fault.after is None else None))
         return cls(

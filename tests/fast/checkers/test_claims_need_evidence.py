@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from splitbrain.checkers.evidence import NEEDS, Evidence
+from splitbrain.checkers.evidence import NEEDS, RecordedRun
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS
@@ -70,7 +70,7 @@ class Copy:
     def evidence(self):
         history = read_history(self.run.history_path)
         _, unread = find_log_checkers(self.run, self.test.plan, self.test.system, history)
-        return Evidence(history, self.test.plan, read_servers(self.run), unread)
+        return RecordedRun(history, self.test.plan, read_servers(self.run), unread)
 
 
 def refuse(answers):

@@ -112,7 +112,7 @@ def test_an_exit_that_the_system_declares_is_only_reported(tmp_path):
     system.normal_exits = (1,)
     finished = run(system, tmp_path)
     finished.assert_valid()
-    assert finished.result.claims[-1].shown.startswith("One server stopped, as the system declares")
+    assert finished.result.claims[-1].shown.startswith("One server exited as the system declares")
 
 
 def test_a_server_that_hangs_after_a_restart_did_not_come_back(tmp_path):

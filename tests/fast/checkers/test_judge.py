@@ -193,7 +193,10 @@ def test_the_headline_says_when_there_were_no_faults_and_what_was_not_checked():
 
 def test_a_log_that_could_not_be_read_leaves_a_run_untested():
     result = judge_as_run(busy_history(), Plan(nemesis=()), [VALID], "again", unread_logs=["n2"])
-    assert (result.outcome, result.reason) == ("untested", "The log of n2 could not be read. Run it again, to its end.")
+    assert (result.outcome, result.reason) == (
+        "untested",
+        "The log of n2 could not be read. Run it again and let it finish.",
+    )
 
 
 def test_operations_are_counted_by_how_they_ended():

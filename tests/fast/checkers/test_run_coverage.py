@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.checkers.coverage import Coverage
-from splitbrain.checkers.evidence import Evidence, weigh_claims
+from splitbrain.checkers.evidence import RecordedRun, weigh_claims
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT_WELL
 from splitbrain.harness.history.servers import Servers
@@ -15,7 +15,7 @@ def weigh(story, *, faults=(), nodes=1, workload="register", only_leader_answers
     plan = Plan(nemesis=faults, nodes=nodes, workload=workload, time_limit_s=1000)
     states = dict.fromkeys(plan.node_names(), "running")
     servers = Servers(exits=(), states=states, events=len(story.events), only_leader_answers=only_leader_answers)
-    return {claim.name: claim for claim in weigh_claims(Evidence(story.history(), plan, servers, **evidence))}
+    return {claim.name: claim for claim in weigh_claims(RecordedRun(story.history(), plan, servers, **evidence))}
 
 
 def lacks(name, story, **expected):
@@ -77,7 +77,7 @@ def test_a_kind_of_operation_that_never_succeeded_was_not_tested(end):
     add_writes(story, 2)
     story.event(1, "invoke", "cas", [1, 2])
     story.event(1, end, "cas", [1, 2])
-    assert lacks("operations", story) == "None of the 1 operations 'cas' succeeded."
+    assert lacks("operations", story) == "No cas operation succeeded (1 tried)."
 
 
 def test_the_floor_is_twenty_successes_before_the_final_reads_and_a_scenario_has_none():
@@ -94,8 +94,8 @@ def test_the_floor_is_twenty_successes_before_the_final_reads_and_a_scenario_has
     assert lacks("operations", run(0.1), is_scenario=True) == ""
 
 
-NO_READ = "No read succeeded, of 1 that were tried."
-NO_WRITE = "No write succeeded or was seen, of 1 that were tried."
+NO_READ = "No read succeeded (1 tried)."
+NO_WRITE = "No write succeeded or was seen (1 tried)."
 
 
 @pytest.mark.parametrize(
@@ -245,7 +245,7 @@ def test_a_cluster_that_serves_for_a_moment_between_long_outages_was_not_tested(
     add_writes(story, 9, end="fail")
     add_writes(story, 0.2)
     story.event(NEMESIS, "info", FINAL_READS)
-    assert "No operation succeeded for 18." in lacks("operations", story)
+    assert "The cluster was unavailable for 18." in lacks("operations", story)
 
 
 @pytest.mark.parametrize("lengths", [(2, 9, 0), (12, 11, 0), (3, 6, 3), (1, 4, 1)])
@@ -311,8 +311,7 @@ def test_sessions_that_never_change_nodes_test_nothing():
     story.read(1, 5, node="n1")
     story.read(2, 5, node="n2")
     assert lacks("sessions", story, nodes=3, workload="session") == (
-        "No session read what it had written from another node than took the write."
-        " No session read one key from two different nodes."
+        "No session read its own write from a different node. No session read one key from two different nodes."
     )
 
 

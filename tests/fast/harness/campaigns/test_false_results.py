@@ -105,9 +105,9 @@ def garbling(monkeypatch):
 def test_a_malformed_answer_is_a_surprise_in_a_scenario_and_breaks_a_table(capsys):
     Path("write.txt").write_text("A write\nwrite x=1 by alice\nread x by bob\nexpect nothing broken\n")
     assert command("run write.txt") == 1
-    assert "Error of the client" in " ".join(capsys.readouterr().out.split())
+    assert "Client error" in " ".join(capsys.readouterr().out.split())
     assert main(["run", "--matrix", "--only", "quorum at rest", "--runs", "1", "--time-limit", "0.3"]) == 1
-    assert "Error of the client" in " ".join(capsys.readouterr().out.split())
+    assert "Client error" in " ".join(capsys.readouterr().out.split())
 
 
 def test_the_reports_and_the_summary_of_scenarios_say_whether_they_went_as_written():

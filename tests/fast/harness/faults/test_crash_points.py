@@ -160,6 +160,6 @@ class Laptop(Environment):
 
 def test_the_bugs_that_cannot_show_are_named_with_a_remedy():
     power, clock = describe_blind_spots(Laptop(), {})
-    assert power == "A missing fsync cannot show here: no disks; run as root."
+    assert power == "A missing fsync cannot be found here: no disks; run as root."
     assert "wrong clock" in clock and "--on docker" in clock
     assert describe_blind_spots(Laptop(), {"root": True}) == [clock]

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.checkers.evidence import Evidence, weigh_claims
+from splitbrain.checkers.evidence import RecordedRun, weigh_claims
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.effects import faults_of
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -35,7 +35,7 @@ def history(*events: Op) -> History:
 
 def reasons(*events: Op) -> list[str]:
     kinds = tuple({op.value["kind"] for op in events if op.process == NEMESIS and op.value})
-    claims = weigh_claims(Evidence(history(*events), Plan(nemesis=kinds), None))
+    claims = weigh_claims(RecordedRun(history(*events), Plan(nemesis=kinds), None))
     [gaps] = [claim.gaps for claim in claims if claim.name == "faults"]
     return [gap.detail for gap in gaps if gap.detail != "No operation ran during a fault."]
 
@@ -76,7 +76,7 @@ def test_a_server_that_only_restarts_or_is_cut_off_may_answer() -> None:
 def test_a_kind_of_fault_is_ineffective_only_if_none_reached_the_servers() -> None:
     missed = {"reached": False, "evidence": ["all pass again", "no packet met it"]}
     [reason] = reasons(*fault("port", 1, [], **missed), *fault("port", 2, [], **missed), *fault("kill", 3, []))
-    assert reason == "No fault of the kind port reached the servers: no packet met it."
+    assert reason == "No port fault reached the servers: no packet met it."
     both = [*fault("port", 1, [], **missed), *fault("port", 2, [], reached=True)]
     assert reasons(*both) == []
     assert [window.proven for window in faults_of(history(*both))] == [False, True]
@@ -85,12 +85,12 @@ def test_a_kind_of_fault_is_ineffective_only_if_none_reached_the_servers() -> No
 def test_a_fault_of_which_nothing_is_known_does_not_excuse_those_that_missed() -> None:
     missed = {"reached": False, "evidence": ["no packet met it"]}
     reason, _ = reasons(*fault("port", 1, [], **missed), *fault("port", 2, []))
-    assert reason == "No fault of the kind port reached the servers: no packet met it."
+    assert reason == "No port fault reached the servers: no packet met it."
     assert reasons(*fault("port", 1, []), *fault("port", 2, [])) == []
 
 
 def test_short_cuts_that_nothing_met_are_no_test_if_there_was_no_other_fault() -> None:
     unmet = fault("partition", 1, [], unmet=True)
-    assert reasons(*unmet) == ["The only faults were network faults, and no packet of a server met them."]
+    assert reasons(*unmet) == ["The only faults were network faults, and they affected no traffic between the servers."]
     assert reasons(*unmet, *fault("kill", 2, [])) == []
     assert reasons(*unmet, *fault("partition", 2, [], reached=True)) == []

@@ -49,11 +49,11 @@ def run_with_answer(workload, answer):
 )
 def test_an_answer_that_does_not_fit_is_named_as_an_error_of_the_client(workload, answer, problem):
     result = run_with_answer(workload, answer).result
-    (gap,) = [gap for gap in result.gaps if gap.detail.startswith("Error of the client: ")]
+    (gap,) = [gap for gap in result.gaps if gap.detail.startswith("Client error: ")]
     assert problem in gap.detail
     if workload != "register":  # whose reads return a value that nobody wrote
         assert result.outcome == "untested"
-        assert "Error of the client: " in result.reason
+        assert "Client error: " in result.reason
 
 
 READ_AND_APPEND = Op(f="txn", value=[["r", "a", None], ["append", "b", 1]])
