@@ -1,7 +1,7 @@
 """Finds JSON objects that have a name twice, as in `{"value": 7, "value": null}`.
 
-Which of the two counts is undefined (RFC 8259, section 4), and msgspec silently takes the last. Python's `json` shows both,
-but is slow. So it only gets the lines with more colons than their fields need.
+Which of the two counts is undefined (RFC 8259, section 4), and msgspec silently takes the last. Python's `json` shows
+both, but is slow. So it only gets the lines with more colons than their fields need.
 """
 
 from __future__ import annotations

@@ -174,7 +174,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> None:
         message = str(error)
     else:
         return
-    # Among many seeds, some draw faults that test nothing. The system is not to blame for that, unless it served nobody.
+    # Among many seeds, some draw faults that test nothing. The system is not to blame, unless it served nobody.
     has_other_seeds = len(_choose_seeds(pyfuncitem.config, getattr(pyfuncitem.function, MARK))) > 1
     if finished.result.outcome == "untested" and finished.result.counts.ok and has_other_seeds:
         pytest.skip(message)
