@@ -16,9 +16,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from splitbrain.checkers.facts import failed, undecided, with_facts, with_secured
+from splitbrain.checkers.facts import failed, undecided, with_facts, with_proven
 from splitbrain.checkers.protocol import CHECKERS_END, Budget, Checker
-from splitbrain.checkers.secured import securing
+from splitbrain.checkers.proven import collecting_proven
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import HistoryError
@@ -68,14 +68,14 @@ def ends_by_itself(checker: Checker, header: Header) -> bool:
 def check_here(history: History, checker: Checker, budget: Budget) -> Verdict:
     """Run a checker in this process, and complete its verdict."""
     info = checker.info
-    with securing() as anomalies:
+    with collecting_proven() as anomalies:
         try:
             with deadline_after(budget.limit_s(CHECKERS_END)):
                 return with_facts(checker.check(history, budget), info)
         except TimeIsUp:
             reason = f"it was still running long after its budget of {budget.seconds:g} s, and was stopped."
-            return with_secured(undecided(info, reason), info, anomalies)
+            return with_proven(undecided(info, reason), info, anomalies)
         except HistoryError as error:  # what it found in a history that it cannot understand proves nothing
             return failed(info, error)
         except Exception as error:
-            return with_secured(failed(info, error), info, anomalies)
+            return with_proven(failed(info, error), info, anomalies)

@@ -40,7 +40,7 @@ def undecided(info: CheckerInfo, reason: str) -> Verdict:
     return with_facts(Verdict(info.name, "unknown", f"{info.name} could not be judged.", reason=reason), info)
 
 
-def with_secured(verdict: Verdict, info: CheckerInfo, anomalies: Sequence[Anomaly]) -> Verdict:
+def with_proven(verdict: Verdict, info: CheckerInfo, anomalies: Sequence[Anomaly]) -> Verdict:
     """The verdict of a checker that did not finish: a violation if it had proven these anomalies by then."""
     if not anomalies:
         return verdict

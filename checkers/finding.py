@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from splitbrain.checkers.datatypes.calls import Call, first_anomalies
-from splitbrain.checkers.secured import secure
+from splitbrain.checkers.proven import record_proven
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
 
@@ -26,7 +26,9 @@ def finding(
     """
     indices = tuple(sorted({call.invoke for call in (*ops, culprit) if call is not None}))
     guarantee = rule.partition(":")[0]
-    return secure(Anomaly(name, guarantee, sentence, culprit.key, indices, culprit.invoke, "", rule, certificate))
+    return record_proven(
+        Anomaly(name, guarantee, sentence, culprit.key, indices, culprit.invoke, "", rule, certificate)
+    )
 
 
 def verdict_of(

@@ -26,6 +26,7 @@ from splitbrain.checkers.unknown_writes import without_explained
 from splitbrain.checkers.wording import format_count
 from splitbrain.harness.base.output import encodable
 from splitbrain.harness.base.system_files import short_name
+from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history import History
 from splitbrain.harness.history.circumstances import possible, struck
 from splitbrain.harness.history.effects import faults_of
@@ -147,7 +148,7 @@ def _write_run_headline(decision: _Decision, faults: Sequence[FaultWindow]) -> s
         return f"{decision.clause}. No fault took effect."
     kinds = Counter(fault.kind for fault in faults)
     if len(kinds) <= KINDS_NAMED_MAX:
-        under = _join_words([format_count(count, name_fault(kind)) for kind, count in kinds.items()])
+        under = join_words([format_count(count, name_fault(kind)) for kind, count in kinds.items()])
     else:
         under = f"{len(faults)} faults of {len(kinds)} kinds"
     return f"{decision.clause} under {under}."
@@ -325,9 +326,5 @@ def count(operations: Operations) -> Counts:
 
 
 def _format_guarantees(names: Sequence[str]) -> str:
-    text = _join_words([_IN_WORDS.get(name, name.replace("-", " ")) for name in names])
+    text = join_words([_IN_WORDS.get(name, name.replace("-", " ")) for name in names])
     return text[:1].upper() + text[1:]
-
-
-def _join_words(words: Sequence[str]) -> str:
-    return words[0] if len(words) == 1 else f"{', '.join(words[:-1])} and {words[-1]}"

@@ -31,9 +31,9 @@ from typing import Any, Final, TypeVar
 
 import cloudpickle
 
-from splitbrain.checkers.facts import failed, undecided, with_facts, with_secured
+from splitbrain.checkers.facts import failed, undecided, with_facts, with_proven
 from splitbrain.checkers.protocol import CHECKERS_END, SEARCH_ENDS, Budget, Checker, CheckerInfo
-from splitbrain.checkers.secured import securing
+from splitbrain.checkers.proven import collecting_proven
 from splitbrain.harness.base import clock, output
 from splitbrain.harness.base.child_process import ChildProcess
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
@@ -86,16 +86,16 @@ def check_isolated(history: History, checker: Checker, budget: Budget) -> Verdic
 
 def _check(history: History, checker: Checker, budget: Budget) -> Verdict:
     info = checker.info
-    with securing() as anomalies:
+    with collecting_proven() as anomalies:
         try:
             with deadline_after(budget.limit_s(SEARCH_ENDS)):  # before the process is killed
                 return with_facts(checker.check(history, budget), info)
         except MemoryError:
             if not anomalies:
                 raise
-            return with_secured(undecided(info, "it ran out of memory."), info, anomalies)
+            return with_proven(undecided(info, "it ran out of memory."), info, anomalies)
         except TimeIsUp:
-            return with_secured(undecided(info, f"its budget of {budget.seconds:g} s was spent."), info, anomalies)
+            return with_proven(undecided(info, f"its budget of {budget.seconds:g} s was spent."), info, anomalies)
         except Exception as error:
             return failed(info, error)
 

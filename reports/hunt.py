@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final, Literal
 
 import msgspec
 
+from splitbrain.harness.base.words import name_some
 from splitbrain.harness.history.verdict import FAILED
 from splitbrain.reports.text import count_text, counted
 
@@ -160,12 +160,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
                 untested.append(f"{column.name} {column.value}")
         sentences = []
         if idle:
-            sentences.append(f"Drawn, but never took effect in a decided round: {_name_some(idle)}.")
+            sentences.append(f"Drawn, but never took effect in a decided round: {name_some(idle, NAMED_MAX)}.")
         if undrawn or untested:
-            sentences.append(f"Not tested yet: {_name_some([*untested, *undrawn])}.")
+            sentences.append(f"Not tested yet: {name_some([*untested, *undrawn], NAMED_MAX)}.")
         return sentences
-
-
-def _name_some(names: Sequence[str]) -> str:
-    more = f"; and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
-    return "; ".join(names[:NAMED_MAX]) + more

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 from typing import Final
 
+from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history.circumstances import ELECTING, FOLLOWER, LEADER
+from splitbrain.harness.history.fault_families import CLOCK, CRASHING, CUTTING, PAUSING
 from splitbrain.harness.history.faults import name_fault
 from splitbrain.harness.history.result import Result
 from splitbrain.reports.text import inert
 
 FAMILIES: Final = {
-    "partition": ("partition", "reset", "port", "clog", "swizzle"),
-    "crash": ("kill", "stop", "restart", "rolling-restart", "crash-loop", "power"),
-    "pause": ("pause", "freeze"),
-    "clock fault": ("clock", "clock-drift", "clock-freeze", "clock-strobe"),
-    "power failure": ("power",),
+    "partition": CUTTING,
+    "crash": CRASHING,
+    "pause": PAUSING,
+    "clock fault": CLOCK,
+    "power failure": frozenset({"power"}),
 }
 """The faults that find most bugs, each with the kinds that count as one."""
 
@@ -31,7 +33,7 @@ def list_untested(result: Result) -> list[str]:
         return sentences
     absent = _list_absent_faults(result)
     if absent and result.plan:  # a history from elsewhere has other names for its faults
-        sentences.append(f"There was no {_join_alternatives(absent)}.")
+        sentences.append(f"There was no {join_words(absent, 'or')}.")
     return sentences + _describe_spared(result)
 
 
@@ -62,13 +64,10 @@ def _describe_spared(result: Result) -> list[str]:
     if sparing == sorted(kinds):
         sentences.append("No fault hit the leader.")
     elif sparing:
-        sentences.append(f"No {_join_alternatives([name_fault(inert(kind, 24)) for kind in sparing])} hit the leader.")
+        nouns = [name_fault(inert(kind, 24)) for kind in sparing]
+        sentences.append(f"No {join_words(nouns, 'or')} hit the leader.")
     if all(cell.role == LEADER for cell in hits):
         sentences.append(f"No fault hit a {FOLLOWER}.")
     if all(cell.phase != ELECTING for cell in hits):
         sentences.append("No fault began during an election.")
     return sentences
-
-
-def _join_alternatives(words: list[str]) -> str:
-    return words[0] if len(words) == 1 else f"{', '.join(words[:-1])} or {words[-1]}"

@@ -45,7 +45,7 @@ class Question:
 
 
 @dataclass(frozen=True, slots=True)
-class Asking:
+class PendingRead:
     """The question that one worker is busy with.
 
     Attributes:
@@ -79,7 +79,7 @@ class ReadBack:
     questions: tuple[Question, ...]
     nodes: tuple[str, ...]
     begun: int = 0
-    asking: Mapping[Thread, Asking] = field(default_factory=dict)
+    asking: Mapping[Thread, PendingRead] = field(default_factory=dict)
     silent: frozenset[str] = frozenset()
     favourites: Mapping[Thread, Place] = field(default_factory=dict)
     unanswered: int = 0
@@ -140,9 +140,9 @@ class ReadBack:
         if question.expected is not None:
             favourite = self.favourites.get(thread)
             places = [favourite, *(place for place in places if place != favourite)]
-        return replace(self._continue(thread, Asking(question, tuple(places))), begun=self.begun + 1)
+        return replace(self._continue(thread, PendingRead(question, tuple(places))), begun=self.begun + 1)
 
-    def _end_round(self, thread: Thread, asking: Asking, now_ns: int) -> ReadBack:
+    def _end_round(self, thread: Thread, asking: PendingRead, now_ns: int) -> ReadBack:
         """Ask the nodes that failed again after a pause, or give up on them."""
         if asking.is_answered:
             again = tuple(node for node in asking.failed if node not in self.silent)
@@ -155,7 +155,7 @@ class ReadBack:
         due_ns = now_ns + round(PAUSE_S * 1e9)
         return self._continue(thread, replace(asking, places=again, failed=(), round=asking.round + 1, due_ns=due_ns))
 
-    def _continue(self, thread: Thread, asking: Asking) -> ReadBack:
+    def _continue(self, thread: Thread, asking: PendingRead) -> ReadBack:
         return replace(self, asking={**self.asking, thread: asking})
 
     def _end(self, thread: Thread) -> ReadBack:

@@ -71,7 +71,7 @@ class WithReaders(msgspec.Struct, frozen=True):
         next_ns: When the next operation is due. The read-back does not wait for that.
         begun_ns: By worker, when its latest write to a write-once key began.
         backlogs: By reader, the keys that it still has to read back, the most urgent first.
-        hurrying: The readers that have a backlog, and whose node has answered since the last fault was lifted.
+        reading_back: The readers that have a backlog, and whose node has answered since the last fault was lifted.
     """
 
     work: Generator
@@ -83,10 +83,10 @@ class WithReaders(msgspec.Struct, frozen=True):
     written: Written = Written()
     begun_ns: Mapping[int | str, int] = {}
     backlogs: Mapping[int, Keys] = {}
-    hurrying: frozenset[int] = frozenset()
+    reading_back: frozenset[int] = frozenset()
 
     def op(self, ctx: Context) -> Next:
-        for reader in sorted(self.hurrying):
+        for reader in sorted(self.reading_back):
             if ctx.is_free(reader):
                 return self._read(ctx, reader, self.backlogs[reader][0]), self
         if ctx.time_ns < self.next_ns:
@@ -157,10 +157,10 @@ class WithReaders(msgspec.Struct, frozen=True):
         if not backlog:
             return self
         if event.type != "ok":
-            return replace(self, hurrying=self.hurrying - {reader})
+            return replace(self, reading_back=self.reading_back - {reader})
         left = tuple(key for key in backlog if key != event.key)
-        hurrying = self.hurrying | {reader} if left else self.hurrying - {reader}
-        return replace(self, backlogs={**self.backlogs, reader: left}, hurrying=hurrying)
+        reading_back = self.reading_back | {reader} if left else self.reading_back - {reader}
+        return replace(self, backlogs={**self.backlogs, reader: left}, reading_back=reading_back)
 
     def _note_fault(self, ctx: Context, event: Op) -> WithReaders:
         written = self.written
@@ -177,7 +177,7 @@ class WithReaders(msgspec.Struct, frozen=True):
             *(written.old[ctx.random.randrange(len(written.old))] for _ in written.old[:OLD_WRITES]),
         )
         afterwards = Written(latest=written.latest, old=_thin((*written.old, *written.recent)))
-        return replace(self, written=afterwards, backlogs=self._put_first(keys), hurrying=frozenset())
+        return replace(self, written=afterwards, backlogs=self._put_first(keys), reading_back=frozenset())
 
 
 def with_readers(

@@ -16,7 +16,7 @@ from splitbrain.checkers.datatypes.calls import Call, by_key, first_anomalies
 from splitbrain.checkers.datatypes.decision import Decision, Violation
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import SEARCH_ENDS, Budget
-from splitbrain.checkers.secured import secure
+from splitbrain.checkers.proven import record_proven
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.history import History
 from splitbrain.harness.history.header import Header
@@ -112,7 +112,7 @@ class Objects:
             self._search(calls, ruling, header, budget)
 
     def _record(self, calls: Sequence[Call], ruling: Ruling) -> None:
-        self.anomalies += map(secure, ruling.anomalies)
+        self.anomalies += map(record_proven, ruling.anomalies)
         if ruling.unknowable and not ruling.anomalies:
             self.undecided = self.undecided or ruling.unknowable
             return
@@ -133,7 +133,7 @@ class Objects:
                     order = [target.calls[step].invoke for step in decision]
                     self._record(calls, Ruling(order=order, unknowable=ruling.unknowable))
                 elif isinstance(decision, Anomaly):
-                    self.anomalies, self.decided = [*anomalies, secure(decision)], decided + 1
+                    self.anomalies, self.decided = [*anomalies, record_proven(decision)], decided + 1
                 else:
                     self.undecided = self.undecided or ruling.inapplicable
         except (TypeError, ValueError, LookupError):  # the model cannot handle one of the values

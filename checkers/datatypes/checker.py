@@ -16,7 +16,7 @@ from splitbrain.checkers.datatypes.calls import by_key, first_anomalies
 from splitbrain.checkers.datatypes.decision import Violation
 from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
 from splitbrain.checkers.protocol import Budget, CheckerInfo
-from splitbrain.checkers.secured import secure
+from splitbrain.checkers.proven import record_proven
 from splitbrain.checkers.wording import format_name
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
@@ -54,7 +54,7 @@ class Structure:
             key = calls[0].key
             decision = None if budget.spent() else FAST_PATHS[self.model](calls, history.header.initial)
             if isinstance(decision, Violation):
-                anomalies.append(secure(decision.anomaly(key)))
+                anomalies.append(record_proven(decision.anomaly(key)))
             elif decision is None:
                 undecided = "the time ran out" if budget.spent() else f"{self.model}{format_name(key)} takes a search"
                 undecided_keys.append(key)

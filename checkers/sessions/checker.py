@@ -28,7 +28,7 @@ import numpy as np
 
 from splitbrain.checkers.certificates.sessions import verify_sessions
 from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, Checker, CheckerInfo
-from splitbrain.checkers.secured import secure
+from splitbrain.checkers.proven import record_proven
 from splitbrain.checkers.sessions import exact, quick
 from splitbrain.checkers.sessions.definition import (
     CONVERGENT,
@@ -290,7 +290,7 @@ class _Judge:
         for rules, violated in self._find_minimal_violations(findings).items():
             with overtime():  # that search may have used up the time
                 explain = Explainer(trace, rules)
-                anomalies = [secure(explain.stale(read)) for read in violated.stale[:ANOMALIES_MAX]]
+                anomalies = [record_proven(explain.stale(read)) for read in violated.stale[:ANOMALIES_MAX]]
                 anomalies += [explain.cycle(violated.cycle)] if violated.cycle else []
             by_guarantee[explain.guarantee] = anomalies
             counts[explain.guarantee] = len(violated.stale) or 1
@@ -367,7 +367,9 @@ class _Causal(_Judge):
     def _invalid_verdict(self, findings: Findings) -> Verdict:
         trace, explain = self.trace, Explainer(self.trace, self.rules, "causal")
         anomalies = [explain.impossible(read) for read in trace.impossible[:ANOMALIES_MAX]]
-        anomalies += [secure(explain.stale(read, findings.newer[read])) for read in findings.stale[:ANOMALIES_MAX]]
+        anomalies += [
+            record_proven(explain.stale(read, findings.newer[read])) for read in findings.stale[:ANOMALIES_MAX]
+        ]
         self.counts["anomalies"] = len(trace.impossible) + len(findings.stale)
         stale = f"{len(findings.stale):,} of {format_count(self.counts['reads'], 'read')}"
         summary = f"{stale} returned what their session knew to be overwritten."

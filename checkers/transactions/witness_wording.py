@@ -17,6 +17,7 @@ from splitbrain.checkers.transactions.cycles import NAMES, SUFFIXES
 from splitbrain.checkers.transactions.table import WRITE
 from splitbrain.checkers.transactions.witness import Witness
 from splitbrain.checkers.transactions.wording import PHANTOM, WEAK_NAMES, Words, text
+from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history.levels import (
     CAUSAL,
     COMMITTED,
@@ -173,7 +174,7 @@ class WitnessWords:
         subject, name = self._get_subject(int(self.problem.read_key[read])), self.names[other]
         new, known = (
             self._format_write(other, subject),
-            _join_words([self.names[txn] for txn in writers]) if writers else "",
+            join_words([self.names[txn] for txn in writers]) if writers else "",
         )
         if self.table.is_absence(int(self.problem.read_step[read])):
             wrote = f"{self._format_key(subject)} = {new}"
@@ -201,12 +202,8 @@ class WitnessWords:
             if int(txn) in self.names and int(key) in keys
         ]
         sentences = [
-            f"{self.names[txn]} {_join_words([what for _, what in group])}."
+            f"{self.names[txn]} {join_words([what for _, what in group])}."
             for txn, group in groupby(sorted(steps, key=itemgetter(0)), key=itemgetter(0))
         ]
         skew = " This is write skew, which snapshot isolation allows." if level.strength == SERIAL else ""
         return f"{' '.join(sentences)} No order{_WITHIN[level.order]} explains that at the level {level.name}.{skew}"
-
-
-def _join_words(words: list[str]) -> str:
-    return f"{', '.join(words[:-1])} and {words[-1]}" if len(words) > 1 else words[0]

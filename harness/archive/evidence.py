@@ -22,6 +22,7 @@ from splitbrain.harness.archive.receipts import FAMILY, Receipt
 from splitbrain.harness.archive.record import SCENARIO, Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.words import name_some
 from splitbrain.harness.history.verdict import FAILED
 
 NAMED_MAX: Final = 10
@@ -116,7 +117,7 @@ def _replaces(later: Sequence[_Attempt], earlier: Sequence[_Attempt]) -> bool:
 
 def _need_every_job(evidence: Evidence) -> Iterator[Gap]:
     for absent in evidence.absent:
-        tested = _name_some(sorted(absent.combinations))
+        tested = name_some(sorted(absent.combinations), NAMED_MAX)
         advice = "If you removed it, give the number of jobs with --expect-jobs."
         yield Gap("missing", f"job {absent.name}", f"Earlier nights had it test {tested}. {advice}")
     for job in evidence.jobs:
@@ -124,7 +125,7 @@ def _need_every_job(evidence: Evidence) -> Iterator[Gap]:
             yield Gap("missing", f"job {job.name}", "Its store holds no run.", job.name)
     names = [*(job.name for job in evidence.jobs), *evidence.stale]
     if len(names) < evidence.expected_jobs:
-        detail = f"Only {len(names)} of {evidence.expected_jobs} jobs left a store: {_name_some(names)}."
+        detail = f"Only {len(names)} of {evidence.expected_jobs} jobs left a store: {name_some(names, NAMED_MAX)}."
         yield Gap("missing", "a job", detail)
 
 
@@ -197,7 +198,7 @@ def _describe_unmade(job: Job, receipt: Receipt) -> str:
     unmade = Counter[tuple[str, int | None]](receipt.planned) - made
     if not unmade:
         return ""
-    names = _name_some([f"{combination}, seed {seed}" for combination, seed in unmade])
+    names = name_some([f"{combination}, seed {seed}" for combination, seed in unmade], NAMED_MAX)
     return f" No result for {unmade.total()} of {len(receipt.planned)} planned runs: {names}."
 
 
@@ -289,11 +290,6 @@ def _read_history(run: Run) -> None:
         size = 0
     if not size:
         raise UsageError("Its history is missing or cannot be read.")
-
-
-def _name_some(names: Sequence[str]) -> str:
-    more = f"; and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
-    return "; ".join(names[:NAMED_MAX]) + more
 
 
 NEEDS: Final[tuple[Callable[[Evidence], Iterator[Gap]], ...]] = (

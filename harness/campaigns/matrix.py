@@ -40,7 +40,7 @@ from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.runs.command import repeat_command
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.promises import sort_anomalies
+from splitbrain.harness.runs.promises import classify_anomalies
 from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.harness.runs.suites import judged_guarantees
 
@@ -110,7 +110,7 @@ class MatrixCase(Case[RunReport]):
         breaks_promise = any(report.answers.get(guarantee) == "invalid" for guarantee in self.promised)
         if not breaks_promise and "durability" in self.promised:
             # The row loses no writes, so it allows at most stale reads. They do not explain every anomaly.
-            bugs = sort_anomalies(finished.test, finished.result)
+            bugs = classify_anomalies(finished.test, finished.result)
             sentences = {anomaly.name: anomaly.sentence for anomaly in finished.anomalies() if bugs.get(anomaly.name)}
             report = msgspec.structs.replace(report, unexplained=report.unexplained | sentences)
         is_broken = breaks_promise or bool(report.unexplained)

@@ -50,13 +50,13 @@ class Silenced:
     async def inject(self, nodes: Nodes) -> Evidence:
         results = await each(nodes, self._silence)
         evidence = await prove_state(self._processes, nodes, self._state)
-        return await self._add_results(evidence, nodes, results)
+        return await self._describe_results(evidence, nodes, results)
 
     async def lift(self, nodes: Nodes) -> Evidence:
         await each(nodes, self._resume)
         return await prove_state(self._processes, nodes, "running")
 
-    async def _add_results(self, evidence: Evidence, nodes: Nodes, results: Sequence[Any]) -> Evidence:
+    async def _describe_results(self, evidence: Evidence, nodes: Nodes, results: Sequence[Any]) -> Evidence:
         """Add what `silence` returned for each node to the evidence."""
         return evidence
 
@@ -68,7 +68,7 @@ class Stop(Silenced):
         processes = context.interface(StopsProcesses)
         super().__init__(processes, processes.stop, processes.start, "stopped")
 
-    async def _add_results(self, evidence: Evidence, nodes: Nodes, results: Sequence[bool]) -> Evidence:
+    async def _describe_results(self, evidence: Evidence, nodes: Nodes, results: Sequence[bool]) -> Evidence:
         if not any(results) or not evidence.proven:
             return evidence
         endings = ["did not exit when asked, and was killed" if was_killed else "stopped" for was_killed in results]
@@ -84,7 +84,7 @@ class PowerFailure(Silenced):
         self._disks = context.interface(Disks)
         super().__init__(processes, self._disks.power_off, processes.start, "stopped")
 
-    async def _add_results(self, evidence: Evidence, nodes: Nodes, results: Sequence[int]) -> Evidence:
+    async def _describe_results(self, evidence: Evidence, nodes: Nodes, results: Sequence[int]) -> Evidence:
         if not any(results) and await is_unused(self._disks, nodes):
             return Evidence(f"{evidence.text}; {UNUSED}, so this was only a kill", proven=False)
         return Evidence(f"{evidence.text}; bytes lost: {', '.join(map(str, results))}", evidence.proven)

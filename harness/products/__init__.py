@@ -5,7 +5,6 @@ from __future__ import annotations
 from splitbrain.harness.interfaces.product_protocol import Members, Node, Patience, Start, Status
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import Recipe, System
-from splitbrain.harness.products.certificate import make_certificate
 from splitbrain.harness.products.faults import fail_over_fault, product_fault
 from splitbrain.harness.products.http import Http
 from splitbrain.harness.products.key_value import KeyValue, Refused
@@ -13,6 +12,7 @@ from splitbrain.harness.products.membership import Elastic
 from splitbrain.harness.products.promises import Break, PromiseTable, stale_reads
 from splitbrain.harness.products.recipes import apt, go_module, maven, wheel
 from splitbrain.harness.products.sql import Sql
+from splitbrain.harness.products.tls import make_certificate
 
 __all__ = [
     "Break",

@@ -21,7 +21,7 @@ from splitbrain.harness.randomness.streams import Streams
 COMMANDS: Final = ("server", "client", "init_command", "ready_command", "leader_command")
 """The options that may hold choices."""
 ARROW: Final = "->"
-OPENING: Final = re.compile(r"(?<!\$)\{choose:")
+CHOICE_START: Final = re.compile(r"(?<!\$)\{choose:")
 CHOICE: Final = re.compile(r"(?<!\$)\{choose:([^{}]*)\}")
 LAST_WORD: Final = re.compile(r"([A-Za-z][\w.-]*)[\s\"'=:]*$")
 
@@ -58,7 +58,7 @@ def find_choices(plan: Plan) -> list[Choice]:
 
 def _parse(option: str, command: str) -> Iterator[Choice]:
     advice = "Write it as in {choose:20,5000}: two or more values, without braces."
-    if len(OPENING.findall(command)) != len(CHOICE.findall(command)):
+    if len(CHOICE_START.findall(command)) != len(CHOICE.findall(command)):
         raise PlanError(f"{flag(option)}: a {{choose:…}} is not closed, or has braces inside. {advice}")
     for match in CHOICE.finditer(command):
         listed, arrow, drawn = match[1].partition(ARROW)

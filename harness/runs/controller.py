@@ -224,7 +224,7 @@ class Controller:
                     await self._follow_workload(interpreter, faults, fault_nemesis, triggers, stop)
                 final_index = await self._finish(cluster, interpreter, recorder)
                 self.exact = exact_plan(self.plan, faults, recorder.events, final_index)
-            await servers.look_at_the_end(recorder)
+            await servers.record_final_states(recorder)
         finally:
             try:
                 servers.write(self.run)

@@ -21,7 +21,7 @@ from splitbrain.harness.history.verdict import FAILED, Outcome, as_unknown
 from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.command import repeat_command_of
-from splitbrain.harness.runs.promises import promises_of, settings_of, sort_anomalies
+from splitbrain.harness.runs.promises import classify_anomalies, promises_of, settings_of
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Budget
@@ -204,11 +204,11 @@ def with_promises(history: History, result: Result, test: Test, budget: Budget) 
     from splitbrain.harness.runs.updates import judge_updates
     from splitbrain.reports.levels import TRANSACTIONS, broken_promises
 
-    if any(sort_anomalies(test, result).values()):
+    if any(classify_anomalies(test, result).values()):
         return result
     if (updates := judge_updates(history, test.checkers, budget)) is not None:
         extended = msgspec.structs.replace(result, verdicts=(*result.verdicts, updates))
-        if any(sort_anomalies(test, extended).values()):
+        if any(classify_anomalies(test, extended).values()):
             return extended
     settings = settings_of(plan, test.system)
     faults = frozenset(fault.kind for fault in result.faults)

@@ -79,7 +79,7 @@ def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = T
     if not run.path.resolve().is_relative_to(store.resolve()) or not run.file("plan.json").is_file():
         run = _move_into_store(finished, store)
     run.log("phase", name="report")
-    _secure_verdict(run, finished.result)
+    _write_verdict_first(run, finished.result)
     try:
         _write_for_shrinking(run, finished)
     except StoreError as error:
@@ -93,7 +93,7 @@ def keep(finished: FinishedRun, store: Path, *, night: str = "", index: bool = T
     return KeptRun(run=run, result=result, story=story, record=record)
 
 
-def _secure_verdict(run: Run, result: Result) -> None:
+def _write_verdict_first(run: Run, result: Result) -> None:
     """Write the verdict before anything else can fill the disk. `write_result` reports a failure."""
     verdict = without_certificates(result).to_json()
     try:

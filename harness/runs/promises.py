@@ -108,7 +108,7 @@ def may_kill_all(test: Resolved) -> bool:
     return promises.promise(settings_of(test.plan, test.system), frozenset({"kill"}), "durability").holds
 
 
-def sort_anomalies(test: Resolved, result: Result) -> dict[str, bool | None]:
+def classify_anomalies(test: Resolved, result: Result) -> dict[str, bool | None]:
     """For each kind of anomaly in a result, whether it is a bug (True), allowed (False), or not declared (None)."""
     from splitbrain.reports.story.groups import group_anomalies
 

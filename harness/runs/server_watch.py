@@ -47,7 +47,7 @@ class ServerWatch:
             self._leaders.append(situation.leader)
         return situation
 
-    async def look_at_the_end(self, recorder: Recorder) -> None:
+    async def record_final_states(self, recorder: Recorder) -> None:
         """After the final reads, find out what has become of each server."""
         is_well = all(op.f != NOT_WELL for op in recorder.events)
         # The wait for recovery ends early if any server has exited. So the others get the system's whole patience here.
@@ -71,7 +71,7 @@ class ServerWatch:
         if exits is not None:
             during_the_run = [each for each in exits if each.noticed_s >= self._origin_s]
             during_the_run.sort(key=lambda each: each.noticed_s)
-            exits = [self._for_the_file(each) for each in during_the_run]
+            exits = [self._with_history_times(each) for each in during_the_run]
         servers = Servers(
             exits=None if exits is None else tuple(exits),
             states=self._states,
@@ -103,11 +103,11 @@ class ServerWatch:
             await asyncio.sleep(POLL_S)
         return RUNNING
 
-    def _for_the_file(self, ending: ServerExit) -> ServerExit:
+    def _with_history_times(self, server_exit: ServerExit) -> ServerExit:
         return msgspec.structs.replace(
-            ending,
-            last_lines=passwords.hide(ending.last_lines),
-            started_s=round(ending.started_s - self._origin_s, 9),
-            noticed_s=round(ending.noticed_s - self._origin_s, 9),
-            back_s=None if ending.back_s is None else round(ending.back_s - self._origin_s, 9),
+            server_exit,
+            last_lines=passwords.hide(server_exit.last_lines),
+            started_s=round(server_exit.started_s - self._origin_s, 9),
+            noticed_s=round(server_exit.noticed_s - self._origin_s, 9),
+            back_s=None if server_exit.back_s is None else round(server_exit.back_s - self._origin_s, 9),
         )

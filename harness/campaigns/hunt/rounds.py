@@ -15,7 +15,7 @@ from splitbrain.harness.history.verdict import FAILED, Anomaly
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import FileOperation
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.harness.runs.promises import sort_anomalies
+from splitbrain.harness.runs.promises import classify_anomalies
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.suspects import describe_fault
 from splitbrain.reports.hunt import Column
@@ -175,7 +175,7 @@ def _find_broken_promises(finished: FinishedRun) -> tuple[Broken, ...]:
 
     if finished.result.outcome != "violation":
         return ()
-    promised = sort_anomalies(finished.test, finished.result)
+    promised = classify_anomalies(finished.test, finished.result)
     smallest: dict[str, Anomaly] = {}
     for anomaly in finished.anomalies():
         if promised.get(anomaly.name) is not False:

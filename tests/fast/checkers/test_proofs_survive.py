@@ -47,7 +47,7 @@ def make_history(model: str, operations: Sequence[Operation]) -> History:
         (Transactions(), "list-append", FRACTURED, strong, "components"),
         (Sessions(), "session", STALE, sessions._Judge, "_decide"),
         (AppendOnly(), "list", [("append", 1), ("append", 2), ("read", [])], GrowOnlyObject, "_describe_missing"),
-        (FinalSet(), "set-final", LOST, finding, "secure"),
+        (FinalSet(), "set-final", LOST, finding, "record_proven"),
     ],
 )
 def test_a_violation_stands_if_the_time_ends_right_after_it_was_found(

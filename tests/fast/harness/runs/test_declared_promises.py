@@ -14,7 +14,7 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.cli import planning
 from splitbrain.harness.runs import judge, stories
 from splitbrain.harness.runs.command import repeat_command
-from splitbrain.harness.runs.promises import find_promised, may_kill_all, sort_anomalies
+from splitbrain.harness.runs.promises import classify_anomalies, find_promised, may_kill_all
 from splitbrain.harness.runs.records import is_promised
 from splitbrain.harness.runs.resolve import Test
 
@@ -139,7 +139,7 @@ def test_a_stale_read_does_not_hide_a_bad_update_of_the_same_key(
     run = create_run(tmp_path, test.plan)
     run.history_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
     result = judge.judge(test, run.path)
-    assert any(sort_anomalies(test, result).values()) is is_bug
+    assert any(classify_anomalies(test, result).values()) is is_bug
     assert ("does not promise" in result.headline) is not is_bug
     why = stories.story_of(run, result).why
     assert why is not None and why.promised is is_bug

@@ -1,7 +1,7 @@
 """Measure how many simulated rounds a hunt makes in a second, and how long it takes to shrink a failure.
 
-    python benchmarks/runs/exploration.py
-    python benchmarks/runs/exploration.py --bugs [NAME...]     how many rounds it takes to find each planted bug
+    python benchmarks/runs/hunt.py
+    python benchmarks/runs/hunt.py --bugs [NAME...]     how many rounds it takes to find each planted bug
 
 The rates are only meaningful on an idle machine.
 """
