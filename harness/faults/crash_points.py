@@ -20,8 +20,8 @@ from typing import Final
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import each
 from splitbrain.harness.faults.schedule.script import TRIGGERED, WITHDRAWN
+from splitbrain.harness.history.functions import is_write
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.profile import is_write
 from splitbrain.harness.interfaces.protocols import Cluster, Files, ObservesNodes
 from splitbrain.harness.plan.script import FILE_CALLS, FileOperation, PlannedFault, Trigger, mask_numbers
 
