@@ -59,12 +59,13 @@ class Encounters:
         interfaces = (getattr(cluster, need) for need in sorted(needs & {"net", "clocks", "disks"}))
         self._interface = next((candidate for candidate in interfaces if isinstance(candidate, CountsEncounters)), None)
         self._cluster = cluster
+        self._is_disk_fault = "disks" in needs
         self._count: int | None = None
         self._began_s = self._injected_s = asyncio.get_running_loop().time()
 
     async def injected(self, nodes: Sequence[str]) -> None:
         """Start counting. Call this after the probes that prove the injection, so that they are not counted."""
-        if self._interface is self._cluster.disks:
+        if self._is_disk_fault:
             self._count = 0  # a disk counts only the servers' calls, and those during the injection met it, too
         else:
             self._count = await self._read_count(nodes)
