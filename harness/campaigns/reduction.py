@@ -37,7 +37,7 @@ from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.runs.scenario.language import read_stored_scenario
 from splitbrain.harness.runs.stories import list_finished, story_of
 from splitbrain.harness.shrink.candidates import Wanted, choose_anomalies, find_wanted
-from splitbrain.harness.shrink.experiments import SINGLES_MAX, Count, Experiments, Trial, describe_control
+from splitbrain.harness.shrink.experiments import SINGLES_MAX, Count, Experiments, TrialOutcome, describe_control
 from splitbrain.harness.shrink.regression import name_test, render_test
 from splitbrain.harness.shrink.shrinker import Shrunk, Size, reseed, run_exactly, shrink_run
 from splitbrain.harness.shrink.suspects import (
@@ -142,7 +142,7 @@ def _read_exact_plan(run: Run, plan: Plan) -> Plan:
     return msgspec.structs.replace(read_plan(run.file("exact.json")), options=plan.options)
 
 
-def _tell_of(sentences: tuple[str, ...], faults: Sequence[str]) -> Tried:
+def _build_tried(sentences: tuple[str, ...], faults: Sequence[str]) -> Tried:
     """The story shows all `faults` that remain, unless they are too many to have been tried one by one."""
     return Tried(sentences=sentences, faults=tuple(faults) if len(faults) <= SINGLES_MAX else None)
 
@@ -158,19 +158,19 @@ def _annotate(run: Run, tried: Tried) -> Reduced:
 
 
 @dataclass(frozen=True, kw_only=True)
-class _TrialCase(Case[Trial]):
+class _TrialCase(Case[TrialOutcome]):
     """One run of an excerpt."""
 
     excerpt: Excerpt
     wanted: Wanted
 
-    def make(self, bench: Workbench) -> CaseResult[Trial]:
+    def make(self, bench: Workbench) -> CaseResult[TrialOutcome]:
         finished = bench.execute(resolve(self.plan, base_image=self.base_image))
         trial = _classify(finished, self.wanted)
         return bench.conclude(finished, trial, is_worth_keeping=trial == "same")
 
 
-def _classify(finished: FinishedRun, wanted: Wanted) -> Trial:
+def _classify(finished: FinishedRun, wanted: Wanted) -> TrialOutcome:
     outcome = finished.result.outcome
     if outcome == "violation":
         return "other" if find_wanted(finished, wanted) is None else "same"
@@ -220,7 +220,7 @@ class _Trials(Campaign):
     def describe_progress(self, _total: Tally) -> str:
         return ""  # `add` reports each trial
 
-    def add(self, case: _TrialCase, result: CaseResult[Trial]) -> None:
+    def add(self, case: _TrialCase, result: CaseResult[TrialOutcome]) -> None:
         trial = result.facts or "unknown"
         self.experiments.add(case.excerpt, trial)
         self.trouble = result.reason if trial == "unknown" else ""
@@ -269,9 +269,9 @@ def _reduce_real(trials: _Trials, store: Path, limit_s: float, jobs: int | None,
             reduced = _annotate(trials.finding, Tried(sentences=sentences))
         else:
             with suppress(StoreError):  # the finding may lie in somebody else's folder
-                _annotate(trials.finding, _tell_of(sentences, [fault.window.id for fault in best.faults]))
+                _annotate(trials.finding, _build_tried(sentences, [fault.window.id for fault in best.faults]))
             small = _copy_run(trials.failing[best], store)
-            reduced = _annotate(small, _tell_of(sentences, [fault.fault for fault in small.result().faults]))
+            reduced = _annotate(small, _build_tried(sentences, [fault.fault for fault in small.result().faults]))
     return replace(reduced, is_interrupted=ended.is_interrupted)
 
 
@@ -341,7 +341,7 @@ def shrink_simulated(
         raise SplitbrainError(f"The shrunk plan failed a moment ago, but now its run is {small.result.outcome}.")
     run = small.run
     facts = {**shrunk.to_facts(remaining), "run": str(run.path)}
-    tried = _tell_of(_run_controls(small, wanted), [fault.fault for fault in small.result.faults])
+    tried = _build_tried(_run_controls(small, wanted), [fault.fault for fault in small.result.faults])
     run.write("story.txt", list_finished(small, remaining).encode())
     run.write(f"{name_test(remaining)}.py", render_test(small.plan, remaining).encode())
     run.write("shrunk.json", msgspec.json.format(msgspec.json.encode(facts), indent=1))  # the page shows it
@@ -356,7 +356,7 @@ def _run_controls(small: FinishedRun, wanted: Wanted) -> tuple[str, ...]:
     plan = small.plan
     if not plan.faults:
         return ("Needs no fault: it fails without any.",)
-    sentences = [f"With {counted(len(plan.faults), 'fault')} and the seed of its plan, it fails in every run."]
+    sentences = [f"With this seed and {counted(len(plan.faults), 'fault')}, it always fails."]
     suspects = find_suspects(plan, small.history.fault_events)
     if len(suspects) > SINGLES_MAX:
         return tuple(sentences)

@@ -26,6 +26,7 @@ from typing import Final
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.fault_families import KILLING, PAUSING
 from splitbrain.harness.history.functions import is_write
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Cluster, Cut, ObservesNodes, ReadsFilters, Traffic
@@ -132,7 +133,7 @@ class Leaders:
             self._expects_leader = op.f.startswith("start-") or self._expects_leader
             self._samples.clear()
             self._acknowledgers.clear()
-            if op.f in ("start-kill", "start-stop", "start-power", "start-pause", "start-freeze"):
+            if op.f in {f"start-{kind}" for kind in KILLING | PAUSING}:
                 self._silenced[op.value["fault"]] = set(op.value["nodes"])
             else:
                 self._silenced.pop(op.value.get("fault", ""), None)

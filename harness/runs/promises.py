@@ -98,9 +98,14 @@ def find_promised(test: Resolved, faults: Collection[str] | None = None) -> froz
     return frozenset(promised)
 
 
+def uses_data_folder(plan: Plan) -> bool:
+    """Whether the user's own server command has {data}."""
+    return "{data}" in str(plan.options.get("server", ""))
+
+
 def may_kill_all(test: Resolved) -> bool:
     """Whether all nodes may be killed at once: durability is promised, or the server uses {data}."""
-    if "{data}" in str(test.plan.options.get("server", "")):
+    if uses_data_folder(test.plan):
         return True
     promises = promises_of(test.plan, test.system)
     if promises is None or "durability" not in promises.guarantees:

@@ -21,7 +21,7 @@ from typing import Final, Literal
 
 from splitbrain.harness.shrink.suspects import Excerpt, Suspect, cut_around
 
-Trial = Literal["same", "other", "none", "unknown"]
+TrialOutcome = Literal["same", "other", "none", "unknown"]
 """Which violation a run showed. "unknown": it could not be made or judged."""
 RUNS: Final = 10
 """The most runs of one excerpt."""
@@ -129,7 +129,7 @@ class Experiments:
         self.counts[excerpt].running += 1
         return excerpt
 
-    def add(self, excerpt: Excerpt, trial: Trial) -> None:
+    def add(self, excerpt: Excerpt, trial: TrialOutcome) -> None:
         """Count a run that `begin_next` asked for."""
         count = self.counts[excerpt]
         count.running -= 1

@@ -1,6 +1,6 @@
 """Narrows down when an element of a set or a queue was lost.
 
-A checker proves a loss by the last read. Between the two, a whole run of faults goes by that have no part in it.
+A checker proves a loss by the last read. Many unrelated faults lie between the write and that read.
 """
 
 from __future__ import annotations

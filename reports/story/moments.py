@@ -23,13 +23,14 @@ from typing import Final
 import numpy as np
 
 from splitbrain.harness.history import Operations
+from splitbrain.harness.history.fault_families import CRASHING, PAUSING
 from splitbrain.harness.history.operations import OK
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.reports.story.calls import Call, call_of, sentence, value_of
 from splitbrain.reports.story.examples import Example, written_value
 from splitbrain.reports.story.faults import begin_text, end_text
 from splitbrain.reports.story.logs import LogEvent
-from splitbrain.reports.story.nodes import OFF, PAUSED, role_at, trouble_at
+from splitbrain.reports.story.nodes import role_at, trouble_at
 from splitbrain.reports.story.relations import EXPLAINS, POSSIBLE, Relations, answer_ns
 from splitbrain.reports.story.structure import Form, LogLine, Moment, NodeRow, Span
 from splitbrain.reports.text import counted, pause_text
@@ -108,7 +109,7 @@ class Narrator:
         awaited_ns = [
             fault.stop_ns
             for fault in self.relations.faults
-            if fault.kind in OFF | PAUSED and call.node in fault.nodes and fault.stop_ns is not None
+            if fault.kind in CRASHING | PAUSING and call.node in fault.nodes and fault.stop_ns is not None
         ]
         leader = self.relations.find_leader(call)
         if leader is not None and leader in self.relations.elections:
@@ -157,7 +158,7 @@ class Narrator:
     def _find_start_ns(self, fault: FaultProof) -> int:
         """A kill or a pause takes a moment. If its victim still answered an operation, it came after that."""
         start_ns = fault.start_ns
-        if fault.kind not in OFF | PAUSED or fault.stop_ns is None:
+        if fault.kind not in CRASHING | PAUSING or fault.stop_ns is None:
             return start_ns
         for call in self.example.calls:
             was_answered_meanwhile = fault.start_ns <= (call.start_ns or 0) and answer_ns(call) < fault.stop_ns

@@ -11,15 +11,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
+from splitbrain.harness.history.fault_families import CRASHING, PAUSING
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.reports.story.faults import sides_of
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.structure import Mark, NodeRow, Span, State, Trouble
 from splitbrain.reports.text import inert
 
-OFF: Final = frozenset({"kill", "power", "stop", "restart", "rolling-restart", "crash-loop"})
-"""Faults that end the server's process."""
-PAUSED: Final = frozenset({"pause", "freeze"})
 _STATE_AFTER: Final[dict[str, State]] = {
     "elected": "leader",
     "deposed": "follower",
@@ -31,9 +29,9 @@ MARKS: Final = {"dropped": "deleted", "standing": "candidate", "up": "started", 
 
 def condition_of(fault: FaultProof) -> str:
     """Return the condition of a fault's nodes: "cut off", "paused", "off", or else the fault's kind."""
-    if fault.kind in PAUSED and not fault.program:
+    if fault.kind in PAUSING and not fault.program:
         return "paused"
-    if fault.kind in OFF and not fault.program:
+    if fault.kind in CRASHING and not fault.program:
         return "off"
     return "cut off" if fault.kind == "partition" and sides_of(fault) else inert(fault.kind, 24)
 

@@ -1,6 +1,6 @@
 """Selects the elections, faults and deletions that have to do with the operations of an example.
 
-Nearness in time is no relation. These are:
+Being close in time is not enough. An event is related in one of these ways:
 
     an election     made the leader of an operation, if another operation had another one
                     replaced a leader that still answered, or made a second leader of its generation
@@ -19,11 +19,12 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
+from splitbrain.harness.history.fault_families import CRASHING, PAUSING
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.reports.story.calls import Call
 from splitbrain.reports.story.examples import Example
 from splitbrain.reports.story.logs import LogEvent
-from splitbrain.reports.story.nodes import OFF, PAUSED, role_at
+from splitbrain.reports.story.nodes import role_at
 from splitbrain.reports.story.structure import NodeRow
 
 NOTICE_NS: Final = 500_000_000
@@ -33,6 +34,7 @@ EXPLAINS: Final = 80
 TOUCHES: Final = 70
 """The weight of a fault that hit an operation, or led to what explains the anomaly."""
 POSSIBLE: Final = 60
+"""The weight of a possible cause."""
 
 
 @dataclass(frozen=True)
@@ -63,7 +65,7 @@ class Relations:
 
     @cached_property
     def calls(self) -> list[Call]:
-        """The operations from the origin, or the last sight of what was lost, to the last one. Others only prove."""
+        """The operations that are narrated: from the origin, or the last sight of what was lost, to the last one."""
         is_cycle = self.last.f == "txn" and self.example.missed is None
         first = self.example.last_sight or self.origin
         if first is None or is_cycle:
@@ -99,7 +101,7 @@ class Relations:
     @cached_property
     def restart(self) -> LogEvent | None:
         """A start of the last operation's node between the operations, if no fault made it."""
-        stopped = [fault for fault in self.faults if fault.kind in OFF and self.last.node in fault.nodes]
+        stopped = [fault for fault in self.faults if fault.kind in CRASHING and self.last.node in fault.nodes]
         if any(fault.start_ns <= self.end_ns for fault in stopped):
             return None
         return next((event for event in self._between("up") if event.node == self.last.node), None)
@@ -189,9 +191,8 @@ class Relations:
             for fault in self.faults:
                 if call.node in fault.nodes and fault.roles == ("leader",) and _touches(fault, call):
                     until_ns = min(self.end_ns, fault.stop_ns or self.end_ns)
-                    yield from [event for event in self._all_elections if fault.start_ns <= event.time_ns <= until_ns][
-                        :1
-                    ]
+                    during = [event for event in self._all_elections if fault.start_ns <= event.time_ns <= until_ns]
+                    yield from during[:1]
 
     # ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -227,11 +228,13 @@ class Relations:
                 ended_ns = event.time_ns
         during = [fault for fault in faults if _overlaps(fault, former.time_ns, ended_ns)]
         hits = [fault for fault in during if former.node in fault.nodes]
-        stops = [fault for fault in hits if fault.kind in OFF and fault.start_ns >= former.time_ns]
-        recent = [fault for fault in hits if fault.kind not in OFF and _overlaps(fault, ended_ns - NOTICE_NS, ended_ns)]
+        stops = [fault for fault in hits if fault.kind in CRASHING and fault.start_ns >= former.time_ns]
+        recent = [
+            fault for fault in hits if fault.kind not in CRASHING and _overlaps(fault, ended_ns - NOTICE_NS, ended_ns)
+        ]
         # A fault on other nodes ends it too, if it leaves the leader without a majority.
         active = [fault for fault in during if _overlaps(fault, ended_ns, ended_ns) and former.node not in fault.nodes]
-        silencing = [fault for fault in active if fault.kind in {"partition", *OFF, *PAUSED}]
+        silencing = [fault for fault in active if fault.kind in {"partition", *CRASHING, *PAUSING}]
         return stops[:1] or recent[-1:] or silencing[-1:]
 
     def _find_losing(self, faults: Sequence[FaultProof]) -> list[FaultProof]:
@@ -245,7 +248,7 @@ class Relations:
         away = [fault for fault in faults if victim in fault.nodes and _overlaps(fault, since_ns, had_ns)]
         later = [fault for fault in faults if since_ns <= fault.start_ns <= until_ns]
         # A node that is only stopped keeps what it has written, unless it mistreats its files.
-        restarts = [fault for fault in later if fault.kind in OFF and victim in fault.nodes]
+        restarts = [fault for fault in later if fault.kind in CRASHING and victim in fault.nodes]
         if self.lacking is not None:
             return away or [fault for fault in restarts if fault.kind == "power"][:1] or restarts[-1:]
         if self.deletion is not None:
@@ -254,7 +257,7 @@ class Relations:
             return away + restarts[:1] + restarts[-1:]
         # No log shows the elections. The first fault that hit the origin's node or a leader may have caused one.
         unseating = [fault for fault in later if origin.node in fault.nodes or "leader" in fault.roles]
-        stops = [fault for fault in later if fault.kind in OFF and not origin.node]
+        stops = [fault for fault in later if fault.kind in CRASHING and not origin.node]
         return away + restarts[:1] + (unseating or stops)[:1]
 
 

@@ -36,6 +36,7 @@ from splitbrain.harness.campaigns.tally import CampaignResult, Tally
 from splitbrain.harness.history.verdict import FAILED, are_enough_decided
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields
+from splitbrain.harness.runs.promises import uses_data_folder
 from splitbrain.harness.runs.records import read_story
 from splitbrain.reports.hunt import Cell, Column, Finding, HuntReport, Problem, Row
 from splitbrain.reports.text import counted
@@ -170,10 +171,8 @@ class Hunt(Campaign):
 
         A real cluster mostly waits. So a second one fits beside it, if each node has a folder of its own.
         """
-        plan = self.swarm.plan
-        has_own_folders = "{data}" in str(plan.options.get("server", ""))
         environment = self.swarm.test.environment
-        if executor is None and has_own_folders and not environment.is_remote:
+        if executor is None and uses_data_folder(self.swarm.plan) and not environment.is_remote:
             return min(count_cores(), REAL_JOBS)
         return None
 

@@ -12,7 +12,7 @@ from splitbrain.harness.history.faults import FaultWindow
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault, Trigger
-from splitbrain.harness.shrink.experiments import Count, Experiments, Trial, describe_control
+from splitbrain.harness.shrink.experiments import Count, Experiments, TrialOutcome, describe_control
 from splitbrain.harness.shrink.suspects import (
     Excerpt,
     Suspect,
@@ -38,14 +38,14 @@ def suspect(position: int, start_s: float, hit: dict[str, str] | None = None, **
 RUN = [suspect(number, 2.0 + 5 * (number // 3) + 0.5 * (number % 3)) for number in range(30)]
 
 
-def reduce(fails: Callable[[set[int]], Trial], first_s: float = 23.0, last_s: float = 24.0) -> Experiments:
+def reduce(fails: Callable[[set[int]], TrialOutcome], first_s: float = 23.0, last_s: float = 24.0) -> Experiments:
     experiments = Experiments(guess_excerpts(RUN, first_s, last_s, 60.0), last_s)
     while (excerpt := experiments.begin_next()) is not None:
         experiments.add(excerpt, fails({fault.position for fault in excerpt.faults}))
     return experiments
 
 
-def by_chance(needed: set[int], share: float, seed: int) -> Callable[[set[int]], Trial]:
+def by_chance(needed: set[int], share: float, seed: int) -> Callable[[set[int]], TrialOutcome]:
     random = Random(seed)
     return lambda faults: "same" if needed <= faults and random.random() < share else "none"
 
@@ -78,16 +78,16 @@ def test_the_first_guess_is_the_episode_of_the_witness_and_no_guess_has_a_later_
 
 
 @pytest.mark.parametrize("trial", ["none", "other", "unknown"])
-def test_the_experiments_end_if_nothing_repeats_and_another_anomaly_does_not_count(trial: Trial) -> None:
+def test_the_experiments_end_if_nothing_repeats_and_another_anomaly_does_not_count(trial: TrialOutcome) -> None:
     experiments = reduce(lambda _faults: trial)
     assert experiments.best is None
     assert any(count.runs for count in experiments.counts.values()) == (trial != "unknown")
 
 
 def test_a_smaller_plan_that_failed_only_once_gives_way_to_one_that_fails_often() -> None:
-    lucky: list[Trial] = ["same"]
+    lucky: list[TrialOutcome] = ["same"]
 
-    def fails(faults: set[int]) -> Trial:
+    def fails(faults: set[int]) -> TrialOutcome:
         if faults == {12} and lucky:
             return lucky.pop()
         return "same" if faults >= {12, 14} else "none"

@@ -19,7 +19,7 @@ FIELDS = {
 
 
 def hunt_in(store, bug):
-    hunt = Hunt({**FIELDS, "options": {**FIELDS["options"], "bug": bug}}, HuntOptions(rounds=33))
+    hunt = Hunt({**FIELDS, "options": {**FIELDS["options"], "bug": bug}}, HuntOptions(rounds=36))
     run_campaign(hunt, workers_here(), store)
     return hunt.report
 
