@@ -23,10 +23,13 @@ from splitbrain.harness.faults.schedule.script import TRIGGERED, WITHDRAWN
 from splitbrain.harness.history.functions import is_write
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.interfaces.protocols import Cluster, Files, ObservesNodes
-from splitbrain.harness.plan.script import FILE_CALLS, FileOperation, PlannedFault, Trigger, mask_numbers
+from splitbrain.harness.plan.script import FILE_CALLS, FileOperation, PlannedFault, Trigger, mask_numbers, split_target
 
 HOLD_S: Final = 0.5
 """How long a server is held for a nemesis that is busy, and how long the crash point then stays disarmed."""
+GATHER_S: Final = 0.3
+"""Before all nodes crash, the first waits this long for the others to reach the same call. Otherwise they would repair
+what it loses."""
 REST_S: Final = 0.7
 """After a crash, the next one waits until the cluster has acknowledged writes for this long."""
 REST_S_MAX: Final = 5.0
@@ -39,6 +42,8 @@ class CrashPoint:
     """The progress of one planned fault.
 
     Attributes:
+        hits_all: Whether the fault hits all nodes.
+        held: The nodes that wait at its call.
         armed_ns: From when on calls count, since the history began; None once the fault has happened.
         firing: Held while a node waits for the fault.
         is_taken: Whether the nemesis has begun to inject the fault.
@@ -47,6 +52,8 @@ class CrashPoint:
 
     trigger: Trigger
     armed_ns: int | None
+    hits_all: bool
+    held: set[str] = field(default_factory=set)
     firing: asyncio.Lock = field(default_factory=asyncio.Lock)
     is_taken: bool = False
     settled: asyncio.Event = field(default_factory=asyncio.Event)
@@ -77,13 +84,16 @@ class CrashPoints:
         self._points: dict[int, CrashPoint] = {}
         for index, fault in enumerate(faults):
             if fault.after is not None and fault.after.is_file_call:
-                self._points[index] = CrashPoint(fault.after, armed_ns=round(fault.at_s * 1e9))
+                hits_all = split_target(fault.target)[0] == "all"
+                self._points[index] = CrashPoint(fault.after, armed_ns=round(fault.at_s * 1e9), hits_all=hits_all)
         self._injecting: CrashPoint | None = None
         self._resting_until_ns = 0
+        self._nodes: Sequence[str] = ()
 
     @asynccontextmanager
     async def armed(self, nodes: Sequence[str]) -> AsyncIterator[None]:
         """Fire the triggers while inside. Afterwards no server is held."""
+        self._nodes = nodes
         is_over = asyncio.Event()
         tasks = [asyncio.create_task(self._follow(node, is_over)) for node in nodes if self._points]
         try:
@@ -126,7 +136,10 @@ class CrashPoints:
                     held = await self._files.watch(node, wanted)
             armed = wanted
             for index in held:
+                self._points[index].held.add(node)
+            for index in held:
                 await self._fire(index, node)
+                self._points[index].held.discard(node)
             await asyncio.sleep(POLL_S)
 
     def _select(self, node: str) -> dict[int, Trigger]:
@@ -144,6 +157,7 @@ class CrashPoints:
         """Offer a held server to the nemesis. Another node that has reached the same point stays held meanwhile."""
         point = self._points[index]
         async with point.firing:
+            await self._gather(point)
             if not self._is_armed(point):
                 return
             point.is_taken = False
@@ -159,6 +173,13 @@ class CrashPoints:
             if point.armed_ns is not None:
                 self._announce_event(WITHDRAWN, {"planned": index})
                 point.armed_ns = self._now_ns() + round(HOLD_S * 1e9)
+
+    async def _gather(self, point: CrashPoint) -> None:
+        if not point.hits_all or point.trigger.node or point.trigger.delay_s:
+            return
+        end_ns = self._now_ns() + round(GATHER_S * 1e9)
+        while self._is_armed(point) and len(point.held) < len(self._nodes) and self._now_ns() < end_ns:  # noqa: ASYNC110
+            await asyncio.sleep(POLL_S)
 
     def _announce_event(self, what: str, value: Mapping[str, object]) -> None:
         self._announce(Op(process=NEMESIS, type="info", f=what, time=self._now_ns(), value=value))

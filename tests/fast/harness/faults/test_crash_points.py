@@ -9,7 +9,7 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.environments.docker.node_image.file_calls import FileCall, Reports
 from splitbrain.harness.faults.blind_spots import describe_blind_spots
 from splitbrain.harness.faults.catalogue import validate_faults
-from splitbrain.harness.faults.crash_points import HOLD_S, REST_S, REST_S_MAX, CrashPoints
+from splitbrain.harness.faults.crash_points import GATHER_S, HOLD_S, REST_S, REST_S_MAX, CrashPoints
 from splitbrain.harness.faults.schedule.script import TRIGGERED, WITHDRAWN
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -25,14 +25,15 @@ AT_RENAME = PlannedFault(kind="kill", at_s=1.0, target="there", after=Trigger("r
 
 
 class BusyFiles:
-    """Servers that reach every armed crash point at once."""
+    """Servers that reach every armed crash point at once, unless they are `absent`."""
 
     def __init__(self):
         self.held = {}
+        self.absent = set()
 
     async def watch(self, node, points):
-        self.held[node] = list(points)
-        return list(points)
+        self.held[node] = [] if node in self.absent else list(points)
+        return self.held[node]
 
 
 def follow(nemesis, faults=(AT_RENAME,)):
@@ -81,6 +82,18 @@ def test_after_a_crash_the_next_waits_until_the_cluster_has_served_for_a_moment(
 
     second = PlannedFault(kind="kill", at_s=2.0, target="all", after=Trigger("rename"))
     assert follow(nemesis, [AT_RENAME, second])[1] == (round(second_s, 1), TRIGGERED, ANY)
+
+
+@pytest.mark.parametrize(("second_s", "fired_s"), [(1.1, 1.1), (9.0, 1.0 + GATHER_S)])
+def test_before_all_nodes_crash_the_first_waits_a_moment_for_the_others(second_s, fired_s):
+    async def nemesis(points, files):
+        files.absent = {"n2"}
+        await asyncio.sleep(second_s)
+        files.absent = set()
+        await asyncio.sleep(0.1)
+
+    of_all = PlannedFault(kind="kill", at_s=1.0, target="all", after=Trigger("rename"))
+    assert follow(nemesis, [of_all])[0] == (fired_s, TRIGGERED, "n1")
 
 
 def test_a_busy_nemesis_loses_the_server_and_gets_a_later_call():
