@@ -51,6 +51,8 @@ WORKLOADS: Final = {
 """The weight of each workload. A list or a counter shows every write that is applied twice, which a register hides."""
 LOADS: Final = {1.0: 4.0, 3.0: 3.5, 0.25: 0.4}
 """The weight of each multiple of the usual rate. Races need a high one; nearly equal logs need a low one."""
+REAL_LOADS: Final = {3.0: 6.0, 1.0: 3.0, 0.25: 0.4}
+"""On real nodes a high rate costs no time, and it brings more snapshots and compactions."""
 SCHEDULERS: Final = {"fifo": 2.0, "random": 2.0, "pct": 1.0}
 PCT_DEPTHS: Final = (2, 3, 4)
 FAULTS_PER_ROUND: Final = (3, 4)
@@ -216,7 +218,8 @@ class Swarm:
     def _weigh_loads(self) -> dict[Column, float]:
         if self._is_rate_set:
             return {}
-        return {Column(name="rate", value=f"{self.plan.rate * factor:g}"): share for factor, share in LOADS.items()}
+        loads = LOADS if self.test.environment.is_simulated else REAL_LOADS
+        return {Column(name="rate", value=f"{self.plan.rate * factor:g}"): share for factor, share in loads.items()}
 
     def list_columns(self) -> list[Column]:
         """Every value that rounds can draw, apart from faults."""
