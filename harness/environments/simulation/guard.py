@@ -38,6 +38,7 @@ WRITING: Final = frozenset("wax+")
 FILE_CALLS: Final = (
     "open", "remove", "unlink", "rename", "replace", "mkdir", "rmdir", "truncate", "link", "symlink", "chmod",
 )  # fmt: skip
+_OTHER_DISK: Final = "use the machine's disk, or test the unchanged server with --server and --client"
 PROCESS_CALLS: Final = ("fork", "forkpty", "system", "popen", "posix_spawn", "posix_spawnp", "execv", "execve", "kill")
 
 
@@ -74,7 +75,7 @@ def _all_patches(entropy: str) -> Iterator[tuple[Any, str, Replacement]]:
     yield builtins, "open", _open_read_only
     yield io, "open", _open_read_only
     for name in FILE_CALLS:
-        yield os, name, _make_refusal(f"os.{name}", "use the machine's disk")
+        yield os, name, _make_refusal(f"os.{name}", _OTHER_DISK)
     for name in PROCESS_CALLS:
         if hasattr(os, name):
             yield os, name, _make_refusal(f"os.{name}", "there are no other processes")
@@ -137,5 +138,5 @@ def _open_read_only(real: Any, _process: Process, file: Any, mode: str = "r", *a
     """Reading is allowed: a program may come with files of its own."""
     if WRITING & set(mode):
         name = file if isinstance(file, int) else os.fspath(file)
-        refuse(f"open({name!r}, {mode!r})", "use the machine's disk")
+        refuse(f"open({name!r}, {mode!r})", _OTHER_DISK)
     return real(file, mode, *arguments, **keywords)

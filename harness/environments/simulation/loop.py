@@ -11,7 +11,8 @@ hash by sequence number (`handles.py`) and network delays come from the seed, so
 Garbage collection runs after a fixed number of callbacks, because finalizers may schedule callbacks.
 
 Limits: one thread. Calls that would reach the real world are refused (`refusals.py`). More than SPIN_CALLBACKS
-callbacks in one instant are an error, because a busy loop would stop the clock forever.
+callbacks in one instant are an error, because a busy loop would stop the clock forever. So is a server that never
+awaits (`spinning.py`).
 """
 
 from __future__ import annotations
@@ -46,6 +47,7 @@ from splitbrain.harness.environments.simulation.process import CONTROL, CURRENT,
 from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.environments.simulation.refusals import DeadlockError, RefusingLoop, SimulationError, refuse
 from splitbrain.harness.environments.simulation.scheduling import ready_queue
+from splitbrain.harness.environments.simulation.spinning import ending_spins
 from splitbrain.harness.environments.simulation.timers import Timers
 from splitbrain.harness.environments.simulation.trace import FOLD_NUMBERS, Trace
 from splitbrain.harness.environments.simulation.world import World
@@ -250,7 +252,7 @@ class SimLoop(RefusingLoop):
         sys.set_asyncgen_hooks(firstiter=self._asyncgen_begun, finalizer=self._asyncgen_dropped)
         asyncio._set_running_loop(self)
         try:
-            with guarded(self.world.entropy), numbered_gathers(self):
+            with guarded(self.world.entropy), numbered_gathers(self), ending_spins(self, self.now_ns):
                 self._run()
         finally:
             self._thread = None

@@ -10,6 +10,7 @@ import asyncio
 import sys
 import sysconfig
 from pathlib import Path
+from types import FrameType
 from typing import Any, Final, NoReturn
 
 from splitbrain.harness.base.errors import SplitbrainError
@@ -27,7 +28,7 @@ class RefusedError(SimulationError, NotImplementedError):
     """The code asked for something that would let the real world into the simulation."""
 
     def __init__(self, call: str, instead: str = "") -> None:
-        line, library_call = _find_caller()
+        line, library_call = find_caller(sys._getframe())
         if library_call and library_call != call:
             call, instead = library_call, f"it calls {call}{'; ' if instead else ''}{instead}"
         where = f" ({line})" if line else ""
@@ -55,12 +56,12 @@ def refuse(call: str, instead: str = "") -> NoReturn:
     raise error
 
 
-def _find_caller() -> tuple[str, str]:
+def find_caller(frame: FrameType | None) -> tuple[str, str]:
     """Find the innermost line of the user's code, and the standard library function that it called.
 
     uuid.uuid4() in server.py calls os.urandom: ("server.py:12 in handle", "uuid.uuid4").
     """
-    frame, library_call = sys._getframe(1), ""
+    library_call = ""
     while frame is not None:
         code = frame.f_code
         if not code.co_filename.startswith(SIMULATION):
@@ -68,7 +69,7 @@ def _find_caller() -> tuple[str, str]:
             if "site-packages" in code.co_filename or not code.co_filename.startswith(STANDARD_LIBRARY):
                 return f"{Path(code.co_filename).name}:{frame.f_lineno} in {code.co_name}", library_call
             library_call = f"{frame.f_globals.get('__name__')}.{code.co_qualname}"
-        frame = frame.f_back  # type: ignore[assignment]  # None ends the loop
+        frame = frame.f_back
     return "", ""
 
 
@@ -88,10 +89,10 @@ class RefusingLoop(asyncio.AbstractEventLoop):
     """Refuses all event loop methods that would reach the real world.
 
     Attributes:
-        refusal: The first refused call of a server, which ends the run.
+        refusal: The first refused call or spin of a server, which ends the run.
     """
 
-    refusal: RefusedError | None = None
+    refusal: SimulationError | None = None
 
     add_reader = _refused("loop.add_reader", _STREAMS)
     remove_reader = _refused("loop.remove_reader", _STREAMS)

@@ -120,12 +120,12 @@ def test_simulated_runs_share_a_process_and_each_real_run_gets_a_fresh_one(tmp_p
     assert len({result.facts for result in results.values()}) == 3
 
 
-def test_a_server_that_never_awaits_is_reported_as_a_hang(tmp_path, capsys):
+def test_a_client_that_never_awaits_is_reported_as_a_hang(tmp_path, capsys):
     (tmp_path / "stuck.py").write_text(
         "import asyncio, time\n"
         "from splitbrain.system_under_test.leader_follower.system import LeaderFollower\n"
         "class Stuck(LeaderFollower):\n"
-        "    async def program(self, machine, addresses, options):\n"
+        "    def client(self, cluster, home, options, seed):\n"
         "        while True: pass\n"
     )
     words = ["run", str(tmp_path / "stuck.py"), *SHORT.split(), "--runs", "1", "--store", str(tmp_path / "store")]

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.environments.simulation import spinning
 from splitbrain.harness.environments.simulation.clock import EPOCH_NS
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.refusals import RefusedError
@@ -109,6 +110,21 @@ def test_a_refused_call_ends_the_run_and_names_the_line_even_if_the_server_swall
         after += in_a_node(act)
     assert str(caught.value).startswith(f"{call} is refused in a simulated run (test_sim_guard.py:"), caught.value
     assert (after, list(tmp_path.iterdir())) == ([], [])
+
+
+def test_servers_that_spin_end_the_run_and_are_named_even_if_they_swallow_errors(monkeypatch):
+    monkeypatch.setattr(spinning, "TICK_S", 0.005)
+    monkeypatch.setattr(spinning, "SPIN_S", 0.02)
+
+    def spin():
+        while True:
+            try:  # noqa: SIM105 - the interruption must hit this function, not the library
+                sum(range(1000))
+            except Exception:
+                pass
+
+    with pytest.raises(spinning.SpinError, match=r"^The server of n\d spins \(test_sim_guard.py:\d+ in spin\)"):
+        in_a_node(spin, nodes=("n1", "n2"))
 
 
 def test_a_call_of_the_library_is_reported_with_what_it_calls():

@@ -1,0 +1,71 @@
+"""Ends a run whose servers compute on and on while the virtual clock hardly moves.
+
+That is a loop that never awaits, or a storm of messages. A timer of the operating system interrupts it and looks at who
+is running. Only the servers' time counts, since the harness may need long for a long history.
+
+Limits: only the main thread can handle signals, and not while it is inside C code. A server that catches BaseException
+and goes on cannot be ended.
+"""
+
+from __future__ import annotations
+
+import signal
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from types import FrameType
+from typing import Final
+
+from splitbrain.harness.environments.simulation.process import CURRENT, Killed
+from splitbrain.harness.environments.simulation.refusals import RefusingLoop, SimulationError, find_caller
+
+SPIN_S: Final = 10.0
+"""Processor seconds that the servers may use before the clock has advanced by PROGRESS_NS."""
+PROGRESS_NS: Final = 10_000_000
+TICK_S: Final = 0.1
+
+
+@contextmanager
+def ending_spins(loop: RefusingLoop, now_ns: Callable[[], int]) -> Iterator[None]:
+    """While inside, a server that spins is interrupted, and `loop` stops with an error that names the line."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    since_ns = now_ns()
+    spent_s = 0.0
+
+    def tick(_number: int, frame: FrameType | None) -> None:
+        nonlocal since_ns, spent_s
+        if now_ns() - since_ns >= PROGRESS_NS:
+            since_ns = now_ns()
+            spent_s = 0.0
+        process = CURRENT.get()
+        if process is None:
+            return
+        spent_s += TICK_S
+        # If the run has ended already, its clean-up does not wait again for each of the other servers.
+        if spent_s < SPIN_S and not isinstance(loop.refusal, SpinError):
+            return
+        if loop.refusal is None:
+            line, _ = find_caller(frame)
+            loop.refusal = SpinError(process.host, line, now_ns())
+            loop.stop()
+        raise Killed
+
+    previous = signal.signal(signal.SIGVTALRM, tick)
+    signal.setitimer(signal.ITIMER_VIRTUAL, TICK_S, TICK_S)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+        signal.signal(signal.SIGVTALRM, previous)
+
+
+class SpinError(SimulationError):
+    """The servers keep the virtual clock from advancing."""
+
+    def __init__(self, node: str, line: str, now_ns: int) -> None:
+        super().__init__(
+            f"The server of {node} spins ({line}): at {now_ns / 1e9:.3f} s, the simulated clock has hardly moved for"
+            f" {SPIN_S:g} processor seconds. Look for a loop that never sleeps."
+        )
