@@ -343,7 +343,9 @@ class Controller:
         """The generator of the clients' operations."""
         plan = self.plan
         if plan.operations is not None:
-            return clients(main_script(plan.operations, plan.concurrency))
+            listed = clients(main_script(plan.operations, plan.concurrency))
+            # Drawn readers go on until the time limit. The final heal must not come earlier if they are listed.
+            return either(listed, sleep(plan.time_limit_s)) if self.workload.roles(plan).readers else listed
         if self._lacks_cas():
             plan = msgspec.structs.replace(plan, options=plan.options | {"cas": False})
         work = self.workload.paced(plan)

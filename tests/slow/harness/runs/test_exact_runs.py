@@ -33,6 +33,11 @@ def test_a_run_repeats_from_its_exact_plan(setting):
     assert (third.history_digest, third.digest) == (again.history_digest, again.digest)
 
 
+def test_a_run_with_readers_and_named_faults_heals_at_the_same_time_from_its_exact_plan():
+    drawn = run_plan(msgspec.structs.replace(short_plan("cuts and kills", 3), concurrency=7, rate=20.0))
+    assert events_of(run_plan(drawn.exact).history) == events_of(drawn.history)
+
+
 def test_a_default_run_repeats_from_its_exact_plan_and_with_its_episodes_pinned():
     drawn = run_plan({"options": {"replication": "async"}, "nodes": 3, "rate": 60.0, "time_limit_s": 6.0, "seed": 1})
     assert len({fault.episode for fault in drawn.exact.faults}) > 2
