@@ -10,6 +10,9 @@ after it, so that the message arrives and its answer doesn't.
 A boundary is identified by counting events in the main phase, such as "the 7th sync of n2". The counted run has a fault
 that never triggers, so a run with a real fault matches it step by step up to the boundary.
 
+A round begins with a warm-up, which gives it the successes that a valid run needs. These cannot come after the faults,
+because later writes would overwrite the damage before the final reads see it.
+
 Limits: the first fault changes the run, so the second fault of a pair may trigger at another moment, or never.
 """
 
@@ -22,6 +25,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from splitbrain.checkers.evidence import SUCCESSES_MIN
 from splitbrain.harness.base.errors import InfrastructureError, UsageError
 from splitbrain.harness.history.verdict import FAILED
 from splitbrain.harness.interfaces.protocols import Cluster, ObservesNodes
@@ -65,12 +69,14 @@ def now_ns() -> int:
 
 
 class Counter(Observer):
-    """Collects the boundaries of a run."""
+    """Collects the boundaries of a run, after the first `warm_up_s` of its main phase."""
 
-    def __init__(self) -> None:
+    def __init__(self, warm_up_s: float = 0.0) -> None:
+        self._warm_up_ns = round(warm_up_s * 1e9)
+        self._warm_ns = 0
+        self._counting = False
         self._seen: list[tuple[int, str, str, int, tuple[str, str] | None]] = []
         self._counts: dict[tuple[str, str], int] = {}
-        self._counting = False
 
     def on_cluster(self, cluster: Cluster) -> None:
         """Start listening to the nodes. A cluster that cannot be observed has no boundaries."""
@@ -82,13 +88,16 @@ class Counter(Observer):
             if self._counting and (event in DISK_EVENTS or event in (SEND, SENT)):
                 count = self._counts[event, node] = self._counts.get((event, node), 0) + 1
                 link = (node, text) if event not in DISK_EVENTS and text in nodes else None
-                self._seen.append((now_ns(), event, node, count, link))
+                if now_ns() >= self._warm_ns:
+                    self._seen.append((now_ns(), event, node, count, link))
 
         cluster.listen(count_event)
 
     def on_phase(self, name: str) -> None:
         """Count only during the main phase, where faults begin."""
         self._counting = name == "main"
+        if self._counting:
+            self._warm_ns = now_ns() + self._warm_up_ns
 
     def found(self) -> list[Boundary]:
         """Return the boundaries in order of time."""
@@ -121,7 +130,7 @@ def list_rounds(test: Test, most: int | None) -> list[tuple[PlannedFault, ...]]:
     if others or not kinds:
         asked = ", ".join(others) or "none"
         raise UsageError(f"--single-faults needs --nemesis with some of {', '.join(KINDS)}, not {asked}.")
-    points = find_boundaries(plan)
+    points = find_boundaries(with_warm_up(plan), _warm_up_s(plan))
     all_faults = single_faults(points, kinds, 2 * unit_s(plan))
     if not all_faults:
         raise UsageError(f"--single-faults found no place for a fault of the kinds {', '.join(kinds)} in this run.")
@@ -137,13 +146,22 @@ def list_rounds(test: Test, most: int | None) -> list[tuple[PlannedFault, ...]]:
     return [*singles, *doubles]
 
 
-def find_boundaries(plan: Plan) -> list[Boundary]:
-    """Every boundary of a run of this plan without faults, in order.
+def with_warm_up(plan: Plan) -> Plan:
+    """Lengthen the main phase by the warm-up."""
+    return replace(plan, time_limit_s=plan.time_limit_s + _warm_up_s(plan))
+
+
+def _warm_up_s(plan: Plan) -> float:
+    return round(2 * SUCCESSES_MIN / plan.rate, 3)  # some operations fail
+
+
+def find_boundaries(plan: Plan, warm_up_s: float = 0.0) -> list[Boundary]:
+    """Every boundary after the first `warm_up_s` of a run of this plan without faults, in order.
 
     Raises:
         InfrastructureError: That run failed.
     """
-    counter = Counter()
+    counter = Counter(warm_up_s)
     result = execute_in_scratch(resolve(golden(plan)), [counter]).result
     if result.outcome in FAILED:
         raise InfrastructureError(f"The run without faults failed: {result.reason}")

@@ -230,7 +230,8 @@ class Hunt(Campaign):
     def _draw(self, number: int, length_s: float) -> tuple[Plan, Draw]:
         if self._single_faults is not None:
             faults = self._single_faults[number - 1]
-            return boundaries.of_faults(self.swarm.plan, *faults), Draw(faults=(boundaries.describe(faults),))
+            plan = boundaries.of_faults(boundaries.with_warm_up(self.swarm.plan), *faults)
+            return plan, Draw(faults=(boundaries.describe(faults),))
         # Each shard also draws the rounds of the others, so that together they try different things.
         while True:
             self._number += 1

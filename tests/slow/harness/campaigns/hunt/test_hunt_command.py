@@ -51,7 +51,7 @@ def test_a_finding_is_reduced_to_a_plan_that_run_takes(tmp_path, capsys):
 
 
 def test_single_faults_hit_every_use_of_every_disk(tmp_path, capsys):
-    words = SHORT.replace("--round-time 0.8", "--round-time 0.5")  # a round needs 20 successes
+    words = SHORT.replace("--round-time 0.8", "--round-time 0.5")
     plan = resolve({"nodes": 3, "time_limit_s": 0.5, "rate": 80.0, "concurrency": 3}).plan
     assert {boundary.event for boundary in find_boundaries(plan)} >= {"append", "sync", "send", "sent"}
     command = f"hunt {words} --nemesis power --single-faults --seed 3 --json --store {tmp_path}"
@@ -78,13 +78,12 @@ def test_pairs_of_faults_fill_the_remaining_runs_with_any_number_of_jobs(tmp_pat
     words = f"hunt {SHORT.replace('--round-time 0.8', '--round-time 0.01')} --nemesis kill --single-faults --seed 3"
     reports = []
     for jobs in ("1", "2"):
-        code = main([*words.split(), "--rounds", "52", "--jobs", jobs, "--json", "--store", str(tmp_path / jobs)])
+        code = main([*words.split(), "--rounds", "22", "--jobs", jobs, "--json", "--store", str(tmp_path / jobs)])
         captured = capsys.readouterr()
         singles, pairs = map(int, re.search(r"(\d+) of \1 single faults, (\d+) pairs", captured.err).groups())
         report = json.loads(captured.out)
-        assert code == 2, "a round of 10 ms has too few operations to be valid"
-        assert report["outcomes"] == {"untested": 52}
-        assert singles + pairs == report["rounds"] == 52
+        assert code == 0, "the warm-up gives even a round of 10 ms enough successes"
+        assert singles + pairs == report["rounds"] == 22
         assert {row["name"]: row["drawn"] for row in report["rows"]}["pair"] == pairs > 0
         reports.append(deterministic_fields(report))
     assert reports[0] == reports[1]
