@@ -53,6 +53,7 @@ class Example:
         keys: for transactions and drains, the keys that matter; empty for all.
         endings: as `ending`, for other operations, by the index of their invocation.
         last_sight, first_sign: where a loss is narrowed down, the operations just before and after it.
+        fault: for a slow recovery, the id of the fault that it followed.
     """
 
     calls: tuple[Call, ...]
@@ -67,6 +68,7 @@ class Example:
     endings: Mapping[int, str] = field(default_factory=dict)
     last_sight: Call | None = None
     first_sign: Call | None = None
+    fault: str = ""
 
     def rank(self, final: int) -> tuple[Any, ...]:
         """Return a sort key, simplest first. `final` is the index of the first event of the final reads."""
@@ -117,18 +119,20 @@ def missed_writes(history: History, keys: Iterable[Any], missing_since: MissingS
             yield simplest
 
 
-def add_observer(operations: Operations, example: Example) -> Example:
+def add_observers(operations: Operations, example: Example) -> Example:
     """If a change without an answer counts as done, add the read that shows it. Otherwise it would prove nothing."""
-    shown = [call.result for call in example.calls if call.f == "read"]
-    unanswered = [call for call in example.calls if call.f == "cas" and call.status not in ("ok", "fail")]
-    unseen = [call for call in unanswered if written_value(call) not in shown]
-    if not unseen or len(example.calls) >= CALLS_MAX:
+    if example.fault:
         return example
-    for calls in calls_by_key(operations, [unseen[0].key]):
-        for call in calls:
-            if call.f == "read" and call.status == "ok" and call.result == written_value(unseen[0]):
-                return replace(example, calls=tuple(sorted([*example.calls, call], key=lambda each: each.index)))
-    return example
+    calls = list(example.calls)
+    shown = [call.result for call in calls if call.f == "read"]
+    for change in example.calls:
+        is_unanswered = change.f == "cas" and change.status not in ("ok", "fail")
+        if not is_unanswered or written_value(change) in shown or len(calls) >= CALLS_MAX:
+            continue
+        for of_key in calls_by_key(operations, [change.key]):
+            reads = [call for call in of_key if call.f == "read" and call.status == "ok"]
+            calls += [read for read in reads if read.result == written_value(change)][:1]
+    return replace(example, calls=tuple(sorted(calls, key=lambda call: call.index)))
 
 
 def calls_by_key(operations: Operations, keys: Iterable[Any]) -> Iterator[list[Call]]:

@@ -59,6 +59,15 @@ def lifted_when_asked(faults: Iterable[FaultProof], events: Iterable[Op]) -> tup
     )
 
 
+def find_injections_ns(events: Iterable[Op]) -> dict[str, int]:
+    """By the id of each fault, when its injection was complete."""
+    injected_ns = {}
+    for op in events:
+        if op.type != "invoke" and op.f.startswith("start-") and isinstance(op.value, dict):
+            injected_ns[str(op.value.get("fault"))] = op.time or 0
+    return injected_ns
+
+
 def begin_text(fault: FaultProof, summary: str) -> str:
     """How a `fault` begins. The `summary` says what a product's own fault does; "" for any other."""
     if fault.kind == "partition":

@@ -67,12 +67,14 @@ class Narrator:
         relations: the anomaly to explain, and what has to do with it.
         names: the names of the example's transactions, by invocation index.
         fault_summaries: as in `Known`.
+        injected_ns: from `find_injections_ns`.
     """
 
     operations: Operations
     relations: Relations
     names: Mapping[int, str]
     fault_summaries: Mapping[str, str]
+    injected_ns: Mapping[str, int]
 
     @property
     def example(self) -> Example:
@@ -164,6 +166,11 @@ class Narrator:
             was_answered_meanwhile = fault.start_ns <= (call.start_ns or 0) and answer_ns(call) < fault.stop_ns
             if call.node in fault.nodes and call.status == "ok" and was_answered_meanwhile:
                 start_ns = max(start_ns, answer_ns(call))
+        # A power failure waits for unsynced data. Until it strikes, its victims still help other nodes to answer.
+        struck_ns = self.injected_ns.get(fault.fault, 0) if fault.kind == "power" else 0
+        for call in self.example.calls:
+            if call.status == "ok" and fault.start_ns <= (call.start_ns or 0) <= struck_ns:
+                start_ns = max(start_ns, struck_ns)
         return start_ns
 
     @property

@@ -2,13 +2,16 @@
 
 Being close in time is not enough. An event is related in one of these ways:
 
-    an election     made the leader of an operation, if another operation had another one
+    an election     made the leader of an operation, if another operation had another one, unless a follower
+                    answered and the winner had the change
                     replaced a leader that still answered, or made a second leader of its generation
-                    was the first after the missing change whose winner lacked it
+                    was the first after the missing change whose winner lacked it, or for whose winner it was deleted
+                    replaced the node that lacks the change, before that was made
     a fault         hit a node while it answered, or hit the leader while an operation waited
                     ended the leadership before such an election
                     kept the node that lacks the change away from it, or restarted a node that had it
 
+Of a slow recovery, only its fault and the election after that are selected.
 If experiments have repeated the failure with some of the faults, exactly those are selected.
 """
 
@@ -57,7 +60,12 @@ class Relations:
     @cached_property
     def last(self) -> Call:
         """The operation by whose end the damage was done."""
-        return self.example.first_sign or self.example.decisive
+        example = self.example
+        if any(call.f == "cas" and call.status not in ("ok", "fail") for call in example.calls):
+            # A change without an answer may have taken effect at any time until a read showed it.
+            reads = [call for call in example.calls if call.f == "read" and call.status == "ok"]
+            return max([example.decisive, *reads], key=answer_ns)
+        return example.first_sign or example.decisive
 
     @cached_property
     def end_ns(self) -> int:
@@ -141,15 +149,23 @@ class Relations:
     def elections(self) -> dict[LogEvent, int]:
         """The related elections, with their weights."""
         weights: dict[LogEvent, int] = {}
+        if self.example.fault:
+            recovered = [fault for fault in self.faults if fault.fault == self.example.fault]
+            return dict.fromkeys(self._find_successors(recovered), POSSIBLE)
         leaders = [leader for call in self.calls if (leader := self.find_leader(call)) is not None]
         leaders = sorted(set(leaders), key=lambda event: event.time_ns)
-        if len(leaders) > 1 and self.lacking is None and not self._has_stayed_in_queue:
-            weights[leaders[-1]] = EXPLAINS
+        if self.lacking is None and self._overwriter is not None:
+            weights[self._overwriter] = EXPLAINS
+        elif len(leaders) > 1 and self.lacking is None and not self._has_stayed_in_queue:
+            if not self._is_bystander(leaders[-1]):
+                weights[leaders[-1]] = EXPLAINS
         elif self.example.anomaly is not None and self.example.anomaly.other_cause and len(self.calls) == 1:
             weights |= dict.fromkeys(leaders, POSSIBLE)  # clients retry when the leader changes
         later = self._between("elected")
         if later and self.example.missed is not None and (later[0].end is None or self.example.missed.version is None):
             weights.setdefault(later[0], POSSIBLE)  # nothing says which winner lacked the change
+        for successor in self._find_successors(self._find_away()):
+            weights.setdefault(successor, POSSIBLE)
         for call in (self.origin, self.last):
             leader = None if call is None else self.find_leader(call)
             if leader is not None and (twin := self.find_twin(leader)) is not None:
@@ -159,6 +175,38 @@ class Relations:
         if self.lacking is not None:
             weights[self.lacking] = EXPLAINS
         return {event: weight for event, weight in weights.items() if event.time_ns >= 0}
+
+    @property
+    def is_explained(self) -> bool:
+        """Whether the logs show how a change was lost or missed, so that a story need not guess."""
+        return bool(self.lacking or self.deletion or any(self._find_replacements()))
+
+    @cached_property
+    def _overwriter(self) -> LogEvent | None:
+        """The election of the leader for which a node deleted what the origin made or showed."""
+        if self.deletion is None:
+            return None
+        earlier = [event for event in self._between("elected") if event.time_ns <= self.deletion.time_ns]
+        return earlier[-1] if earlier else None
+
+    def _is_bystander(self, election: LogEvent) -> bool:
+        """Whether the winner's log reached the origin's change, and it was a follower that answered without it."""
+        origin = self.origin
+        if origin is None or origin.version is None or election.end is None:
+            return False
+        if election not in self._between("elected") or election.end < origin.version:
+            return False
+        role = role_at(self.nodes.get(self.last.node), self.end_ns - 1)
+        return self.last.is_read and role is not None and role.state == "follower"
+
+    def _find_successors(self, faults: Iterable[FaultProof]) -> Iterator[LogEvent]:
+        """For each of these faults that hit the leader alone, the next election of another node."""
+        for fault in faults:
+            if fault.roles != ("leader",):
+                continue
+            until_ns = self.end_ns if self.example.fault or self.origin is None else answer_ns(self.origin)
+            later = [event for event in self._all_elections if fault.start_ns <= event.time_ns <= until_ns]
+            yield from [event for event in later if event.node not in fault.nodes][:1]
 
     def find_leader(self, call: Call) -> LogEvent | None:
         """The election of the leader that served an operation: its own node, the one that this follows, or the last."""
@@ -210,6 +258,8 @@ class Relations:
         for election, weight in self.elections.items():
             relate(self._find_unseating(election), weight - (EXPLAINS - TOUCHES))
         relate(self._find_losing(begun), POSSIBLE)
+        if self.example.fault:
+            weights = {fault: EXPLAINS for fault in begun if fault.fault == self.example.fault}
         if self.needed_faults is None:
             return weights
         needed = [fault for fault in begun if fault.fault in self.needed_faults]
@@ -237,15 +287,27 @@ class Relations:
         silencing = [fault for fault in active if fault.kind in {"partition", *CRASHING, *PAUSING}]
         return stops[:1] or recent[-1:] or silencing[-1:]
 
+    @property
+    def _victim(self) -> str:
+        """The node that lacked the origin's change."""
+        return self.last.node if self.lacking is None else self.lacking.node
+
+    def _find_away(self) -> list[FaultProof]:
+        """The faults that were on the victim when the origin's change was made or last seen."""
+        if self.origin is None or self._has_stayed_in_queue:
+            return []
+        since_ns, had_ns = _span_ns(self.example.last_sight or self.origin)
+        return [fault for fault in self.faults if self._victim in fault.nodes and _overlaps(fault, since_ns, had_ns)]
+
     def _find_losing(self, faults: Sequence[FaultProof]) -> list[FaultProof]:
         """The faults through which a node may have missed the origin's change, or lost it."""
         origin = self.origin
         if origin is None or self._has_stayed_in_queue:
             return []
-        victim = self.last.node if self.lacking is None else self.lacking.node
+        victim = self._victim
         until_ns = self.end_ns if self.lacking is None else self.lacking.time_ns
-        since_ns, had_ns = _span_ns(self.example.last_sight or origin)
-        away = [fault for fault in faults if victim in fault.nodes and _overlaps(fault, since_ns, had_ns)]
+        since_ns, _ = _span_ns(self.example.last_sight or origin)
+        away = self._find_away()
         later = [fault for fault in faults if since_ns <= fault.start_ns <= until_ns]
         # A node that is only stopped keeps what it has written, unless it mistreats its files.
         restarts = [fault for fault in later if fault.kind in CRASHING and victim in fault.nodes]

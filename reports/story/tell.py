@@ -16,8 +16,8 @@ from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.plan import Setting
 from splitbrain.reports.levels import TRANSACTIONS
 from splitbrain.reports.story.calls import Call, label
-from splitbrain.reports.story.examples import Example, add_observer, choose, missed_writes
-from splitbrain.reports.story.faults import lifted_when_asked
+from splitbrain.reports.story.examples import Example, add_observers, choose, missed_writes
+from splitbrain.reports.story.faults import find_injections_ns, lifted_when_asked
 from splitbrain.reports.story.groups import group_anomalies, with_counterexample, with_parts
 from splitbrain.reports.story.kinds import LOCK_ORDER, LOST_APPEND, MISSED_APPEND, kind_of, with_count
 from splitbrain.reports.story.links import links_of, transaction_names
@@ -27,6 +27,7 @@ from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.losses import narrow_loss
 from splitbrain.reports.story.moments import Narrator, deleted_changes
 from splitbrain.reports.story.nodes import node_rows
+from splitbrain.reports.story.recoveries import slow_recoveries
 from splitbrain.reports.story.relations import Relations, deletion_of
 from splitbrain.reports.story.structure import Group, Link, Moment, NodeRow, Passed, Shown, Story, Why
 from splitbrain.reports.story.why import why_found
@@ -101,7 +102,7 @@ def tell(result: Result, known: Known) -> Story:
     parts = _Parts.of(example, result, known, nodes) if example is not None and operations is not None else _Parts()
     conclusion = "" if example is None else _conclusion(example, parts.links)
     summary = conclusion or (_first_sentence(result) if example is None else example.summary)
-    if example is not None and not conclusion:
+    if example is not None and not conclusion and not parts.is_explained:
         conclusion = _second_explanation(result, example)
     return Story(
         headline=groups[0].headline,
@@ -159,8 +160,10 @@ def _choose_example(
             further += missed_writes(history, keys, partial(_gone_since, lost=lost, events=known.events))
         elif group.name == "stale-read" and linearizable and ordered:
             further += missed_writes(history, keys, lambda _: 0)
+        elif group.name == "slow-recovery":
+            further += slow_recoveries(history, [each for each in anomalies if each.name == group.name], result.faults)
         if (example := choose(history, group.name, anomalies, further)) is not None:
-            example = add_observer(history.operations, example)
+            example = add_observers(history.operations, example)
             return narrow_loss(history.operations, example) if ordered else example
     return None
 
@@ -234,6 +237,7 @@ class _Parts:
     operations: tuple[Shown, ...] = ()
     links: tuple[Link, ...] = ()
     places: Mapping[str, int] = field(default_factory=dict)
+    is_explained: bool = False
 
     @classmethod
     def of(cls, example: Example, result: Result, known: Known, nodes: Mapping[str, NodeRow]) -> _Parts:
@@ -242,13 +246,20 @@ class _Parts:
         names = transaction_names(example)
         proven = [fault for fault in result.faults if fault.proven]
         relations = Relations(example, proven, known.events, nodes, known.needed_faults)
-        moments = Narrator(operations, relations, names, known.fault_summaries).moments()
+        injected_ns = find_injections_ns(known.history.fault_events)
+        moments = Narrator(operations, relations, names, known.fault_summaries, injected_ns).moments()
         numbers = {moment.operation: moment.number for moment in moments if moment.operation is not None}
         shown = tuple(
             _describe_call(call, example, names.get(call.index, ""), numbers.get(call.index, 0))
             for call in example.calls
         )
-        return cls(moments, shown, links_of(example, names), _order_nodes(moments))
+        return cls(
+            moments=moments,
+            operations=shown,
+            links=links_of(example, names),
+            places=_order_nodes(moments),
+            is_explained=relations.is_explained,
+        )
 
 
 def _order_nodes(moments: Sequence[Moment]) -> dict[str, int]:

@@ -88,7 +88,7 @@ class Facts:
         value, text = done["value"], moment["text"]
         if (length := re.search(r", for ([\d.]+) (µs|ms|s)\.$", text)) is not None:
             unit_ns = {"µs": 1e3, "ms": 1e6, "s": 1e9}[length[2]]
-            lasted_ns = self._nemesis(moment, "stop-")[0]["time"] - invoked["time"]
+            lasted_ns = self._nemesis(moment, "stop-")[0]["time"] - moment["time_ns"]
             if abs(float(length[1]) * unit_ns - lasted_ns) > 0.06 * lasted_ns:
                 return False
             text = f"{text[: length.start()]}."
@@ -111,7 +111,8 @@ class Facts:
             rest = " and ".join([", ".join(others[:-1]), others[-1]]) if len(others) > 1 else others[0]
             expected += [f"The network cuts {who} off from {rest}."]
             expected += [f"The network splits into {sides[0]} and {sides[1]}."]
-        return value["proven"] and invoked["time"] == moment["time_ns"] and text in expected
+        times = (invoked["time"], done["time"]) if value["kind"] == "power" else (invoked["time"],)
+        return value["proven"] and moment["time_ns"] in times and text in expected
 
     def _lifted(self, moment: dict[str, Any]) -> bool:
         invoked, done = self._nemesis(moment, "stop-")
@@ -203,6 +204,8 @@ class Facts:
             return False
         if "gets no answer" in text:
             return done is None or done["type"] == "info"
+        if begun["f"] == "read" and text.endswith(", but is refused."):
+            return done is not None and done["type"] == "fail"
         return self._answer(text, begun, done)
 
     def _answer(self, text: str, begun: dict[str, Any], done: dict[str, Any] | None) -> bool:
@@ -348,7 +351,7 @@ def problems(run: Path) -> list[str]:
     times = [moment["time_ns"] for moment in moments]
     if times != sorted(times) or [moment["number"] for moment in moments] != [*range(1, len(moments) + 1)]:
         messages.append("the moments are not in order")
-    examples = any(group.get("ops") for group in facts.story.get("groups", ()))
+    examples = any(group.get("ops") or group["name"] == "slow-recovery" for group in facts.story.get("groups", ()))
     if len(moments) > 7 or sum(moment.get("decisive", False) for moment in moments) != examples:
         messages.append(f"{len(moments)} moments, and not one of them is decisive")
     return [*messages, *facts.count_problems()]

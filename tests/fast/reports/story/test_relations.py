@@ -72,6 +72,25 @@ def test_the_election_of_the_first_leader_without_the_write_is_shown_with_its_ca
     ]
 
 
+def test_an_election_is_left_out_if_its_winner_had_the_write_and_a_follower_answered() -> None:
+    events = [FIRST, logged(300, "n3", generation=2, end=(1, 9)), logged(310, "n2", "following", leader="n3")]
+    assert steps(record(MISSED), [kill("n1", 200, 250)], events) == [WRITE, READ]
+
+
+def test_the_election_that_replaced_the_node_without_the_write_is_shown() -> None:
+    cut = msgspec.structs.replace(kill("n2", 10, 500), roles=("leader",))
+    events = [logged(-1, "n2", generation=1), logged(50, "n1", generation=2)]
+    assert steps(record(MISSED), [cut], events)[:3] == ["n2, the leader, is killed.", "n1 is elected.", WRITE]
+
+
+def test_a_power_failure_that_waited_for_a_write_stands_after_it() -> None:
+    power = FaultProof("power-1", "power", ("n2",), "n2", 50 * MS, 500 * MS, proven=True)
+    events = list(record(MISSED).events)
+    events.insert(1, Op(0, 105 * MS, NEMESIS, "info", "start-power", value={"fault": "power-1"}))
+    numbered = [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)]
+    assert steps(History(Header(model="register"), numbered), [power], [FIRST])[:2] == [WRITE, "n2 loses power."]
+
+
 def test_a_read_that_waited_for_its_node_stands_after_the_restart() -> None:
     waiting = [MISSED[0], (400, 910, "read", None, None, "n2")]
     assert steps(record(waiting), [kill("n2", 300, 800)], [FIRST]) == [WRITE, "n2 is killed.", "n2 starts again.", READ]

@@ -71,6 +71,23 @@ def test_a_story_says_only_what_the_files_show(name: str, tmp_path: Path) -> Non
         assert "With --replication async" in (tmp_path / "run" / "story.json").read_text(encoding="utf-8")
 
 
+@pytest.mark.parametrize(
+    ("bug", "seed", "steps"),
+    [
+        ("stale-hints", 2, ("cuts n1, the leader, off", "is whole again", "did not succeed")),
+        ("longest-log-wins", 1, ("n1 is elected, whose log lacks 202",)),
+    ],
+)
+def test_a_story_reaches_to_the_operation_that_shows_the_bug(
+    bug: str, seed: int, steps: tuple[str, ...], tmp_path: Path
+) -> None:
+    """After a slow recovery, that is the first success. After a change without an answer, it is a read of its value."""
+    plan = planted_bugs.load().plan(BUGS[bug].setting, bug, seed)
+    assert check_story(plan, tmp_path / "run") == ("violation", [])
+    story = (tmp_path / "run" / "story.json").read_text(encoding="utf-8")
+    assert [step for step in steps if step not in story] == []
+
+
 @pytest.mark.torture
 def test_the_stories_of_more_than_a_hundred_failed_runs_are_true(tmp_path: Path) -> None:
     failed, wrong = 0, {}

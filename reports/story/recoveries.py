@@ -1,0 +1,49 @@
+"""Finds the operations that show a slow recovery. Its checker names only the fault."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from splitbrain.harness.history import History
+from splitbrain.harness.history.result import FaultProof
+from splitbrain.harness.history.verdict import Anomaly
+from splitbrain.reports.story.calls import Call, call_of
+from splitbrain.reports.story.examples import ROWS_MAX, Example
+from splitbrain.reports.text import counted, inert
+
+
+def slow_recoveries(history: History, anomalies: Sequence[Anomaly], faults: Sequence[FaultProof]) -> Iterator[Example]:
+    """For each anomaly that names a lifted fault: the first failure after it, and the first success if there is one."""
+    lifted_ns = {fault.fault: fault.stop_ns for fault in faults if fault.stop_ns is not None}
+    for anomaly in anomalies:
+        fault = anomaly.certificate.get("fault")
+        if anomaly.ops or not isinstance(fault, str) or fault not in lifted_ns:
+            continue
+        calls = _list_until_success(history, lifted_ns[fault])
+        if not calls:
+            continue
+        summary = inert(anomaly.sentence, 600) + _describe_failures(history, calls)
+        shown = (calls[0], calls[-1]) if len(calls) > 1 else (calls[0],)
+        yield Example(calls=shown, decisive=calls[-1], summary=summary, fault=fault)
+
+
+def _list_until_success(history: History, since_ns: int) -> list[Call]:
+    """The operations that were sent from then on, up to the first one that succeeded."""
+    calls = []
+    for row in np.flatnonzero(history.operations.invoke_ns >= since_ns)[:ROWS_MAX].tolist():
+        calls.append(call_of(history.operations, row))
+        if calls[-1].status == "ok":
+            break
+    return calls
+
+
+def _describe_failures(history: History, calls: Sequence[Call]) -> str:
+    errors = Counter(history.events[call.end].error for call in calls if call.status != "ok" and call.end is not None)
+    if not errors:
+        return ""
+    error, count = errors.most_common(1)[0]
+    which = f', {count:,} of them with "{inert(error, 80)}"' if error else ""
+    return f" Meanwhile {counted(errors.total(), 'operation')} did not succeed{which}."
