@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import math
+from itertools import groupby
 from typing import Final, Literal
 
 import msgspec
 
-from splitbrain.harness.base.words import name_some
 from splitbrain.harness.history.verdict import FAILED
 from splitbrain.reports.text import count_text, counted
 
-NAMED_MAX: Final = 6
+MUCH_LEFT: Final = 0.25
+"""If more than this share of the faults has hardly had its turn, the report suggests a longer hunt."""
+REPEATS: Final = 2
+"""A hunt repeats its most productive faults before it has tried the others, which takes about this much longer."""
 
 
 class Finding(msgspec.Struct, frozen=True, kw_only=True):
@@ -19,6 +23,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         anomaly, guarantee, sentence: As in `Anomaly`.
         headline: What reports call the kind.
+        story_headline: The headline of that round's story.
         promised: True if it breaks a declared promise; None if the system does not say.
         round: The number of that round, from 1.
         found_s: Seconds from the beginning of the hunt until that round was judged.
@@ -33,6 +38,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     anomaly: str
     guarantee: str
     headline: str
+    story_headline: str
     sentence: str
     promised: bool | None
     round: int
@@ -58,11 +64,20 @@ class Column(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     value: str
 
+    def describe(self) -> str:
+        """Such as "snapshot-every 20", or "20 from {choose:20,5000}" for a choice without a name."""
+        if self.name.startswith("{"):
+            return f"{self.value} from {self.name}"
+        return f"{self.name} {self.value}"
+
 
 class Row(msgspec.Struct, frozen=True, kw_only=True):
     """An episode, a kind of fault, or a crash point.
 
     Attributes:
+        name: As plans name it.
+        label: As reports show it: "single kill" for the episode "kill".
+        summary: What happens, in one sentence; "" if the name says it.
         drawn: How many of the finished rounds had drawn it.
         total: The rounds in which it took effect.
         cells: The same for each column.
@@ -70,6 +85,8 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
     group: Literal["faults", "crash point"]
     name: str
+    label: str
+    summary: str
     drawn: int
     total: Cell
     cells: tuple[Cell, ...]
@@ -90,15 +107,19 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         title: "etcd on docker".
+        server: The command of the user's own server, without passwords; "" for any other system.
         outcome: "violation" with a finding; else "harness" if a round failed; else "valid" if half are decided.
         seed: The seed of the first round; each further round has the next one.
         seconds: How long the search took, without reducing its findings.
+        ending: Why it ended, as a sentence; "" if it simply reached its limit.
+        ended_at_finding: Whether a finding ended it. What it had not tried yet is then of no interest.
         rounds, decided: How many rounds ended, and how many of them are evidence.
         outcomes: The rounds by outcome. A violation of what the system does not promise counts as "not promised".
         operations, faults: Client operations, and faults that took effect, in all rounds.
         first_finding_s: The `found_s` of the first finding; None without one.
         learned: What the hunt found out about the system, as sentences.
         columns, rows: The grid of what was tried.
+        faults_noun: What the rows of faults are: "episodes" or "kinds of faults"; "" if there is no list to try.
         blind_spots: The classes of bugs that it could not show, and how to get them, as sentences.
         problems: Why rounds proved nothing.
         repeated: How many simulated rounds ran twice, to check that they are deterministic.
@@ -107,9 +128,12 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
 
     schema: int = 2
     title: str
+    server: str
     outcome: Literal["valid", "violation", "untested", "harness"]
     seed: int
     seconds: float
+    ending: str
+    ended_at_finding: bool
     rounds: int
     decided: int
     outcomes: dict[str, int]
@@ -120,6 +144,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
     learned: tuple[str, ...]
     columns: tuple[Column, ...]
     rows: tuple[Row, ...]
+    faults_noun: str
     blind_spots: tuple[str, ...]
     problems: tuple[Problem, ...]
     repeated: int
@@ -129,7 +154,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
     def headline(self) -> str:
         """The result in a few words."""
         if self.findings:
-            return self.findings[0].headline
+            return self.findings[0].story_headline
         if not self.rounds:
             return "No round ended, so nothing was tested"
         if self.outcome == "harness":
@@ -140,7 +165,37 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
             return "No round reached a verdict"
         if self.outcome == "untested":
             return f"Only {self.decided} of {counted(self.rounds, 'round')} reached a verdict"
-        return f"Nothing found in {counted(self.decided, 'decided round')}"
+        nothing = f"Nothing found in {counted(self.decided, 'decided round')}"
+        return f"{nothing}; {self.describe_reach()}" if self.faults_noun else nothing
+
+    @property
+    def fault_rows(self) -> list[Row]:
+        """The rows of episodes or kinds of faults."""
+        return [row for row in self.rows if row.group == "faults"]
+
+    @property
+    def tried(self) -> int:
+        """How many of the `fault_rows` took effect in a decided round."""
+        return sum(row.total.rounds > 0 for row in self.fault_rows)
+
+    def describe_reach(self) -> str:
+        """Say how far it got: "tried 4 of 33 episodes"."""
+        return f"tried {self.tried} of {len(self.fault_rows)} {self.faults_noun}"
+
+    def advise(self) -> str:
+        """Suggest a time limit if nothing was found and much is left; else ""."""
+        rows = self.fault_rows
+        # More time does not help a fault that was drawn again and again, and never took effect.
+        left = [row for row in rows if not row.total.rounds and row.drawn <= 1]
+        if self.outcome != "valid" or not self.faults_noun or len(left) <= MUCH_LEFT * len(rows):
+            return ""
+        needed_s = REPEATS * self.seconds * len(rows) / max(1, self.tried)
+        minutes = max(1, math.ceil(needed_s / 60))
+        return f"That is weak evidence. To try most of the others, give it about --time-limit {minutes}m."
+
+    def group_findings(self) -> list[list[Finding]]:
+        """The findings by their round. Those of one round are usually one bug."""
+        return [list(findings) for _, findings in groupby(self.findings, key=lambda finding: finding.round)]
 
     def describe_effort(self) -> str:
         """Say how much was done: "12 rounds in 95 s (1 untested, 11 valid): 24,000 operations, 70 faults"."""
@@ -151,16 +206,36 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         return f"{rounds} ({outcomes}): {counted(self.operations, 'operation')}, {counted(self.faults, 'fault')}"
 
     def describe_gaps(self) -> list[str]:
-        """Say what no decided round tested."""
-        undrawn = [row.name for row in self.rows if not row.drawn]
-        idle = [row.name for row in self.rows if row.drawn and not row.total.rounds]
+        """Say what no decided round tested, and what no round could have shown."""
+        if self.ended_at_finding:
+            return []
+        if not self.decided:  # the headline says that nothing was tested
+            return list(self.blind_spots)
+        undrawn = [row.label for row in self.fault_rows if not row.drawn]
+        idle = [row.label for row in self.fault_rows if row.drawn and not row.total.rounds]
+        points = [row for row in self.rows if row.group == "crash point"]
+        missed_points = sum(not row.total.rounds for row in points)
         untested = []
         for position, column in enumerate(self.columns):
             if not any(row.cells[position].rounds for row in self.rows):
-                untested.append(f"{column.name} {column.value}")
+                untested.append(column.describe())
+
         sentences = []
+        if undrawn:
+            sentences.append(f"Not tried yet: {', '.join(undrawn)}.")
         if idle:
-            sentences.append(f"Drawn, but never took effect in a decided round: {name_some(idle, NAMED_MAX)}.")
-        if undrawn or untested:
-            sentences.append(f"Not tested yet: {name_some([*untested, *undrawn], NAMED_MAX)}.")
-        return sentences
+            sentences.append(f"Drawn, but never took effect in a decided round: {', '.join(idle)}.")
+        if missed_points:
+            sentences.append(f"No crash yet at {missed_points} of {counted(len(points), 'crash point')}.")
+        if untested:
+            sentences.append(f"Not tested with: {', '.join(untested)}.")
+        return [*sentences, *self.blind_spots]
+
+
+def name_anomalies(findings: list[Finding]) -> str:
+    """Such as "lost-write (in 3 rounds), stale-read"."""
+    names = []
+    for finding in findings:
+        often = f" (in {counted(finding.rounds, 'round')})" if finding.rounds > 1 else ""
+        names.append(f"{finding.anomaly}{often}")
+    return ", ".join(names)

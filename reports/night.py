@@ -101,14 +101,23 @@ class NightSummary:
     def lead(self) -> str:
         """How much was tested, and whether that is less than the night before."""
         combinations = self.combinations()
-        clean = sum(one.state == "valid" for one in combinations)
+        failing = sum(one.failed > 0 for one in combinations)
         runs = sum(record.runs for record in self.records)
-        text = f"{counted(runs, 'run')} of {counted(len(combinations), 'combination')}; {clean} found nothing."
+        text = f"{counted(runs, 'run')} of {counted(len(combinations), 'combination')}."
+        if failing:
+            text += f" {counted(failing, 'combination')} had a violation."
+        elif runs:
+            text += " No run had a violation."
+        caveats = [inert(record.caveat) for record in self.records if record.caveat]
+        if len(caveats) == 1:
+            text += f" A hunt {caveats[0]}."
+        elif caveats:
+            text += f" {len(caveats)} hunts or shards of hunts did not try everything: one {caveats[0]}."
         if self.gaps:
             text += f" The night is not shown to be clean: its evidence has {counted(len(self.gaps), 'gap')}."
         if self.triage.dropped:
             text += f" {counted(len(self.triage.dropped), 'combination')} of the night before did not run."
-        undecided = sum(record.outcome not in DECIDED for record in self.records)
+        undecided = sum(record.runs for record in self.records if record.outcome not in DECIDED)
         return text + (f" {counted(undecided, 'run')} proved nothing." if undecided else "")
 
     def combinations(self) -> Sequence[Combination]:

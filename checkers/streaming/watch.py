@@ -29,5 +29,6 @@ class Watch:
         for checker in self.checkers:
             for anomaly in checker.event(op):
                 self.first = anomaly
-                return f"{anomaly.guarantee} was broken by operation {anomaly.culprit}: {anomaly.sentence}"
+                culprit = f"the operation at event {anomaly.culprit}"
+                return f"{anomaly.guarantee} was broken by {culprit}: {anomaly.sentence}"
         return None

@@ -78,6 +78,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         at: When it began: ISO 8601, UTC.
         configuration: What was tested; faults: kinds, sorted; empty for none.
         outcome: See `Outcome`; headline: one sentence; reason: why it proves nothing.
+        caveat: What a hunt without a finding left out: "tried 4 of 33 episodes"; else "".
         findings: The kinds of anomaly, the most serious first.
         runs: How many runs this stands for; decided: how many of them prove something.
         kind: The command that made it; night: the date of its batch, "" for that of `at`.
@@ -94,6 +95,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     faults: tuple[str, ...] = ()
     headline: str = ""
     reason: str = ""
+    caveat: str = ""
     findings: tuple[Found, ...] = ()
     seed: int | None = None
     runs: int = 1

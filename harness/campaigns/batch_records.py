@@ -32,7 +32,8 @@ def hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "")
     findings = []
     for finding in report.findings:
         findings.append(Found(finding.anomaly, finding.headline, finding.sentence, finding.promised, finding.rounds))
-    return _record(
+    is_partial = not findings and bool(report.faults_noun) and report.tried < len(report.fault_rows)
+    record = _record(
         folder,
         plan.system,
         kind="hunt",
@@ -40,12 +41,18 @@ def hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "")
         faults=tuple(sorted(plan.nemesis)),
         findings=findings,
         reason=report.problems[0].reason if report.problems and not report.decided else "",
+        caveat=report.describe_reach() if is_partial else "",
         seed=plan.seed,
         runs=report.rounds,
         decided=report.decided,
         night=night,
         page="hunt.html",
     )
+    if report.outcome == "untested" and report.problems:  # a few decided rounds are not enough
+        return msgspec.structs.replace(
+            record, outcome="untested", headline=report.headline, reason=report.problems[0].reason, decided=0
+        )
+    return record
 
 
 def hunted_configuration(plan: Plan) -> Configuration:

@@ -67,7 +67,11 @@ def finish_night(night: str, made: Sequence[Run], gaps: Sequence[Gap], given: ar
     sys.stdout.write(f"{summary.headline}\n{summary.lead}\n")
     failed = sum(combination.failed for combination in summary.combinations())
     decided = sum(record.decided for record in summary.records)
-    sys.stdout.write(f"{describe_rate(failed, max(failed, decided))}\n\n")
+    if failed:
+        sys.stdout.write("In brackets: how many of such runs show a finding, with 95 % confidence.\n")
+    elif not any(record.kind == "hunt" for record in summary.records):  # its rounds differ, so they have no one rate
+        sys.stdout.write(f"{describe_rate(0, decided)}\n")
+    sys.stdout.write("\n")
     for gap in gaps:
         sys.stdout.write(f"  {gap.state:<10} {inert(gap.subject)}\n")
         sys.stdout.write(f"             {inert(gap.detail, DETAIL_MAX)}\n")

@@ -37,14 +37,16 @@ class Shard:
 WHOLE: Final = Shard(1, 1)
 
 
-def add_campaign_options(parser: argparse.ArgumentParser | argparse._ArgumentGroup) -> None:
-    """Add --jobs, --executor and --shard. Each is None unless it is typed."""
+def add_campaign_options(
+    parser: argparse.ArgumentParser | argparse._ArgumentGroup, usual_jobs: str = "one per core on sim, else 1"
+) -> None:
+    """Add --jobs, --executor and --shard. Each is None unless it is typed. The help names `usual_jobs`."""
     parser.add_argument(
         "--jobs",
         "-j",
         type=arguments.jobs,
         metavar="N",
-        help="runs at once (default: one per core on sim, else 1)",
+        help=f"runs at once (default: {usual_jobs})",
     )
     parser.add_argument(
         "--executor",

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, TextIO
 
@@ -21,14 +20,14 @@ from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import planning
-from splitbrain.harness.cli.printing import print_result
 from splitbrain.harness.history.verdict import EXIT_CODES, FAILED
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.runs.progress import StatusLine
 from splitbrain.harness.runs.records import read_story
 from splitbrain.harness.runs.resolve import enter_namespace, require_available, select
-from splitbrain.reports.terminal.hunt import format_summary
+from splitbrain.reports.terminal.hunt import format_summary, wrap
+from splitbrain.reports.terminal.report import print_verdict
 
 SINGLE_KINDS: Final = ("partition", "kill")
 REDUCED_MAX: Final = 3
@@ -45,7 +44,8 @@ _EXAMPLES: Final = """examples:
   splitbrain hunt etcd --time-limit 1h
   splitbrain hunt --client ./client.py --time-limit 5m \\
       --server './db {node} {peers} {data} --snapshot-every {choose:20,5000}'
-  splitbrain hunt --bug no-fencing --seed 1 --rounds 50
+  splitbrain hunt --nodes 3 --bug ack-before-fsync --seed 1 --nemesis power \\
+      --no-shrink
 """
 
 
@@ -66,7 +66,7 @@ def build_parser() -> Parser:
     add("--keep-going", action="store_true", help="go on after the first finding")
     add("--no-shrink", action="store_true", help="do not repeat and reduce the findings")
     add("--single-faults", action="store_true", help="sim: one fault at each use of a disk and at each message")
-    add_campaign_options(parser)
+    add_campaign_options(parser, usual_jobs="one per core on sim, 2 if --server uses {data}, else 1")
     arguments.add_store(parser)
     arguments.add_json(parser)
     return parser
@@ -74,8 +74,9 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """Hunt; returns 1 for a finding, else 255 if a round failed, 2 if too few were decided, else 0."""
-    given, rest = build_parser().parse_known_args(argv)
-    typed, fields = _parse_plan(rest, given)
+    parser = build_parser()
+    given, rest = parser.parse_known_args(argv)
+    typed, fields = _parse_plan(rest, given, parser)
     if given.executor is None:  # a namespace has no route to a scheduler; each worker enters its own
         enter_namespace(select(fields).plan.on)
     options = HuntOptions(
@@ -89,7 +90,7 @@ def main(argv: Sequence[str]) -> int:
         options,
         shard=given.shard or WHOLE,
         base_image=typed.base_image,
-        on_round=lambda ended: _print_round(ended, as_json=given.json),
+        on_round=lambda ended: _print_round(ended, as_json=given.json, keeps_going=given.keep_going),
     )
     if given.executor is None:
         require_available(hunt.swarm.test)
@@ -112,10 +113,14 @@ def main(argv: Sequence[str]) -> int:
     return result.finish(exit_code)
 
 
-def _parse_plan(words: Sequence[str], given: argparse.Namespace) -> tuple[argparse.Namespace, dict[str, Any]]:
+def _parse_plan(
+    words: Sequence[str], given: argparse.Namespace, parser: Parser
+) -> tuple[argparse.Namespace, dict[str, Any]]:
     base: dict[str, object] = {"nemesis": SINGLE_KINDS} if given.single_faults else {}
     shard = [] if given.shard is None else ["--shard", str(given.shard)]  # shards must agree on their first seed
-    typed, fields = planning.parse_fields([*words, *shard], base)
+    typed, fields = planning.parse_fields([*words, *shard], base, caller=parser)
+    if fields.get("nodes") == 1 and fields.get("nemesis") is SINGLE_KINDS:
+        fields["nemesis"] = ("kill",)
     for name, advice in _ONLY_FOR_RUN.items():
         if getattr(typed, name):
             raise UsageError(f"splitbrain hunt does not take --{name}: {advice}.")
@@ -124,30 +129,35 @@ def _parse_plan(words: Sequence[str], given: argparse.Namespace) -> tuple[argpar
     return typed, fields
 
 
-def _print_round(ended: FinishedRound, *, as_json: bool) -> None:
+def _print_round(ended: FinishedRound, *, as_json: bool, keeps_going: bool) -> None:
     """Print a line for each real round, but only for those simulated ones that matter. A finding gets its story."""
     out: TextIO = sys.stderr if as_json else sys.stdout
     case = ended.round
     has_failed = ended.outcome in FAILED
     if ended.findings or has_failed or not case.is_simulated:
-        drawn = one_line(case.draw.describe(briefly=True))
-        out.write(f"{ended.seconds:6.0f} s  round {case.number:<3} {ended.outcome:<9} {drawn}\n")
+        lead = f"{ended.seconds:6.0f} s  round {case.number:<3} {ended.outcome:<9} "
+        _write_line(out, lead, case.draw.describe(briefly=True))
     if has_failed:
-        out.write(f"{'':10}{one_line(ended.result.reason)}\n")
+        _write_line(out, " " * 10, ended.result.reason)
     if ended.findings:
         shutdown.exit_code = 1
         if not as_json:
             _print_story(Run(Path(ended.findings[0].run)))
+        if keeps_going:  # the summary, which names it, may be hours away
+            out.write(f"It is kept in {one_line(ended.findings[0].run)}\n")
     out.flush()
 
 
+def _write_line(out: TextIO, lead: str, text: str) -> None:
+    """Wrap the text in a terminal. A log gets one line, which can be searched."""
+    lines = wrap(lead, text) if out.isatty() else [lead + one_line(text)]
+    out.write("".join(f"{line}\n" for line in lines))
+
+
 def _print_story(run: Run) -> None:
-    # The story would name the run by this link, which the next kept round takes over.
-    with suppress(OSError):
-        (run.path.parents[1] / "latest").unlink()
     if (story := read_story(run)) is not None:
         sys.stdout.write("\n")
-        print_result(run, run.result(), story, as_json=False)
+        print_verdict(run.result(), story, run, with_commands=False)
         sys.stdout.write("\n")
 
 
@@ -160,7 +170,7 @@ def _reduce_findings(hunt: Hunt, result: CampaignResult, given: argparse.Namespa
     status = StatusLine()
     for number in list(hunt.plans)[:REDUCED_MAX]:
         first = next(finding for finding in findings if finding.round == number)
-        sys.stderr.write(f"Repeating and reducing round {number}. Ctrl-C keeps the finding; --no-shrink skips this.\n")
+        sys.stderr.write(f"Repeating and reducing round {number}.\nCtrl-C keeps the finding; --no-shrink skips this.\n")
         try:
             reduced = reduce_finding(
                 Run(Path(first.run)),
@@ -186,6 +196,7 @@ def _reduce_findings(hunt: Hunt, result: CampaignResult, given: argparse.Namespa
                     finding,
                     plan=str(reduced.plan_path),
                     reduced=str(reduced.run.path) if is_other_run else "",
+                    story_headline=reduced.story.headline,
                     tried=reduced.story.tried,
                 )
         if is_other_run and not given.json:

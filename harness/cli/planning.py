@@ -30,12 +30,15 @@ def parse(argv: Sequence[str], base: Fields | None = None) -> tuple[argparse.Nam
     return given, resolve(fields, base_image=given.base_image)
 
 
-def parse_fields(argv: Sequence[str], base: Fields | None = None) -> tuple[argparse.Namespace, dict[str, Any]]:
+def parse_fields(
+    argv: Sequence[str], base: Fields | None = None, *, caller: arguments.Parser | None = None
+) -> tuple[argparse.Namespace, dict[str, Any]]:
     """Parse in two steps: first which system, workload and environment, then everything with their options.
 
     Args:
         argv: The arguments after the command's name.
         base: The fields that the plan file and the options change.
+        caller: The parser of another command that has left these arguments over. Errors then name that command.
 
     Returns:
         The options with the plan file as `plan`, and the fields of the plan that are set, for `resolve`. The seed is
@@ -50,7 +53,8 @@ def parse_fields(argv: Sequence[str], base: Fields | None = None) -> tuple[argpa
         raise UsageError(f"{subject.scenarios[0]} is no plan. If it is a scenario, only `splitbrain run` plays it.")
     fields = _read_subject(subject, base or {})
 
-    first = arguments.Parser(prog="splitbrain run", add_help=False)
+    command = "splitbrain run" if caller is None else caller.prog
+    first = arguments.Parser(prog=command, add_help=False)
     first.add_argument("--workload", "-w")
     for flag in ("--on", "--client", "--server", "--level"):
         first.add_argument(flag)
@@ -69,6 +73,8 @@ def parse_fields(argv: Sequence[str], base: Fields | None = None) -> tuple[argpa
     if "--help" in subject.options or "-h" in subject.options:
         run_options.print_short_help(parser, selection)
         parser.exit()
+    parser.prog = command
+    parser.other_flags = [] if caller is None else caller.list_flags()
     given = parser.parse_args(subject.options)
     given.plan = subject.plan
 

@@ -7,8 +7,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness.archive.store import default_store, latest_run, open_run
+from splitbrain.harness.archive.store import default_store, open_run
 from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.cli.stored import find_latest, find_run
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.shrink.replay import replay
@@ -33,7 +34,8 @@ def main(argv: Sequence[str]) -> int:
     given = build_parser().parse_args(argv)
     if given.trace and given.trace[0] not in ("text", "chrome"):
         raise UsageError(f"The form of --trace must be text or chrome, not {given.trace[0]!r}.")
-    run = open_run(given.run or latest_run(given.store or default_store()))
+    path = given.run or find_latest(given.store or default_store())
+    run = open_run(find_run(path))
     facts, trace = replay(run, given.trace[0] if given.trace else None)
     if given.trace:
         file = given.trace[1]

@@ -16,12 +16,14 @@ from splitbrain.harness.cli.printing import print_result
 from splitbrain.harness.cli.runs.compare import read_side
 from splitbrain.harness.cli.runs.index import write_index
 from splitbrain.harness.cli.runs.listing import print_runs
+from splitbrain.harness.cli.stored import find_latest, find_run, read_hunt
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.runs import checking, keep, overview, stories
 from splitbrain.harness.runs.progress import progress
 
 if TYPE_CHECKING:
+    from splitbrain.reports.hunt import HuntReport
     from splitbrain.reports.viewer.app import Viewer
     from splitbrain.reports.viewer.loaded import LoadedRun
 
@@ -46,7 +48,7 @@ def build_parser() -> Parser:
         type=Path,
         nargs="?",
         metavar="RUN",
-        help="a run directory, a store, or a history file (default: the latest run)",
+        help="a run directory, a hunt, a store, or a history file (default: the latest run or hunt)",
     )
     how = parser.add_mutually_exclusive_group().add_argument
     how("--web", action="store_true", help="open the page in the browser, and print where it is")
@@ -66,7 +68,14 @@ def main(argv: Sequence[str]) -> int:
     """Show the run; returns 0 whatever its verdict is, or 255 if the viewer crashed."""
     given = build_parser().parse_args(argv)
     store = given.store or default_store()
-    path = given.run or latest_run(store)
+    path = given.run or find_latest(store)
+    if (path / "hunt").is_dir() and not find_runs(path):  # a store that has only hunts
+        path = find_latest(path)
+    if (hunt := read_hunt(path)) is not None:
+        if given.web or not (hunt.findings or given.format):
+            _show_hunt(hunt, web=given.web)
+            return 0
+        path = find_run(path)
     if path.is_file():
         _show_history(path, given.format, web=given.web)
     elif not (path / "plan.json").exists() and find_runs(path):
@@ -96,6 +105,16 @@ def _show_history(file: Path, form: str | None, *, web: bool) -> None:
     if web:
         _open_in_browser(page)
     sys.stdout.write(f"{page}\n")
+
+
+def _show_hunt(hunt: HuntReport, *, web: bool) -> None:
+    from splitbrain.reports.terminal.hunt import format_summary
+
+    if web:
+        _open_in_browser(Path(hunt.page))
+        sys.stdout.write(f"{hunt.page}\n")
+    else:
+        sys.stdout.write(format_summary(hunt))
 
 
 def _show_store(store: Path, form: str | None, known: Path | None, *, web: bool) -> int:

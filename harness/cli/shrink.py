@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.archive.store import default_store, latest_run, open_run
+from splitbrain.harness.archive.store import default_store, open_run
 from splitbrain.harness.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.base.output import Table
 from splitbrain.harness.campaigns import planted_bugs
@@ -21,6 +21,7 @@ from splitbrain.harness.campaigns.reduction import (
     shrink_simulated,
 )
 from splitbrain.harness.cli.printing import print_result
+from splitbrain.harness.cli.stored import find_latest, find_run
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan.plan import read_fields
@@ -47,7 +48,7 @@ def build_parser() -> Parser:
         nargs="?",
         type=Path,
         metavar="RUN",
-        help="a run directory, or the plan file of a simulated run (default: the latest run)",
+        help="a run directory, a hunt, or the plan file of a simulated run (default: the latest run or hunt)",
     )
     add("--anomaly", help="the anomaly that must remain (default: the most serious one)")
     add(
@@ -73,7 +74,7 @@ def main(argv: Sequence[str]) -> int:
         if not given.json:
             sys.stderr.write(f"  {line}\n")
 
-    source = given.run or latest_run(store)
+    source = find_run(given.run or find_latest(store))
     if source.is_file():
         reduced = shrink_simulated(_resolve_file(source), store, given.time_limit, given.jobs, given.anomaly, report)
     else:

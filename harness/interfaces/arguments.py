@@ -56,12 +56,18 @@ class Parser(argparse.ArgumentParser):
 
     Attributes:
         advise: Says how to make an unknown option available; "" if it is probably a typo.
+        other_flags: Options that another parser of the command takes. A typo may mean one of them.
     """
 
     def __init__(self, **settings: Any) -> None:
         settings.setdefault("formatter_class", _Formatter)
         super().__init__(allow_abbrev=False, **settings)
         self.advise: Callable[[str], str] = lambda _flag: ""
+        self.other_flags: list[str] = []
+
+    def list_flags(self) -> list[str]:
+        """All its options, as they are typed."""
+        return [flag for action in self._actions for flag in action.option_strings]
 
     def find_option(self, flag: str) -> argparse.Action | None:
         """The option that is typed as `flag`, if there is one."""
@@ -76,7 +82,7 @@ class Parser(argparse.ArgumentParser):
         if (typo := re.match(r"unrecognized arguments: (--[\w-]+)", message)) is not None:
             if advice := self.advise(typo[1]):
                 raise UsageError(f"{self.prog}: {advice}")
-            known = [option for action in self._actions for option in action.option_strings]
+            known = [*self.list_flags(), *self.other_flags]
             meant = find_meant(typo[1], known)
             hint = f"Did you mean {meant!r}?" if meant else "See --help."
             raise UsageError(f"{self.prog}: unknown option {typo[1]}. {hint}")

@@ -6,6 +6,7 @@ Each choice is drawn once for a run, so all nodes get the same value. The plan t
 
 from __future__ import annotations
 
+import difflib
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -23,6 +24,8 @@ COMMANDS: Final = ("server", "client", "init_command", "ready_command", "leader_
 ARROW: Final = "->"
 CHOICE_START: Final = re.compile(r"(?<!\$)\{choose:")
 CHOICE: Final = re.compile(r"(?<!\$)\{choose:([^{}]*)\}")
+LIKE_A_CHOICE: Final = re.compile(r"(?<![$%{])\{([A-Za-z]+)[:=][^{}]*,[^{}]*\}")
+SIMILARITY_MIN: Final = 0.8
 LAST_WORD: Final = re.compile(r"([A-Za-z][\w.-]*)[\s\"'=:]*$")
 
 
@@ -32,7 +35,7 @@ class Choice:
 
     Attributes:
         option, start: The option whose command holds it, and the index of its brace there.
-        name: What reports call it: the word before it, such as "snapshot-every".
+        name: What reports call it: the word before it, such as "snapshot-every"; else the choice itself.
         values: The alternatives.
         drawn: The value behind the arrow; None if it is still open.
     """
@@ -60,6 +63,10 @@ def _parse(option: str, command: str) -> Iterator[Choice]:
     advice = "Write it as in {choose:20,5000}: two or more values, without braces."
     if len(CHOICE_START.findall(command)) != len(CHOICE.findall(command)):
         raise PlanError(f"{flag(option)}: a {{choose:…}} is not closed, or has braces inside. {advice}")
+    for match in LIKE_A_CHOICE.finditer(command):
+        is_similar = difflib.get_close_matches(match[1].lower(), ["choose", "choice"], cutoff=SIMILARITY_MIN)
+        if is_similar and not CHOICE.fullmatch(match[0]):
+            raise PlanError(f"{flag(option)}: {match[0]} is no choice. {advice}")
     for match in CHOICE.finditer(command):
         listed, arrow, drawn = match[1].partition(ARROW)
         values = tuple(listed.split(","))
@@ -71,7 +78,7 @@ def _parse(option: str, command: str) -> Iterator[Choice]:
         yield Choice(
             option=option,
             start=match.start(),
-            name=word[1] if word else "choice",
+            name=word[1] if word else forget_values(match[0]),
             values=values,
             drawn=drawn if arrow else None,
         )

@@ -16,6 +16,8 @@ from splitbrain.harness.base import clock, output
 
 PLAIN_S: Final = 5.0
 """Seconds between two plain lines, and before the first."""
+REPEAT_S: Final = 60.0
+"""Seconds before a plain line is written again without a change. CI services end jobs that stay silent."""
 
 
 @contextmanager
@@ -40,11 +42,14 @@ class PlainLines:
 
     def __init__(self) -> None:
         self._started_ns = self._last_ns = clock.monotonic_ns()
+        self._last_text = ""
 
     def __call__(self, text: str) -> None:
         """Write the step, unless the last line is too recent."""
         now_ns = clock.monotonic_ns()
-        if now_ns - self._last_ns >= PLAIN_S * 1e9:
+        pause_s = REPEAT_S if text == self._last_text else PLAIN_S
+        if now_ns - self._last_ns >= pause_s * 1e9:
+            self._last_text = text
             self._last_ns = now_ns
             sys.stderr.write(f"{(now_ns - self._started_ns) / 1e9:6.0f} s  {text}\n")
 

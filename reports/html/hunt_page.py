@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import render_page
-from splitbrain.reports.hunt import Finding, HuntReport
+from splitbrain.reports.hunt import Finding, HuntReport, name_anomalies
 from splitbrain.reports.story import Story
 
 TAGS: Final = {
@@ -32,13 +32,13 @@ def render_hunt(report: HuntReport, stories: Mapping[str, Story]) -> bytes:
         stories: By the directory of a finding's run, reduced or not.
     """
     folder = Path(report.page).parent
-    by_round = groupby(report.findings, key=lambda finding: finding.round)
     by_name = groupby(report.columns, key=lambda column: column.name)
     return render_page(
         "hunt.html",
         report=report,
         tag=TAGS[report.outcome],
-        rounds=[_describe_round(list(findings), stories, folder) for _, findings in by_round],
+        rounds=[_describe_round(findings, stories, folder) for findings in report.group_findings()],
+        rows=[row for row in report.rows if row.total.rounds or not report.ended_at_finding],
         column_groups=[(name, len(list(columns))) for name, columns in by_name],
         problems=[(problem, _link(problem.run, folder)) for problem in report.problems],
     )
@@ -49,7 +49,7 @@ def _describe_round(findings: list[Finding], stories: Mapping[str, Story], folde
     story = stories.get(first.reduced or first.run)
     return {
         "first": first,
-        "others": findings[1:],
+        "anomalies": name_anomalies(findings),
         "story": story,
         "picture": draw_story(story) if story else None,
         "link": _link(first.run, folder),

@@ -8,8 +8,10 @@ Limits: a node whose log names no election has only the leaderships that the har
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
+
+from msgspec.structs import replace
 
 from splitbrain.harness.history.fault_families import CRASHING, PAUSING
 from splitbrain.harness.history.result import FaultProof
@@ -64,6 +66,19 @@ def node_rows(
         spans = _split_replaced(roles, others, has_log=has_log)
         rows.append(NodeRow(name, tuple(spans), troubles, marks))
     return tuple(rows)
+
+
+def with_fault_starts(row: NodeRow, starts_ns: Mapping[str, int]) -> NodeRow:
+    """Let faults begin when the story says, by their id. A kill takes a moment, in which its victim may answer."""
+    troubles = []
+    roles = list(row.roles)
+    for trouble in row.troubles:
+        start_ns = starts_ns.get(trouble.fault, trouble.start_ns)
+        troubles.append(replace(trouble, start_ns=start_ns))
+        for position, span in enumerate(roles):
+            if trouble.condition == "off" and span.stop_ns == trouble.start_ns:
+                roles[position] = replace(span, stop_ns=start_ns)
+    return replace(row, roles=tuple(roles), troubles=tuple(troubles))
 
 
 def role_at(row: NodeRow | None, time_ns: int) -> Span | None:

@@ -26,7 +26,7 @@ from splitbrain.reports.story.locks import double_holders
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.losses import narrow_loss
 from splitbrain.reports.story.moments import Narrator, deleted_changes
-from splitbrain.reports.story.nodes import node_rows
+from splitbrain.reports.story.nodes import node_rows, with_fault_starts
 from splitbrain.reports.story.recoveries import slow_recoveries
 from splitbrain.reports.story.relations import Relations, deletion_of
 from splitbrain.reports.story.structure import Group, Link, Moment, NodeRow, Passed, Shown, Story, Why
@@ -104,6 +104,8 @@ def tell(result: Result, known: Known) -> Story:
     summary = conclusion or (_first_sentence(result) if example is None else example.summary)
     if example is not None and not conclusion and not parts.is_explained:
         conclusion = _second_explanation(result, example)
+    starts_ns = {moment.fault: moment.time_ns or 0 for moment in parts.moments if moment.form == "fault"}
+    rows = [with_fault_starts(row, starts_ns) for row in nodes.values()]
     return Story(
         headline=groups[0].headline,
         summary=summary,
@@ -111,7 +113,7 @@ def tell(result: Result, known: Known) -> Story:
         conclusion=conclusion,
         operations=parts.operations,
         links=parts.links,
-        nodes=tuple(msgspec.structs.replace(row, place=parts.places.get(row.node, 0)) for row in nodes.values()),
+        nodes=tuple(msgspec.structs.replace(row, place=parts.places.get(row.node, 0)) for row in rows),
         why=_explain(result, known, groups[0]),
         tried=tuple(inert(sentence, 300) for sentence in known.tried),
         groups=tuple(groups),

@@ -5,42 +5,65 @@ from __future__ import annotations
 import shlex
 import textwrap
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 from typing import Final
 
-from splitbrain.reports.hunt import Finding, HuntReport
+from splitbrain.reports.hunt import Finding, HuntReport, name_anomalies
+from splitbrain.reports.terminal.console import screen
+from splitbrain.reports.terminal.report import WIDEST
 from splitbrain.reports.text import counted, inert
 
-WIDTH: Final = 100
-LABEL_WIDTH: Final = 13
+NARROWEST: Final = 40
+LABEL_WIDTH: Final = 10
 TEXT_MAX: Final = 1000
 WORDS: Final = {"valid": "VALID", "violation": "VIOLATION", "untested": "UNTESTED", "harness": "FAILED"}
 
 
 def format_summary(report: HuntReport) -> str:
-    """The verdict, the findings, what was learned, and what was not shown."""
-    lines = ["", f"{WORDS[report.outcome]}  {inert(report.headline)}"]
-    lines.append(f"{inert(report.title)}   seed {report.seed}   {report.describe_effort()}")
+    """The verdict, the findings, what was not shown, and what was learned."""
+    lines = ["", *wrap(f"{WORDS[report.outcome]}  ", report.headline)]
+    lines += wrap("", report.advise())
+    lines += wrap("", f"{report.title}   seed {report.seed}   {report.describe_effort()}")
+    lines += wrap("", report.ending)
     lines.append("")
-    for position, finding in enumerate(report.findings):
-        lines += _wrap("finding", [f"{finding.headline} ({finding.anomaly}, in {counted(finding.rounds, 'round')})"])
-        is_last_of_round = all(later.round != finding.round for later in report.findings[position + 1 :])
-        if is_last_of_round:
-            lines += _describe_round(finding)
+    for findings in report.group_findings():
+        lines += _describe_round(findings)
     for problem in report.problems:
-        text = f"{counted(problem.rounds, 'round')}, first round {problem.round}: {problem.reason}"
-        lines += _wrap(problem.outcome, [text])
+        others = f" (and {counted(problem.rounds - 1, 'more round')})" if problem.rounds > 1 else ""
+        lines += _wrap_all("no verdict", [f"Round {problem.round}{others}, {problem.outcome}: {problem.reason}"])
         if problem.run:
-            lines.append(_label("", problem.run))
-    lines += _wrap("learned", report.learned)
-    lines += _wrap("not shown", [*report.describe_gaps(), *report.blind_spots])
+            lines.append(_label("its logs", problem.run))
+    lines += _wrap_all("not shown", report.describe_gaps())
+    lines += _wrap_all("learned", report.learned)
     lines.append(_label("page", report.page))
+    if report.findings:
+        folder = shlex.quote(str(Path(report.page).parent))
+        lines.append(_label("next", f"splitbrain show {folder}"))
+        if not report.findings[0].tried:
+            lines.append(_label("", f"splitbrain shrink {folder}"))
     return "".join(f"{line}\n" for line in lines)
 
 
-def _describe_round(finding: Finding) -> Iterator[str]:
-    yield from _wrap("", [f"Found after {finding.found_s:,.0f} s, in round {finding.round}: {finding.means}."])
-    yield from _wrap("", finding.tried)
-    yield _label("", f"splitbrain run {shlex.quote(finding.plan)}")
+def wrap(lead: str, text: str) -> list[str]:
+    """Fit `text` to the terminal, behind `lead` and indented as far. No text gives no line."""
+    width = max(NARROWEST, min(screen().width, WIDEST))
+    indent = " " * len(lead)
+    return textwrap.wrap(
+        inert(text, TEXT_MAX),
+        width,
+        initial_indent=lead,
+        subsequent_indent=indent,
+        break_on_hyphens=False,
+        break_long_words=False,
+    )
+
+
+def _describe_round(findings: list[Finding]) -> Iterator[str]:
+    first = findings[0]
+    found = f"Found after {first.found_s:,.0f} s, in round {first.round}: {first.means}."
+    yield from _wrap_all("finding", [first.story_headline, found, f"Anomalies: {name_anomalies(findings)}."])
+    yield from _wrap_all("", first.tried)
+    yield _label("again", f"splitbrain run {shlex.quote(first.plan)}")
 
 
 def _label(label: str, text: str) -> str:
@@ -48,8 +71,7 @@ def _label(label: str, text: str) -> str:
     return f"  {label:<{LABEL_WIDTH}} {text}"
 
 
-def _wrap(label: str, sentences: Iterable[str]) -> Iterator[str]:
+def _wrap_all(label: str, sentences: Iterable[str]) -> Iterator[str]:
     for sentence in sentences:
-        for line in textwrap.wrap(inert(sentence, TEXT_MAX), WIDTH - LABEL_WIDTH - 3, break_on_hyphens=False):
-            yield _label(label, line)
-            label = ""
+        yield from wrap(_label(label, ""), sentence)
+        label = ""

@@ -71,7 +71,13 @@ _ANSWER_STYLES: Final = {"valid": "green", "unknown": "yellow", "invalid": "bold
 
 
 def print_verdict(
-    result: Result, story: Story, run: Run | None = None, console: Console | None = None, *, details: bool = False
+    result: Result,
+    story: Story,
+    run: Run | None = None,
+    console: Console | None = None,
+    *,
+    details: bool = False,
+    with_commands: bool = True,
 ) -> None:
     """Print the block on standard output; the console's own settings (NO_COLOR, a pipe) decide about colour.
 
@@ -81,11 +87,12 @@ def print_verdict(
         run: None for a history file.
         console: None for standard output.
         details: Print everything that the checkers say before it.
+        with_commands: Whether it ends with the commands to try next.
     """
     console = console or screen()
     unicode = "utf" in console.encoding.lower()
     block = _Block(result, story, min(console.width, WIDEST), unicode, run)
-    for line in [*(block.details() if details else ()), *block.lines()]:
+    for line in [*(block.details() if details else ()), *block.lines(with_commands=with_commands)]:
         is_command = line.no_wrap is False  # commands stay intact for copying; other lines are cropped
         console.print(
             line, soft_wrap=is_command, no_wrap=True, overflow="ignore" if is_command else "crop", crop=not is_command
@@ -115,12 +122,13 @@ class _Block:
         self.result, self.story, self.run = result, story, run
         self.width, self.unicode = max(40, width), unicode
 
-    def lines(self) -> list[Text]:
+    def lines(self, *, with_commands: bool) -> list[Text]:
         """Lay out the block. If it is too long, drop rows of the picture; if there is room, add blank lines."""
         head, story, picture = self.head(), self.moments(), self.picture()
         tail = [*self.groups(), *self.why(), *self.tried(), *self.notes()]
-        commands = list(self.commands(recheck=True))
-        tail += commands if len(head + story + tail + commands) <= LINES_MAX else self.commands(recheck=False)
+        if with_commands:
+            commands = list(self.commands(recheck=True))
+            tail += commands if len(head + story + tail + commands) <= LINES_MAX else self.commands(recheck=False)
         spare = LINES_MAX - len(head) - len(story) - len(tail)
         summary = self.summary()
         if not story and spare >= len(summary):  # what held under which faults matters more than the picture

@@ -1,7 +1,7 @@
 """A hunt: rounds until the time is up or something is found, and the sum of what they showed.
 
-Only findings and the first few failed rounds are kept, and everything else is counted. So neither memory nor disk use
-grows with the rounds that find nothing.
+Only the first round with each finding, and with each reason to prove nothing, is kept. Everything else is counted. So
+neither memory nor disk use grows with the rounds that find nothing.
 
 On a real cluster, each round uses the results of all finished rounds. A simulated round uses only those of the first
 round, and of the rounds that began at least `LAG` rounds before it. So the same seed gives the same rounds, however
@@ -11,7 +11,6 @@ many run at the same time.
 from __future__ import annotations
 
 import math
-import re
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -20,7 +19,7 @@ from typing import Annotated, Final, Literal
 
 import msgspec
 
-from splitbrain.harness.archive.record import Record
+from splitbrain.harness.archive.record import DECIDED, Record
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.system_files import short_name
@@ -28,7 +27,7 @@ from splitbrain.harness.campaigns.batch_records import hunt_record
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.executors import count_cores
 from splitbrain.harness.campaigns.hunt import boundaries
-from splitbrain.harness.campaigns.hunt.rounds import Draw, Round, RoundFacts
+from splitbrain.harness.campaigns.hunt.rounds import Draw, Round, RoundFacts, is_new_problem, name_problem
 from splitbrain.harness.campaigns.hunt.swarm import NO_FAULTS, Swarm
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
@@ -56,7 +55,6 @@ SHORTEST_SHARE: Final = 0.35
 FAILURES_AT_FIRST: Final = 3
 FAILURES_IN_A_ROW: Final = 20
 """After so many failed rounds the hunt gives up: something is wrong with the commands, or with the machine."""
-PROBLEMS_MAX: Final = 10
 NOT_PROMISED: Final = "not promised"
 PAGE: Final = "hunt.html"
 
@@ -199,6 +197,7 @@ class Hunt(Campaign):
             draw=draw,
             twice=is_checked,
             known=frozenset(self.findings),
+            problems=frozenset(self._problems),
             may_be_unsupported=self.swarm.chooses_workload,
         )
 
@@ -247,18 +246,22 @@ class Hunt(Campaign):
 
     def describe_progress(self, total: Tally) -> str:
         limit = f" for {self._limit_s:g} s" if self._limit_s < math.inf else ""
-        size = "" if self.size is None else f" of {self.size}"
-        found = counted(len(self.findings), "finding") if self.findings else "nothing found"
+        if not total.runs:
+            usual_s = self.swarm.choose_length_s() + OVERHEAD_GUESS_S
+            takes = "" if self._is_simulated else f"; a round takes about {usual_s:.0f} s"
+            return f"hunting{limit}: the first round is running{takes}"
+        done = counted(total.runs, "round") if self.size is None else f"{total.runs} of {self.size} rounds"
+        found = counted(len(self.plans), "finding") if self.plans else "nothing found"
         return (
-            f"hunting{limit}: {total.runs}{size} rounds done, {len(self._began_s)} running;"
-            f" {self._operations:,} operations, {self._faults:,} faults; {found}"
+            f"hunting{limit}: {done} done, {len(self._began_s)} running; {found};"
+            f" {self._operations:,} operations, {self._faults:,} faults"
         )
 
     # ── results ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def wants_run(self, _case: Round, result: CaseResult[RoundFacts]) -> bool:
-        if result.outcome in FAILED:
-            return _name_problem(result) not in self._problems and len(self._problems) < PROBLEMS_MAX
+        if result.outcome not in DECIDED:
+            return is_new_problem(result.outcome, result.reason, self._problems)
         facts = result.facts or RoundFacts()
         return any(broken.anomaly not in self.findings for broken in facts.broken)
 
@@ -305,10 +308,10 @@ class Hunt(Campaign):
                 cell.findings += bool(facts.broken)
 
     def _add_problem(self, case: Round, result: CaseResult[RoundFacts], outcome: str) -> None:
-        name = _name_problem(result)
+        name = name_problem(result.outcome, result.reason)
         if (earlier := self._problems.get(name)) is not None:
             self._problems[name] = msgspec.structs.replace(earlier, rounds=earlier.rounds + 1)
-        elif len(self._problems) < PROBLEMS_MAX:
+        elif is_new_problem(result.outcome, result.reason, self._problems):
             reason = result.reason
             if outcome == NOT_PROMISED:
                 reason = f"The round broke only guarantees that are not promised with {case.draw.describe()}."
@@ -320,6 +323,7 @@ class Hunt(Campaign):
     ) -> list[Finding]:
         """Count the anomalies of a round, and return those of a new kind."""
         new_findings = []
+        story = None if result.run is None else read_story(result.run)
         for broken in facts.broken:
             if (earlier := self.findings.get(broken.anomaly)) is not None:
                 self.findings[broken.anomaly] = msgspec.structs.replace(earlier, rounds=earlier.rounds + 1)
@@ -329,6 +333,7 @@ class Hunt(Campaign):
                 anomaly=broken.anomaly,
                 guarantee=broken.guarantee,
                 headline=broken.headline,
+                story_headline=broken.headline if story is None else story.headline,
                 sentence=broken.sentence,
                 promised=broken.promised,
                 round=case.number,
@@ -347,11 +352,17 @@ class Hunt(Campaign):
         plan = self.swarm.plan
         findings = tuple(self.findings.values())
         columns = () if self._single_faults is not None else tuple(self.swarm.list_columns())
+        server = str(plan.masked().options.get("server", ""))
+        system = "your server" if server else short_name(plan.system)
+        ended_at_finding = bool(findings) and not self._options.keep_going
         self.report = HuntReport(
-            title=f"{short_name(plan.system)} on {plan.on}",
+            title=f"{system} on {plan.on}",
+            server=server,
             outcome=self._judge(result.total),
             seed=plan.seed,
             seconds=round(self._seconds(), 1),
+            ending=self._explain_ending(result, at_finding=ended_at_finding),
+            ended_at_finding=ended_at_finding,
             rounds=result.total.runs,
             decided=result.total.decided,
             outcomes=dict(sorted(self._outcomes.items())),
@@ -362,6 +373,7 @@ class Hunt(Campaign):
             learned=tuple(self.swarm.describe_lessons()) if result.total.runs else (),
             columns=columns,
             rows=self._list_rows(columns),
+            faults_noun=self.swarm.faults_noun if self._single_faults is None else "",
             blind_spots=tuple(self.swarm.describe_blind_spots()),
             problems=tuple(self._problems.values()),
             repeated=self._repeated,
@@ -375,6 +387,22 @@ class Hunt(Campaign):
         plan = self.swarm.plan
         return msgspec.structs.replace(plan, seed=plan.seed + self.shard.number - 1)
 
+    def _explain_ending(self, result: CampaignResult, *, at_finding: bool) -> str:
+        if at_finding:
+            return "It ended at its first finding. With --keep-going it goes on."
+        if result.is_interrupted:
+            return "It was interrupted."
+        if result.error is not None:
+            return "An error ended it."
+        if self.is_over:
+            return f"It gave up after {self._failures_in_a_row} failed rounds in a row."
+        if self._began_s:
+            return f"The time limit cut off {counted(len(self._began_s), 'more round')}."
+        left_s = self._limit_s - self._seconds()
+        if left_s >= 1 and self._begun != self.size:
+            return f"It ended {left_s:.0f} s before its time limit, because there was no time for another round."
+        return ""
+
     def _judge(self, total: Tally) -> Literal["valid", "violation", "untested", "harness"]:
         if self.findings:
             return "violation"
@@ -387,9 +415,13 @@ class Hunt(Campaign):
         earlier_points = [name for name in sorted(self._drawn) if name not in fault_names]
         rows = []
         for name in dict.fromkeys([*fault_names, *self.swarm.list_crash_points(), *earlier_points]):
+            is_drawn_by_name = self._single_faults is None and name in fault_names
+            label, summary = self.swarm.explain(name) if is_drawn_by_name else (name, "")
             row = Row(
                 group="faults" if name in fault_names else "crash point",
                 name=name,
+                label=label,
+                summary=summary,
                 drawn=self._drawn[name],
                 total=self._cells.get((name, None), Cell()),
                 cells=tuple(self._cells.get((name, column), Cell()) for column in columns),
@@ -413,8 +445,3 @@ def write_report(folder: Run, report: HuntReport) -> None:
             stories[run] = story
     folder.write("hunt.json", msgspec.json.format(msgspec.json.encode(report), indent=1))
     folder.write(PAGE, render_hunt(report, stories))
-
-
-def _name_problem(result: CaseResult[RoundFacts]) -> str:
-    """Equal for rounds that prove nothing for the same reason, whatever its numbers."""
-    return result.outcome + re.sub(r"[\d,.]+", "", result.reason)[:60]

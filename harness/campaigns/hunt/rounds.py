@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
-from typing import ClassVar
+from typing import ClassVar, Final
 
+from splitbrain.harness.archive.record import DECIDED
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, MistakeInPlanError, Workbench
 from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.history.faults import fault_windows
@@ -19,7 +21,9 @@ from splitbrain.harness.runs.promises import classify_anomalies
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink.suspects import describe_fault
 from splitbrain.reports.hunt import Column
-from splitbrain.reports.text import counted
+
+PROBLEMS_MAX: Final = 10
+"""For how many different reasons a hunt keeps a round that proves nothing."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -39,9 +43,9 @@ class Draw:
     columns: tuple[Column, ...] = ()
 
     def describe(self, *, briefly: bool = False) -> str:
-        """Such as "cut-leader, kill-all; workload register, snapshot-every 20". `briefly` only counts crash points."""
-        crashes = (counted(len(self.crashes), "crash point"),) if briefly and self.crashes else self.crashes
-        values = [f"{column.name} {column.value}" for column in self.columns]
+        """Such as "cut-leader, kill-all; workload register, snapshot-every 20". `briefly` names no crash point."""
+        crashes = ("crashes at file operations",) if briefly and self.crashes else self.crashes
+        values = [column.describe() for column in self.columns]
         return "; ".join(", ".join(part) for part in (self.faults, crashes, values) if part)
 
 
@@ -92,6 +96,7 @@ class Round(Case[RoundFacts]):
         draw: How its plan came about.
         twice: Whether to repeat a simulated run, and compare.
         known: The kinds of anomaly that the hunt has runs of. A round with no other kind writes no reports.
+        problems: The same for the reasons why rounds proved nothing, from `name_problem`.
         may_be_unsupported: Whether the hunt chose the workload, so that a client which lacks it is not an error.
     """
 
@@ -99,6 +104,7 @@ class Round(Case[RoundFacts]):
     draw: Draw = field(default_factory=Draw)
     twice: bool = False
     known: frozenset[str] = frozenset()
+    problems: frozenset[str] = frozenset()
     may_be_unsupported: bool = False
     expect: Expect = Expect.MAY_BREAK
 
@@ -131,7 +137,9 @@ class Round(Case[RoundFacts]):
             differs=_describe_difference(finished, bench) if self.twice and outcome not in FAILED else "",
         )
         is_new = any(broken.anomaly not in self.known for broken in facts.broken)
-        result = bench.conclude(finished, facts, is_worth_keeping=is_new or outcome in FAILED)
+        proves_nothing = outcome not in DECIDED and not finished.result.interrupted
+        has_new_problem = proves_nothing and is_new_problem(outcome, finished.result.reason, self.problems)
+        result = bench.conclude(finished, facts, is_worth_keeping=is_new or has_new_problem or outcome in FAILED)
         if facts.broken:
             return replace(result, is_surprising=True)
         if facts.differs:  # no verdict of such a simulation can be trusted
@@ -139,6 +147,16 @@ class Round(Case[RoundFacts]):
             return replace(result, outcome="harness", reason=reason, is_decided=False)
         # An allowed anomaly may have hidden a real one, so a round with one does not count as decided.
         return replace(result, is_decided=outcome == "valid")
+
+
+def name_problem(outcome: str, reason: str) -> str:
+    """Equal for rounds that prove nothing for the same reason, whatever its numbers."""
+    return outcome + re.sub(r"[\d,.]+", "", reason)[:60]
+
+
+def is_new_problem(outcome: str, reason: str, known: Collection[str]) -> bool:
+    """Whether a round that proves nothing is the first with its reason, and the hunt has room for one more."""
+    return name_problem(outcome, reason) not in known and len(known) < PROBLEMS_MAX
 
 
 def _name_effective_faults(plan: Plan, events: Sequence[Op]) -> list[str]:

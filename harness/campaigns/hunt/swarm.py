@@ -21,9 +21,16 @@ from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.campaigns.hunt.crash_points import Crash, CrashPoints
 from splitbrain.harness.campaigns.hunt.dealer import Dealer
 from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
-from splitbrain.harness.faults.blind_spots import describe_blind_spots
-from splitbrain.harness.faults.catalogue import available_faults
-from splitbrain.harness.faults.schedule.episodes import ELECTION_S_MIN, draw_episodes, find_episode, list_feasible
+from splitbrain.harness.faults.blind_spots import BUGS, describe_blind_spots
+from splitbrain.harness.faults.catalogue import available_faults, find_fault
+from splitbrain.harness.faults.schedule.episodes import (
+    ELECTION_S_MIN,
+    EPISODES,
+    draw_episodes,
+    find_episode,
+    list_feasible,
+)
+from splitbrain.harness.history.faults import name_fault
 from splitbrain.harness.history.profile import Profile
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS
 from splitbrain.harness.plan import Plan, Setting
@@ -34,7 +41,7 @@ from splitbrain.harness.randomness.streams import Random, Streams
 from splitbrain.harness.runs.command import format_value
 from splitbrain.harness.runs.default_faults import FIRST_EPISODES, KINDS
 from splitbrain.harness.runs.promises import find_judged, find_promised, may_kill_all
-from splitbrain.harness.runs.resolve import Test, resolve
+from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.reports.hunt import Column
 from splitbrain.workloads.protocol import Streamed
 
@@ -93,10 +100,15 @@ class Swarm:
 
     def __init__(self, fields: Fields, base_image: str | None = None) -> None:
         """Take the fields that the user has set, as `resolve` does, and raise what it raises."""
-        described = resolve(fields, base_image=base_image)
-        self._user_fields = {*fields, *described.system.defaults}
         self._fields = dict(fields)
+        selected = select(fields).plan
+        if selected.nodes == 1 and not {"nemesis", "faults", "episodes"} & set(fields):
+            self._fields["nemesis"] = tuple(kind for kind in selected.nemesis if kind != "partition")
+        described = resolve(self._fields, base_image=base_image)
+        self._user_fields = {*fields, *described.system.defaults}
         self._available = available_faults(described.build_environment(), described.plan.options)
+        if described.plan.nodes == 1:
+            self._available -= {"partition"}
         if not self._user_fields & {"nemesis", "faults", "episodes"}:
             self._fields["nemesis"] = tuple(kind for kind in KINDS if kind in self._available)
         self._typed_options: Mapping[str, Setting] = fields.get("options", {})
@@ -124,6 +136,7 @@ class Swarm:
         self._crash_points = CrashPoints()
         self._crash_kinds = self._list_crash_kinds()
         self._supported = self.test.system.find_operations()
+        self._has_opened_clients = False
         self._undecided: Counter[str] = Counter()
         self._decided_workloads: set[str] = set()
 
@@ -232,6 +245,23 @@ class Swarm:
         """The crash points that rounds draw from now, in words, the rarest first."""
         crashes = self._crash_points.weigh(self._crash_kinds)
         return list(dict.fromkeys(crash.trigger.describe() for crash in crashes))
+
+    @property
+    def faults_noun(self) -> str:
+        """What `fault_names` are, in the plural; "" if rounds have no faults."""
+        if self.fault_names == [NO_FAULTS]:
+            return ""
+        return "episodes" if self._uses_episodes else "kinds of faults"
+
+    def explain(self, name: str) -> tuple[str, str]:
+        """Return what reports call one of the `fault_names`, and a sentence about what happens."""
+        if name == NO_FAULTS:
+            return name, ""
+        if not self._uses_episodes:
+            return name, find_fault(name).summary
+        if name in EPISODES:
+            return name, registry.summary(EPISODES[name].build)
+        return f"single {name_fault(name)}", f"One {name_fault(name)}, of the leader or of any node."
 
     # ── drawing ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -375,6 +405,8 @@ class Swarm:
     def learn(self, plan: Plan, draw: Draw, facts: RoundFacts, *, is_decided: bool) -> None:
         """Take the `facts` of a round that had this `plan` and this `draw`."""
         self.profile = self.profile.merge(facts.profile)
+        if facts.operations:
+            self._has_opened_clients = True
         if facts.supported is not None:
             self._supported = facts.supported
         if plan.watch_files and facts.operations:
@@ -389,6 +421,8 @@ class Swarm:
     def describe_blind_spots(self) -> list[str]:
         """The classes of bugs that no round can show, and how to get them, as sentences."""
         sentences = describe_blind_spots(self.test.build_environment(), self.plan.options)
+        if self.plan.nodes == 1:
+            sentences = [sentence for sentence in sentences if not sentence.startswith(BUGS["partition"])]
         if not may_kill_all(self.test):
             reason = "durability is not promised with these options"
             if "server" in self.plan.options:
@@ -405,8 +439,8 @@ class Swarm:
         """What is known of the system, as sentences."""
         sentences = [self.profile.describe(), self._crash_points.describe()]
         if self.chooses_workload and self.plan.options.get("client"):
-            if self._supported is None:
-                sentences.append('The client lists no "operations" in its answer to `open`, so it got one workload.')
-            else:
+            if self._supported is not None:
                 sentences.append(f"The client offers {', '.join(sorted(self._supported))}.")
+            elif self._has_opened_clients:
+                sentences.append('The client lists no "operations" in its answer to `open`, so it got one workload.')
         return [sentence for sentence in sentences if sentence]

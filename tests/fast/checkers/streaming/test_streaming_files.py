@@ -154,7 +154,8 @@ def test_a_watch_names_the_first_violation_and_looks_no_further():
     watch = Watch([StreamingSessions(story.header), StreamingRegister(story.header)])
     sentences = [sentence for op in story.events if (sentence := watch.event(op))]
     assert sentences == [
-        "read-your-writes was broken by operation 8: At k, p1 wrote version 1.2, then read 1 (version 1.1)."
+        "read-your-writes was broken by the operation at event 8:"
+        " At k, p1 wrote version 1.2, then read 1 (version 1.1)."
     ]
 
 

@@ -175,6 +175,7 @@ def test_the_help_lists_the_placeholders_and_does_not_refer_to_itself(capsys: Ou
 @pytest.mark.parametrize(
     ("words", "advice"),
     [
+        ("--round-tim 5", "splitbrain hunt: unknown option --round-tim. Did you mean '--round-time'?"),
         ("--runs 2", "use --rounds N"),
         ("--dry", "`splitbrain run --dry` checks a plan"),
     ],

@@ -51,6 +51,7 @@ def test_a_choice_is_named_after_the_word_before_it():
     ("choice", "message"),
     [
         ("{choose:20}", "leaves nothing to choose"),
+        ("{chose:1,2}", "is no choice"),
         ("{choose:20,30", "is not closed"),
         ("{choose:{data},x}", "has braces inside"),
         ("{choose:1,2->3}", "'3' is none of the values"),

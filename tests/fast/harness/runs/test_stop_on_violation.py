@@ -19,7 +19,7 @@ def test_a_weak_system_is_stopped_at_its_first_violation(tmp_path, capsys, workl
     code, result = run(tmp_path, capsys, "--workload", workload)
     assert (code, result["outcome"]) == (1, "violation")
     assert result["truncated"].startswith("The run was stopped ")
-    assert f"{guarantee} was broken by operation " in result["truncated"]
+    assert f"{guarantee} was broken by the operation at event " in result["truncated"]
     assert result["duration_ns"] < 10e9
     assert "--stop-on-violation" in result["repeat"]
     parts = [part for verdict in result["verdicts"] for part in (verdict, *verdict.get("parts", ()))]

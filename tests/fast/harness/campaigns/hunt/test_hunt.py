@@ -19,12 +19,14 @@ from splitbrain.harness.campaigns.hunt.rounds import Broken, RoundFacts, describ
 from splitbrain.harness.campaigns.options import Shard
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main
+from splitbrain.harness.cli.stored import find_latest, find_run
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.profile import Profile
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import FileOperation, PlannedFault, Trigger
 from splitbrain.harness.products.choices import find_choices
 from splitbrain.harness.runs.resolve import resolve
+from splitbrain.reports.terminal.hunt import format_summary
 from tests.support.campaigns import make_cases_here, workers_here
 
 STORE = {"nodes": 3, "seed": 1}
@@ -288,3 +290,70 @@ def test_a_night_that_is_killed_before_a_hunt_has_recorded_that_it_planned_one(t
     make_cases_here(monkeypatch, look)
     assert main(["nightly", "night.toml", "--store", "store"]) == 0
     assert [receipt["is_complete"] for receipt in receipts] == [False, False]
+
+
+# ── what it says ─────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def test_a_short_hunt_says_how_little_it_tried_and_so_does_the_summary_of_its_store(tmp_path, capsys):
+    hunt = Hunt(STORE, HuntOptions(rounds=1))
+    report = run_hunt(hunt, {}, tmp_path / "job")
+    drawn = [row.name for row in report.rows if row.drawn]
+    reach = f"tried {len(drawn)} of {len(hunt.swarm.fault_names)} episodes"
+    for text in (" ".join(format_summary(report).split()), Path(report.page).read_text()):
+        assert reach in text
+        assert "give it about --time-limit" in text
+        assert all(row.label in text for row in report.rows if not row.drawn)
+    main(["runs", "summary", str(tmp_path / "job"), "--store", str(tmp_path / "store")])
+    summary = capsys.readouterr().out
+    assert f"A hunt {reach}." in summary
+    assert "confidence" not in summary
+    assert run_hunt(Hunt(STORE, HuntOptions(rounds=20)), {}, tmp_path).advise() == ""
+
+
+def test_the_summary_of_a_hunt_with_too_few_verdicts_does_not_pass(tmp_path):
+    untested = CaseResult(outcome="untested", reason="Nobody answered.")
+    run_hunt(Hunt(STORE, HuntOptions(rounds=3)), {1: untested, 2: untested}, tmp_path / "job")
+    assert main(["runs", "summary", str(tmp_path / "job"), "--store", str(tmp_path / "store")]) == 2
+
+
+def test_the_first_round_with_each_reason_to_prove_nothing_is_kept(tmp_path):
+    reasons = {1: "Only 3 succeeded.", 2: "Only 4 succeeded.", 3: "No fault took effect."}
+    results = {n: CaseResult(outcome="untested", reason=text, is_worth_keeping=True) for n, text in reasons.items()}
+    report = run_hunt(Hunt(STORE, HuntOptions(rounds=3)), results, tmp_path)
+    kept = {str(path) for path in tmp_path.glob("hunt/2*/runs/*/2*")}
+    assert [problem.round for problem in report.problems] == [1, 3]
+    assert kept == {problem.run for problem in report.problems}
+
+
+def test_a_single_node_gets_no_partition_and_no_advice_to_add_one():
+    swarm = Hunt({"nodes": 1, "seed": 1}, HuntOptions()).swarm
+    assert "kill" in swarm.plan.nemesis
+    assert "partition" not in swarm.plan.nemesis
+    restricted = Hunt({"nodes": 1, "seed": 1, "nemesis": ("kill",)}, HuntOptions()).swarm
+    assert "partition" not in " ".join(restricted.describe_blind_spots())
+
+
+def test_nothing_is_learned_of_a_client_that_never_started(tmp_path):
+    failure = CaseResult(outcome="infrastructure", reason="n1 exited.")
+    assert run_hunt(Hunt(own("db"), HuntOptions(rounds=1)), {1: failure}, tmp_path).learned == ()
+    assert "lists no" in run_hunt(Hunt(own("db"), HuntOptions(rounds=1)), {}, tmp_path).learned[0]
+
+
+def test_a_hunt_stands_for_its_finding_even_if_its_store_has_moved(tmp_path):
+    report = run_hunt(Hunt(STORE, HuntOptions(rounds=2)), {2: violation("a")}, tmp_path / "old")
+    store = (tmp_path / "old").rename(tmp_path / "new")
+    assert find_run(find_latest(store)) == store / Path(report.findings[0].run).relative_to(tmp_path / "old")
+    assert "not shown" not in format_summary(report)
+
+
+def test_show_prints_the_summary_of_a_hunt_without_a_finding(tmp_path, capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "60")
+    run_hunt(Hunt(STORE, HuntOptions(rounds=1)), {}, tmp_path)
+    assert main(["show", "--store", str(tmp_path)]) == 0
+    *lines, page = capsys.readouterr().out.strip().splitlines()
+    assert lines[0].startswith("VALID  Nothing found")
+    assert max(map(len, lines)) <= 60
+    assert page.endswith("hunt.html")
+    assert main(["shrink", str(tmp_path / "hunt" / "latest")]) == 254
+    assert "has no finding" in capsys.readouterr().err

@@ -43,7 +43,8 @@ def test_no_worker_outlives_the_command(
         HUNT, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True
     ) as command:
         assert command.stderr is not None
-        while re.search(rb": [0-2] rounds done", command.stderr.readline()):  # progress, although this is a pipe
+        # It shows its progress, although this is a pipe.
+        while re.search(rb"the first round|: [12] rounds? done", command.stderr.readline()):
             pass
         workers = children(command.pid)
         command.send_signal(ending)
