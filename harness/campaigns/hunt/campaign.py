@@ -254,7 +254,7 @@ class Hunt(Campaign):
         found = counted(len(self.plans), "finding") if self.plans else "nothing found"
         return (
             f"hunting{limit}: {done} done, {len(self._began_s)} running; {found};"
-            f" {self._operations:,} operations, {self._faults:,} faults"
+            f" {counted(self._operations, 'operation')}, {counted(self._faults, 'fault')}"
         )
 
     # ── results ──────────────────────────────────────────────────────────────────────────────────────────────────────
