@@ -13,9 +13,10 @@ Limits: a fault that left no trace in the product counts as long as its evidence
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final
 
@@ -33,9 +34,10 @@ from splitbrain.harness.history.fault_families import NETWORK
 from splitbrain.harness.history.faults import FaultWindow, name_fault
 from splitbrain.harness.history.functions import CONSUMING
 from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NOT_WELL
-from splitbrain.harness.history.operations import INFO, NEVER, OK
+from splitbrain.harness.history.operations import NEVER, OK
 from splitbrain.harness.history.profile import learn_profile
 from splitbrain.harness.history.result import Claim, Gap
+from splitbrain.harness.history.returns import FinalAnswers, find_final_answers, find_lapsed
 from splitbrain.harness.history.servers import FILE, RUNNING, ServerExit, Servers
 from splitbrain.harness.plan import Plan
 
@@ -51,6 +53,7 @@ UNPROVEN_SHARE_MAX: Final = 0.1
 """The share of faults that may lack evidence: overlapping faults can hide each other's."""
 FINAL_READ_FUNCTIONS: Final = ("read", "txn", "contains", "drain")
 """Operations that must succeed among the final reads. Others may be refused, as when a queue is empty."""
+TIMEOUT: Final = re.compile("timeout|timed out", re.IGNORECASE)
 ADVICE_MILDER_FAULTS: Final = "Try a shorter --duration, a longer --interval, or another --target."
 ADVICE_LONGER_FAULTS: Final = "Raise --duration, and check that the servers use what the fault breaks."
 ADVICE_RERUN: Final = "Run it again and let it finish."
@@ -67,6 +70,7 @@ class RecordedRun:
         servers: What the harness saw of the servers; None if that is missing or damaged.
         unread_logs: The nodes whose log could not be read.
         is_scenario: Whether a scenario decided what happens. It needs only its own steps to succeed.
+        untested_promises: The declared promises that no checker judged, each with the options that would test it.
     """
 
     history: History
@@ -74,6 +78,7 @@ class RecordedRun:
     servers: Servers | None
     unread_logs: Sequence[str] = ()
     is_scenario: bool = False
+    untested_promises: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def operations(self) -> Operations:
@@ -92,6 +97,10 @@ class RecordedRun:
         """The final reads."""
         marker = self.find_marker(FINAL_READS)
         return self.operations.invoke > (NEVER if marker is None else marker)
+
+    @cached_property
+    def final_answers(self) -> FinalAnswers:
+        return find_final_answers(self.history.events)
 
     @cached_property
     def need_a_server(self) -> Rows:
@@ -392,6 +401,9 @@ def _describe_nodes(run: RecordedRun) -> str:
     answering = run.answering
     if nodes == 1 or not answering:
         return ""
+    if run.servers is not None and run.servers.are_nodes_assumed:
+        asked = f"all {nodes} nodes" if len(answering) >= nodes else ", ".join(answering)
+        return f"The client was told to ask {asked}, and does not say which answered."
     if len(answering) >= nodes:
         return f"All {nodes} nodes answered."
     return f"{len(answering)} of {nodes} nodes answered: {', '.join(answering)}."
@@ -505,9 +517,15 @@ def _need_final_reads(run: RecordedRun) -> Iterator[Gap]:
 
 def _need_a_healthy_cluster(run: RecordedRun) -> Iterator[Gap]:
     advice = "Look at the servers' logs, or raise --quiet-period."
-    excused = [node for node in run.plan.node_names() if may_stay_down(node, run.faults)]
+    late = () if run.servers is None else run.servers.late
+    excused = [node for node in run.plan.node_names() if may_stay_down(node, run.faults) or node in late]
+    lapsed = find_lapsed(run.history.events, run.final_answers) if run.final_answers.serving else []
     if silent := [node for node in _find_silent_nodes(run) if node not in excused]:
         yield Gap(f"{', '.join(silent)} answered none of the final reads, not even with an error.", advice)
+    elif gone := [node for node in lapsed if node not in excused]:
+        yield Gap(f"{', '.join(gone)} served reads before the faults, but none of the final reads.", advice)
+    elif late:
+        yield Gap(f"{', '.join(late)} served again only after the final reads.", is_tolerated=True)
     elif run.find_marker(NOT_WELL) is None:
         return
     elif np.any(run.served & run.final):
@@ -527,14 +545,18 @@ def _find_silent_nodes(run: RecordedRun) -> list[str]:
         error = events[int(operations.completion[row])].error or ""
         if asked is None:
             continue
-        if operations.status[row] == INFO and "timeout" in error:
+        if TIMEOUT.search(error):  # a read that timed out may be reported as `fail` or as `info`
             timeouts[asked] += 1
         else:
             heard.add(asked)
     return sorted(node for node, count in timeouts.items() if count > 1 and node not in heard)
 
 
-def _describe_recovery(_: RecordedRun) -> str:
+def _describe_recovery(run: RecordedRun) -> str:
+    """A product says whether it is healthy. Of the user's own server, little is known besides its answers."""
+    refusing = run.final_answers.refusals
+    if refusing and (run.plan.system == "own" or find_lapsed(run.history.events, run.final_answers)):
+        return f"The cluster served at the end, but not at {', '.join(refusing)}."
     return "The cluster was healthy at the end."
 
 
@@ -578,6 +600,15 @@ def _describe_exits(run: RecordedRun) -> str:
     return f"Servers exited {len(excuses):,} times, each for an allowed reason; the first {excuses[0]}. {first}"
 
 
+# ── every promise was checked ────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _note_untested_promises(run: RecordedRun) -> Iterator[Gap]:
+    for name, options in run.untested_promises.items():
+        detail = f"The promise {name} was not checked: test it in another run, with {options}."
+        yield Gap(detail, is_tolerated=True, caveat=f"{name} was not checked")
+
+
 # ── the table ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
@@ -589,7 +620,7 @@ NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
         _need_a_packet_to_meet_a_fault,
         _need_operations_during_faults,
     ),
-    "plan": (_note_skipped_faults,),
+    "plan": (_note_untested_promises, _note_skipped_faults),
     "leader": (_note_an_unchanged_leader,),
     "nodes": (_need_several_nodes,),
     "sessions": (_need_hops,),

@@ -16,7 +16,14 @@ from splitbrain.checkers.protocol import CheckerInfo
 from splitbrain.checkers.wording import format_count
 from splitbrain.harness.history.fault_families import PERMANENT_DAMAGE, TEMPORARY_DAMAGE
 from splitbrain.harness.history.faults import FaultWindow
-from splitbrain.harness.history.servers import NOT_LISTENING, RUNNING, ServerExit, Servers, describe_program
+from splitbrain.harness.history.servers import (
+    NOT_LISTENING,
+    NOT_SERVING,
+    RUNNING,
+    ServerExit,
+    Servers,
+    describe_program,
+)
 from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
 
 GRACE_S: Final = 5.0
@@ -116,9 +123,10 @@ def _explains(fault: FaultWindow, server_exit: ServerExit) -> bool:
 
 def _describe_absence(node: str, state: str, servers: Servers) -> str:
     """Say that a server does not serve at the end, if that is its own doing."""
-    if state == NOT_LISTENING:
+    if state in (NOT_LISTENING, NOT_SERVING):
+        symptom = "accepts no connections" if state == NOT_LISTENING else "no longer serves reads"
         lines = _shorten(servers.last_lines.get(node, "unknown"))
-        return f"{node}: the server runs, but accepts no connections although every fault is over. Last lines: {lines}"
+        return f"{node}: the server runs, but {symptom} although every fault is over. Last lines: {lines}"
     for server_exit in servers.exits or ():
         was_given_up = server_exit.is_normal and server_exit.back_s is None
         if server_exit.node == node and state != RUNNING and was_given_up:

@@ -68,6 +68,7 @@ def judge_run(
     *,
     servers: Servers | None,
     unchecked: Sequence[str] = (),
+    untested_promises: Mapping[str, str] = NOTHING,
     unread_logs: Sequence[str] = (),
     scripted: bool = False,
 ) -> Result:
@@ -81,6 +82,7 @@ def judge_run(
         repeat: the command that repeats the run.
         servers: what the harness saw of the servers; None if that is missing.
         unchecked: guarantees that the workload is usually judged by, and this run is not.
+        untested_promises: declared promises that no checker judges, each with the options that would test it.
         unread_logs: nodes whose log could not be read.
         scripted: whether a scenario supplied the main phase.
     """
@@ -93,7 +95,14 @@ def judge_run(
         )
         checkers = [*checkers, availability]
     verdicts = check_all(history, [*checkers, Statistics()], budget)
-    evidence = RecordedRun(history=history, plan=plan, servers=servers, unread_logs=unread_logs, is_scenario=scripted)
+    evidence = RecordedRun(
+        history=history,
+        plan=plan,
+        servers=servers,
+        unread_logs=unread_logs,
+        is_scenario=scripted,
+        untested_promises=untested_promises,
+    )
     if servers is not None and (failed := check_servers(servers, evidence.faults)) is not None:
         verdicts.append(failed)
     claims = weigh_claims(evidence)

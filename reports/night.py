@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from splitbrain.harness.archive.evidence import Gap
-from splitbrain.harness.archive.record import DECIDED, Record
+from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.triage import STATES, Triage, Triaged, likely_share
 from splitbrain.harness.history.verdict import FAILED
 from splitbrain.reports.story import Story
@@ -48,7 +48,7 @@ class Combination:
     @property
     def crashed(self) -> list[Record]:
         """The runs that the harness or the infrastructure could not finish."""
-        return [record for record in self.records if record.outcome in FAILED]
+        return [record for record in self.records if record.outcome in FAILED or record.failed_runs]
 
     @property
     def state(self) -> str:
@@ -117,7 +117,7 @@ class NightSummary:
             text += f" The night is not shown to be clean: its evidence has {counted(len(self.gaps), 'gap')}."
         if self.triage.dropped:
             text += f" {counted(len(self.triage.dropped), 'combination')} of the night before did not run."
-        undecided = sum(record.runs for record in self.records if record.outcome not in DECIDED)
+        undecided = sum(record.runs - record.decided for record in self.records if record.kind != "bugs")
         return text + (f" {counted(undecided, 'run')} proved nothing." if undecided else "")
 
     def combinations(self) -> Sequence[Combination]:

@@ -10,7 +10,8 @@ Start at `checker`. The other modules are, by stage:
     explain a violation           wording, witness, witness_wording
     check during a run            stream
 
-`bank`, `comments` and `long_fork` each check one invariant of a special workload.
+`bank`, `comments` and `long_fork` each check one invariant of a special workload. `durability` finds
+lost appends, which most levels allow.
 """
 
 from typing import TYPE_CHECKING

@@ -257,7 +257,7 @@ def _inspect(run: Run, records: Sequence[Record]) -> str:
     record = records[0]
     if len(run.read_optional(RECORD).splitlines()) != len(records):
         raise UsageError(f"A line of its {RECORD} cannot be read.")
-    if record.outcome in FAILED:
+    if record.outcome in FAILED or record.failed_runs:
         return record.reason or "It failed."
     if any(each.outcome == "violation" and not each.findings for each in records):
         raise UsageError("It shows a violation, but its record names no anomaly.")

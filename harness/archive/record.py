@@ -7,7 +7,7 @@ a batch belong to the date on which it began. A batch that is repeated on that d
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import Final, Literal
 
@@ -62,7 +62,7 @@ class Configuration(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def details(self) -> str:
         """ "replication async, read follower"; "" for the defaults."""
-        return ", ".join(f"{name.replace('_', ' ')} {_format_setting(self.settings[name])}" for name in self.settings)
+        return format_settings(self.settings)
 
     @property
     def key(self) -> str:
@@ -77,10 +77,12 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         run: The run directory, relative to the store.
         at: When it began: ISO 8601, UTC.
         configuration: What was tested; faults: kinds, sorted; empty for none.
+        variant: What may differ between the plans of one configuration, such as the version and the load.
         outcome: See `Outcome`; headline: one sentence; reason: why it proves nothing.
         caveat: What a hunt without a finding left out: "tried 4 of 33 episodes"; else "".
         findings: The kinds of anomaly, the most serious first.
         runs: How many runs this stands for; decided: how many of them prove something.
+        failed_runs: How many runs of a batch crashed or hung. `reason` then says why.
         kind: The command that made it; night: the date of its batch, "" for that of `at`.
         page: The file in `run` to show; "" once it was removed to save space.
         versions: Of splitbrain, Python and the system, with commits and image digests.
@@ -93,6 +95,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     configuration: Configuration
     outcome: Outcome
     faults: tuple[str, ...] = ()
+    variant: dict[str, Setting] = {}
     headline: str = ""
     reason: str = ""
     caveat: str = ""
@@ -100,6 +103,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     seed: int | None = None
     runs: int = 1
     decided: int = 1
+    failed_runs: int = 0
     kind: Literal["run", "hunt", "matrix", "bugs"] = "run"
     night: str = ""
     page: str = "report.html"
@@ -163,6 +167,11 @@ def name_night(
 def finding_id(configuration: str, fault: str, anomaly: str) -> str:
     """Hash the names of a `configuration`, a `fault` and an `anomaly` to the eight hex digits that name a finding."""
     return hashlib.sha256(f"{configuration}\n{fault}\n{anomaly}".encode()).hexdigest()[:8]
+
+
+def format_settings(settings: Mapping[str, Setting]) -> str:
+    """Join settings: "replication async, read follower"."""
+    return ", ".join(f"{name.replace('_', ' ')} {_format_setting(value)}" for name, value in settings.items())
 
 
 def _format_setting(value: Setting) -> str:

@@ -7,7 +7,7 @@
 | flaky | open, and since it began some runs of the same plan passed |
 | known | the configuration does not promise it, or somebody marked it |
 | resolved | failed before, but not in the last 10 nights that tested it |
-| untested | the runs of the newest night prove nothing |
+| untested | most runs of one of its plans prove nothing in the newest night |
 
 Nights are those that have runs. A night without runs is not evidence, so a weekend makes nothing new.
 
@@ -26,7 +26,7 @@ from typing import Final, Literal
 import msgspec
 
 from splitbrain.harness.archive.marks import Mark
-from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Configuration, Record, finding_id
+from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Configuration, Record, finding_id, format_settings
 from splitbrain.harness.history.verdict import are_enough_decided
 
 State = Literal["new", "open", "flaky", "untested", "resolved", "known"]
@@ -127,16 +127,28 @@ class _Combination:
     """By anomaly, then by whether the system allows it. That depends on the faults that happened in each run."""
 
     def is_untested(self, night: int) -> bool:
-        """Whether it ran in this night, but most of its runs proved nothing."""
-        runs = sum(record.runs for record in self.runs.get(night, ()))
-        return bool(self.runs.get(night)) and not are_enough_decided(self.decided(night), runs)
+        return bool(self.find_untested(night))
+
+    def find_untested(self, night: int) -> list[Record]:
+        """The records of each variant of which most runs proved nothing. One variant is no evidence for another."""
+        by_variant: dict[frozenset[tuple[str, object]], list[Record]] = {}
+        for record in self.runs.get(night, ()):
+            by_variant.setdefault(frozenset(record.variant.items()), []).append(record)
+        untested = []
+        for records in by_variant.values():
+            decided = sum(record.decided for record in records)
+            runs = sum(record.runs for record in records)
+            if not are_enough_decided(decided, runs):
+                untested += records
+        return untested
 
     def decided(self, night: int) -> int:
         return sum(record.decided for record in self.runs.get(night, ()))
 
     def is_resolved(self, failed: int, until: int) -> bool:
         """Whether enough nights after the night `failed`, and before the night `until`, tested it."""
-        return sum(self.decided(night) > 0 for night in range(failed + 1, until)) >= RESOLVED_AFTER
+        tested = [night for night in range(failed + 1, until) if self.decided(night) and not self.is_untested(night)]
+        return len(tested) >= RESOLVED_AFTER
 
     def repeats(self, first: int, later: int) -> bool:
         """Whether a night repeats an earlier one: on the same date, or soon after it across midnight."""
@@ -207,26 +219,37 @@ def _triage_combination(
             # The one that failed last; within a night, an allowed failure must not hide a broken promise.
             yield max(candidates, key=lambda finding: (finding.last, finding.state in URGENT))
     newest = len(nights) - 1
-    if combination.is_untested(newest):
+    if untested := combination.find_untested(newest):
         begun = newest
         while combination.is_untested(begun - 1):
             begun -= 1
         # By seed, because runs of one second have no order, and shards must give the same summary as the whole.
-        example = max(reversed(combination.runs[newest]), key=lambda record: (not record.decided, record.seed or 0))
+        example = max(reversed(untested), key=lambda record: (not record.decided, record.seed or 0))
+        variants = _name_variants(untested, combination.runs[newest])
         yield Triaged(
             state="untested",
             configuration=example.configuration,
             fault=example.fault,
             anomaly="",
-            headline=example.headline,
+            headline="Too little was tested to find more" if example.findings else example.headline,
             since=nights[begun],
             last=nights[newest],
             failed=0,
-            runs=sum(record.runs for record in combination.runs[newest]),
+            runs=sum(record.runs for record in untested),
             tonight=True,
             example=example,
-            why=example.reason,
+            why=f"With {variants}: {example.reason}" if variants else example.reason,
         )
+
+
+def _name_variants(some: Sequence[Record], records: Sequence[Record]) -> str:
+    """What sets some of the records apart from the others: "rate 1"; "" if all are of one variant."""
+    names = {name for record in records for name in record.variant}
+    differing = sorted(name for name in names if len({record.variant.get(name) for record in records}) > 1)
+    variants = set()
+    for record in some:
+        variants.add(format_settings({name: record.variant.get(name, "by default") for name in differing}))
+    return "; ".join(sorted(variants))
 
 
 def _triage_failures(

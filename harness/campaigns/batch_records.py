@@ -11,8 +11,9 @@ from splitbrain.harness.archive.record import DECIDED, Configuration, Found, Rec
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import find_versions
+from splitbrain.harness.history.verdict import FAILED, are_enough_decided
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.records import configuration_of
+from splitbrain.harness.runs.records import configuration_of, variant_of
 
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.matrix.table import Table
@@ -33,14 +34,17 @@ def hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "")
     for finding in report.findings:
         findings.append(Found(finding.anomaly, finding.headline, finding.sentence, finding.promised, finding.rounds))
     is_partial = not findings and bool(report.faults_noun) and report.tried < len(report.fault_rows)
+    is_evidence = are_enough_decided(report.decided, report.rounds)
+    failed_rounds = sum(report.outcomes.get(outcome, 0) for outcome in FAILED)
     record = _record(
         folder,
         plan.system,
         kind="hunt",
         configuration=hunted_configuration(plan),
         faults=tuple(sorted(plan.nemesis)),
+        variant=variant_of(plan),
         findings=findings,
-        reason=report.problems[0].reason if report.problems and not report.decided else "",
+        reason=report.problems[0].reason if report.problems and not is_evidence else "",
         caveat=report.describe_reach() if is_partial else "",
         seed=plan.seed,
         runs=report.rounds,
@@ -52,7 +56,14 @@ def hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "")
         return msgspec.structs.replace(
             record, outcome="untested", headline=report.headline, reason=report.problems[0].reason, decided=0
         )
-    return record
+    if not failed_rounds:
+        return record
+    reason = f"{failed_rounds} of the {report.rounds} rounds of this hunt failed."
+    if failures := [problem for problem in report.problems if problem.outcome in FAILED]:
+        reason += f" Round {failures[0].round}: {failures[0].reason}"
+    return msgspec.structs.replace(
+        record, outcome=report.outcome, headline=report.headline, reason=reason, failed_runs=failed_rounds
+    )
 
 
 def hunted_configuration(plan: Plan) -> Configuration:

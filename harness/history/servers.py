@@ -14,6 +14,7 @@ SERVER: Final = "server"
 """The name of the program of a system that runs only one."""
 RUNNING: Final = "running"
 NOT_LISTENING: Final = "not listening"
+NOT_SERVING: Final = "not serving"
 KILLED: Final = 137
 """The exit status after SIGKILL."""
 LAST_LINES: Final = 4
@@ -52,8 +53,11 @@ class Servers(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         exits: In the order in which they were noticed; None if the environment cannot see exits.
-        states: By node, after the final reads: a `ProcessState`, or NOT_LISTENING. Unreachable nodes are left out.
-        last_lines: The end of the log of each node that is NOT_LISTENING.
+        states: By node, after the final reads: a `ProcessState`, NOT_LISTENING or NOT_SERVING. Unreachable nodes are
+            left out.
+        last_lines: The end of the log of each node that is NOT_LISTENING or NOT_SERVING.
+        late: The nodes that served none of the final reads, but a read after them.
+        are_nodes_assumed: Whether the client never said which node answered, so that the history names the one asked.
         leaders: The nodes that were seen to lead, one after another. The harness asks at each fault and at the end.
         only_leader_answers: What the system declares.
         events: The length of the history after the final reads; None if the run did not get that far.
@@ -62,6 +66,8 @@ class Servers(msgspec.Struct, frozen=True, kw_only=True):
     exits: tuple[ServerExit, ...] | None
     states: dict[str, str]
     last_lines: dict[str, str] = {}
+    late: tuple[str, ...] = ()
+    are_nodes_assumed: bool = False
     leaders: tuple[str, ...] = ()
     only_leader_answers: bool = False
     events: int | None

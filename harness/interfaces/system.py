@@ -211,6 +211,10 @@ class System:
         """The `f` values that its clients understand; None if they are programs that have not said so."""
         return self.operations
 
+    def are_nodes_assumed(self) -> bool:
+        """Whether its clients are programs that have never said which node answered."""
+        return False
+
     def find_faulty_port(self, name: str = "") -> int:
         """Return the port that the fault `port` cuts: the one of this name, else "peer" if there is one, else "client".
 

@@ -55,10 +55,12 @@ class ClientPrograms:
 
     Attributes:
         offered: The operations that the first program named in its answer to `open`; None if it has named none.
+        has_named_a_node: Whether any program has said which node answered an operation.
     """
 
     def __init__(self, plan: Plan, workload: NamesOperations) -> None:
         self.offered: frozenset[str] | None = None
+        self.has_named_a_node = False
         self._command = insert_values(str(plan.options[CLIENT.name]))
         self._concurrency = plan.concurrency
         self.patient_s = plan.op_timeout_s
@@ -246,6 +248,8 @@ class ProgramClient:
         if lacks_result(op, answer):
             problem = f'{MALFORMED}"ok" to {op.f} needs a value{program.quote()}'
             return op.info(programs.note_failure(problem), node=home)
+        if answer.type == "ok" and answer.node:
+            programs.has_named_a_node = True
         return complete(op, answer, home)
 
     async def close(self) -> None:
@@ -294,5 +298,6 @@ def with_client_programs(system: System, plan: Plan, workload: NamesOperations) 
         wait_ready=wait_ready,
         close_clients=programs.close,
         find_operations=lambda: programs.offered,
+        are_nodes_assumed=lambda: not programs.has_named_a_node,
     )
     return changed

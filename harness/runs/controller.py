@@ -66,7 +66,7 @@ from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
 from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.harness.runs.observer import Observer, find_steering
-from splitbrain.harness.runs.quiet import wait_until_caught_up
+from splitbrain.harness.runs.quiet import ask_node, wait_until_caught_up
 from splitbrain.harness.runs.scenario.language import Scenario
 from splitbrain.harness.runs.scenario.play import Playback, Player
 from splitbrain.harness.runs.server_watch import ServerWatch
@@ -132,6 +132,7 @@ class Controller:
     def __post_init__(self) -> None:
         self.settings = own_options(self.plan.options, self.system.name)
         self.patience = self.system.patience
+        self._recover_s = self.patience.recover_s
         self._is_cancelled = False
 
     def execute(self) -> None:
@@ -212,6 +213,8 @@ class Controller:
             recorder.listeners.append(lambda op: self._look_for_violation(op, stop))
         self.started_ns = self.environment.now_ns()
         servers.begin()
+        if not isinstance(self.environment, Traced):
+            self._recover_s = max(self._recover_s, servers.restart_s)
         self.run.log("history", clock_ns=self.started_ns)  # relates the times of the nodes' logs to the history
         interpreter = self._create_interpreter(recorder, cluster, fault_nemesis, streams)
         try:
@@ -224,7 +227,10 @@ class Controller:
                     await self._follow_workload(interpreter, faults, fault_nemesis, triggers, stop)
                 final_index = await self._finish(cluster, interpreter, recorder)
                 self.exact = exact_plan(self.plan, faults, recorder.events, final_index)
-            await servers.record_final_states(recorder)
+            open_client = partial(self._open_client, cluster, Streams(self.plan.seed), process=0, hops=False)
+            await servers.record_final_states(
+                recorder, partial(ask_node, open_client, timeout_s=self.plan.op_timeout_s)
+            )
         finally:
             try:
                 servers.write(self.run)
@@ -428,7 +434,7 @@ class Controller:
             InfrastructureError: A node is gone or cannot be reached, so the system cannot recover.
         """
         self._enter("recover")
-        patience_s = self.patience.recover_s
+        patience_s = self._recover_s
         try:
             async with asyncio.timeout(patience_s + 5.0):
                 await self.system.wait_ready(cluster, self.settings, patience_s)

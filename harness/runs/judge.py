@@ -21,7 +21,7 @@ from splitbrain.harness.history.verdict import FAILED, Outcome, as_unknown
 from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.command import repeat_command_of
-from splitbrain.harness.runs.promises import classify_anomalies, promises_of, settings_of
+from splitbrain.harness.runs.promises import classify_anomalies, find_untested_promises, promises_of, settings_of
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Budget
@@ -90,6 +90,7 @@ def read_and_judge(
         repeat_command_of(test),
         servers=servers,
         unchecked=unchecked,
+        untested_promises=find_untested_promises(test),
         unread_logs=unread,
         scripted=test.scenario is not None,
     )
@@ -227,7 +228,7 @@ def find_unchecked(test: Test) -> list[str]:
     unchecked = []
     for checker in test.workload.checkers(test.plan):
         if checker.info.role == "guarantee":
-            unchecked += [name for name in checker.info.judged if name not in judged]
+            unchecked += [name for name in checker.info.judged if name not in judged and name not in test.plan.promises]
     return unchecked
 
 

@@ -17,8 +17,8 @@ from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.runs import suites
-from splitbrain.reports.levels import OBJECTS, TRANSACTIONS
-from splitbrain.reports.promised import RunPromises, find_declared, list_implied
+from splitbrain.reports.levels import OBJECTS, TRANSACTIONS, implied_levels
+from splitbrain.reports.promised import OF_LINEARIZABLE_OBJECTS, RunPromises, find_declared, list_implied
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Checker
@@ -207,6 +207,39 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
     model = workload.header(plan).model
     fitting = [name for name in missing if model in suites.named([name])[0].info.models]
     chosen += suites.named(fitting)
+    has_lists = plan.workload == "txn" and not plan.options.get("values") and plan.options.get("writes") != 1
+    if "durability" in plan.promises and has_lists:
+        from splitbrain.checkers.transactions.durability import DurableAppends
+
+        chosen.append(DurableAppends())
     if not any(checker.info.judged for checker in chosen):
         raise PlanError(f"The {plan.workload} workload tests none of --promises {','.join(plan.promises)}.")
     return chosen
+
+
+def find_untested_promises(test: Resolved) -> dict[str, str]:
+    """The promises in `--promises` that no checker of a test judges, each with the options that would test it."""
+    plan = test.plan
+    if not plan.promises:
+        return {}
+    covered = set()
+    levels = set()
+    for name in find_judged(test):
+        if name == TRANSACTIONS:
+            level = level_of(plan.level) or STRICT
+            levels.update(implied_levels(level.name))
+            covered.update(list_implied("linearizability") if level == STRICT else ())
+        elif name in OF_LINEARIZABLE_OBJECTS or name.startswith("linearizable-"):
+            covered.update([name, *list_implied("linearizability")])
+        else:
+            covered.update(list_implied(name))
+    if "linearizability" in covered:
+        covered.add("durability")  # the final reads must show every acknowledged change
+    untested = {}
+    for name in plan.promises:
+        promised_level = level_of(name) if _is_level(name) else None
+        is_tested = name in covered if promised_level is None else promised_level.name in levels
+        if not is_tested:
+            workload = choose_workload({"promises": [name]}) or "register"
+            untested[name] = f"-w {workload} --promises {name}"
+    return untested

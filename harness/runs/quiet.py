@@ -40,7 +40,8 @@ async def wait_until_caught_up(
     end_s = loop.time() + quiet_s
     await asyncio.sleep(quiet_s * SHORTEST_SHARE)
     while loop.time() < end_s + SILENCE_S:
-        answers = await asyncio.gather(*(_ask(open_client, node, latest.op, timeout_s) for node in nodes))
+        reads = {node: msgspec.structs.replace(latest.op, node=node) for node in nodes}
+        answers = await asyncio.gather(*(ask_node(open_client, node, reads[node], timeout_s) for node in nodes))
         values = [answer.value for answer in answers if answer.type == "ok"]
         have_caught_up = all(value == latest.expected for value in values)
         if values and (have_caught_up or loop.time() >= end_s):
@@ -48,13 +49,13 @@ async def wait_until_caught_up(
         await asyncio.sleep(POLL_S)
 
 
-async def _ask(open_client: Callable[[str], Client], node: str, read: Op, timeout_s: float) -> Op:
+async def ask_node(open_client: Callable[[str], Client], node: str, read: Op, timeout_s: float) -> Op:
     """Ask through a new client: one whose answer is late must not be used again."""
     try:
         async with asyncio.timeout(timeout_s):
             client = open_client(node)
             try:
-                return await client.invoke(msgspec.structs.replace(read, process=0, node=node))
+                return await client.invoke(msgspec.structs.replace(read, process=0))
             finally:
                 await client.close()
     except (Exception, SystemExit) as error:  # whatever a client raises, the node has not answered

@@ -83,17 +83,19 @@ def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: st
     begun = run.first_log_entry()
     measures = {name: value for verdict in result.verdicts for name, value in verdict.measures.items()}
     figures: Any = {field: round(measures[name], 4) for field, name in MEASURES.items() if name in measures}
+    lack = _find_lack(result)
     record = Record(
         run=f"{run.path.parent.name}/{run.run_id}",
         at=str(begun.get("at", ""))[:19] + "+00:00",
         configuration=configuration_of(plan),
         faults=tuple(sorted(plan.nemesis)),
+        variant=variant_of(plan),
         outcome=result.outcome,
         headline=story.headline,
-        reason="" if result.outcome in DECIDED else result.reason or result.headline,
+        reason=lack,
         findings=tuple(_findings(plan, result, story)),
         seed=plan.seed,
-        decided=int(result.outcome in DECIDED),
+        decided=int(not lack),
         night=night,
         page=run.report_path.name if run.report_path.is_file() else "",
         versions=versions_of(begun, run.product()),
@@ -105,13 +107,24 @@ def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: st
     return record if played is None else _as_played(record, played)
 
 
+def _find_lack(result: Result) -> str:
+    """Why a run is no evidence; "" if it is. A violation stands regardless, but says nothing about other anomalies."""
+    if result.outcome not in DECIDED:
+        return result.reason or result.headline
+    for verdict in result.verdicts:
+        if verdict.role == "coverage" and verdict.answer == "unknown":
+            return verdict.reason or verdict.summary
+    return ""
+
+
 def _as_played(record: Record, played: Played) -> Record:
     """The record of a scenario. Its finding is a surprise, and not an anomaly that it expects."""
     replace = msgspec.structs.replace
     settings = dict(sorted({**record.configuration.settings, SCENARIO: played.title}.items()))
     record = replace(record, configuration=replace(record.configuration, settings=settings))
     if played.exit_code == 0:
-        return replace(record, outcome="valid", headline="The scenario went as written", findings=())
+        headline = "The scenario went as written"
+        return replace(record, outcome="valid", headline=headline, reason="", findings=(), decided=1)
     if played.exit_code == 1 and played.surprises:
         headline = "The scenario did not go as written"
         found = Found(anomaly="surprise", headline=headline, text="; ".join(played.surprises), promised=True)
@@ -157,6 +170,22 @@ def configuration_of(plan: Plan) -> Configuration:
     settings |= {name: bound for name, bound in msgspec.structs.asdict(plan.thresholds).items() if bound is not None}
     settings = dict(sorted((settings | plan.world).items()))  # as in the index, or the key would change when stored
     return Configuration(short_name(plan.system).partition("@")[0], plan.workload, plan.on, settings)
+
+
+def variant_of(plan: Plan) -> dict[str, Setting]:
+    """What a plan sets beyond its configuration and its seed: the version, the load, and the pace of the faults."""
+    plan = plan.masked()
+    defaults = msgspec.structs.asdict(Plan())
+    variant: dict[str, Setting] = {"system": short_name(plan.system)}
+    for name, value in msgspec.structs.asdict(plan).items():
+        is_left_out = name in ("system", "workload", "on", "seed", *DISTINGUISHING)
+        if not is_left_out and isinstance(value, Setting) and value != defaults[name]:
+            variant[name] = value
+    if plan.episodes:
+        variant["episodes"] = ",".join(plan.episodes)
+    if image := own_options(plan.options, plan.on).get("image"):
+        variant["image"] = image
+    return dict(sorted(variant.items()))
 
 
 def _name_image(reference: str) -> str:

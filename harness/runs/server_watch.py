@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -11,10 +12,13 @@ import msgspec
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import passwords
 from splitbrain.harness.base.errors import InfrastructureError, StoreError
+from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.circumstances import Situation
-from splitbrain.harness.history.op import NOT_WELL
+from splitbrain.harness.history.faults import fault_windows
+from splitbrain.harness.history.op import NEMESIS, NOT_WELL, Op
 from splitbrain.harness.history.recorder import Recorder
-from splitbrain.harness.history.servers import FILE, NOT_LISTENING, RUNNING, ServerExit, Servers, quote_log
+from splitbrain.harness.history.returns import FinalAnswers, find_final_answers, find_lapsed
+from splitbrain.harness.history.servers import FILE, NOT_LISTENING, NOT_SERVING, RUNNING, ServerExit, Servers, quote_log
 from splitbrain.harness.interfaces.product_protocol import is_listening
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.interfaces.system import System
@@ -22,6 +26,13 @@ from splitbrain.harness.interfaces.system import System
 LOOK_S: Final = 30.0
 """Deadline for one question to a node."""
 POLL_S: Final = 0.3
+RESTART_FACTOR: Final = 2.0
+"""A restart may take this many times as long as the first start took."""
+CLIENT_ERRORS: Final = ("exit:", "client:", "starting:", MALFORMED)
+"""Errors of a client program. They say nothing about the server."""
+
+Ask = Callable[[str, Op], Awaitable[Op]]
+"""Sends a read through a new client of a node, outside the history, and returns its completion."""
 
 
 class ServerWatch:
@@ -30,7 +41,9 @@ class ServerWatch:
     def __init__(self, system: System, cluster: Cluster) -> None:
         self._system = system
         self._cluster = cluster
+        self._created_s = asyncio.get_running_loop().time()
         self._origin_s = 0.0
+        self._late: list[str] = []
         self._leaders: list[str] = []
         self._states: dict[str, str] = {}
         self._last_lines: dict[str, str] = {}
@@ -40,6 +53,11 @@ class ServerWatch:
         """Note that the history begins now. Times count from here, and earlier exits belong to the set-up."""
         self._origin_s = asyncio.get_running_loop().time()
 
+    @property
+    def restart_s(self) -> float:
+        """How long a restart may take, judging by the first start."""
+        return RESTART_FACTOR * (self._origin_s - self._created_s)
+
     async def situation(self) -> Situation:
         """Ask the system who leads, and note the answer."""
         situation = await self._system.situation(self._cluster)
@@ -47,11 +65,12 @@ class ServerWatch:
             self._leaders.append(situation.leader)
         return situation
 
-    async def record_final_states(self, recorder: Recorder) -> None:
+    async def record_final_states(self, recorder: Recorder, ask: Ask) -> None:
         """After the final reads, find out what has become of each server."""
         is_well = all(op.f != NOT_WELL for op in recorder.events)
-        # The wait for recovery ends early if any server has exited. So the others get the system's whole patience here.
-        deadline_s = asyncio.get_running_loop().time() + self._system.patience.recover_s
+        # Before a server is accused, it gets at least the time that its first start was allowed.
+        patience = self._system.patience
+        deadline_s = asyncio.get_running_loop().time() + max(patience.start_s, patience.recover_s, self.restart_s)
         is_watched = self._cluster.processes is not None and self._cluster.list_exits() is not None
         for node in self._cluster.nodes if is_watched else ():
             with suppress(InfrastructureError, TimeoutError):  # the missing state is a gap in the evidence
@@ -59,6 +78,7 @@ class ServerWatch:
                 if state == RUNNING and not is_well:
                     state = await self._wait_for_port(node, deadline_s)
                 self._states[node] = state
+        await self._wait_for_service(recorder.events, ask, deadline_s)
         if self._leaders:
             with suppress(InfrastructureError, TimeoutError):
                 async with asyncio.timeout(LOOK_S):
@@ -76,6 +96,8 @@ class ServerWatch:
             exits=None if exits is None else tuple(exits),
             states=self._states,
             last_lines=self._last_lines,
+            late=tuple(sorted(self._late)),
+            are_nodes_assumed=self._system.are_nodes_assumed(),
             leaders=tuple(self._leaders),
             only_leader_answers=self._system.only_leader_answers,
             events=self._events,
@@ -102,6 +124,51 @@ class ServerWatch:
                 return NOT_LISTENING
             await asyncio.sleep(POLL_S)
         return RUNNING
+
+    async def _wait_for_service(self, events: Sequence[Op], ask: Ask, deadline_s: float) -> None:
+        """Ask the nodes that owe an answer to the final reads again, until they serve or their time is up."""
+        answers = find_final_answers(events)
+        owing = self._find_owing(events, answers)
+        while owing:
+            # Without its node, a read looks like those that the client has handled before.
+            reads = [msgspec.structs.replace(answers.refusals[node][-1].read, node=None) for node in owing]
+            completions = dict(zip(owing, await asyncio.gather(*map(ask, owing, reads)), strict=True))
+            self._late += [node for node in owing if completions[node].type == "ok"]
+            if self._late and not answers.serving:
+                return  # the cluster is back, and the other nodes may be followers
+            owing = [node for node in owing if node not in self._late]
+            if asyncio.get_running_loop().time() >= deadline_s:
+                for node in owing:
+                    await self._record_refusal(node, completions[node].error or "")
+                return
+            await asyncio.sleep(POLL_S)
+
+    def _find_owing(self, events: Sequence[Op], answers: FinalAnswers) -> list[str]:
+        """The nodes that served no final read, although nothing excuses that."""
+        from splitbrain.checkers.exits import may_stay_down
+
+        suspects = find_lapsed(events, answers) if answers.serving else list(answers.refusals)
+        if not suspects:
+            return []
+        faults = fault_windows([op for op in events if op.process == NEMESIS])
+        running = [node for node in self._cluster.nodes if self._states.get(node, RUNNING) == RUNNING]
+        intact = [node for node in running if not may_stay_down(node, faults)]
+        if answers.serving:
+            return [node for node in suspects if node in intact]
+        # No node serves. That is right without a quorum, and some products wait for an operator after losing it.
+        function = answers.refusals[suspects[0]][-1].read.f
+        has_served = any(op.type == "ok" and op.f == function for op in events)
+        is_whole = len(intact) == len(self._cluster.nodes)
+        return suspects if has_served and is_whole and self._system.name == "own" else []
+
+    async def _record_refusal(self, node: str, error: str) -> None:
+        """Blame a server for a read that still fails, if it is known to run and the client works."""
+        if node not in self._states or error.startswith(CLIENT_ERRORS):
+            return
+        with suppress(InfrastructureError, TimeoutError):
+            state = await self._read_state(node)
+            self._states[node] = NOT_SERVING if state == RUNNING else state
+            self._last_lines[node] = passwords.hide(quote_log(self._cluster.log_tail(node)))
 
     def _with_history_times(self, server_exit: ServerExit) -> ServerExit:
         return msgspec.structs.replace(

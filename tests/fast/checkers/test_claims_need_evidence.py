@@ -2,8 +2,10 @@
 
 import json
 import shutil
+from dataclasses import replace
 
 import pytest
+from msgspec import structs
 
 from splitbrain.checkers.evidence import NEEDS, RecordedRun
 from splitbrain.harness.archive.store import Run
@@ -12,6 +14,7 @@ from splitbrain.harness.history.op import FINAL_READS, NEMESIS
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.judge import find_log_checkers, judge, read_servers
+from splitbrain.harness.runs.promises import find_untested_promises
 from splitbrain.harness.runs.resolve import resolve
 
 PLAN = {
@@ -70,7 +73,8 @@ class Copy:
     def evidence(self):
         history = read_history(self.run.history_path)
         _, unread = find_log_checkers(self.run, self.test.plan, self.test.system, history)
-        return RecordedRun(history, self.test.plan, read_servers(self.run), unread)
+        untested = find_untested_promises(self.test)
+        return RecordedRun(history, self.test.plan, read_servers(self.run), unread, untested_promises=untested)
 
 
 def refuse(answers):
@@ -115,7 +119,13 @@ def let_the_cluster_stay_unwell(copy):
     copy.remove(lambda _: False)
 
 
+def promise_what_no_checker_judges(copy):
+    plan = structs.replace(copy.test.plan, promises=("read-your-writes", "serializable"))
+    copy.test = replace(copy.test, plan=plan)
+
+
 DAMAGES = {
+    "_note_untested_promises": promise_what_no_checker_judges,
     "_need_every_kind_of_operation": lambda copy: refuse(a for a in copy.answers(final=False) if a["f"] == "read"),
     "_need_enough_successes": lambda copy: refuse(copy.answers()[19:]),
     "_need_fitting_answers": garble_an_answer,

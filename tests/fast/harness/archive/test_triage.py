@@ -163,3 +163,23 @@ def test_an_allowed_failure_does_not_hide_a_broken_promise() -> None:
     ):
         [finding] = triage(records).findings
         assert (finding.state, finding.example) == ("new", broken)
+
+
+def test_one_load_or_version_is_no_evidence_for_another() -> None:
+    usual = [run(0, seed=seed, variant={"system": "store@2"}) for seed in (1, 2, 3)]
+    idle = run(0, outcome="untested", decided=0, reason="Too few.", variant={"system": "store@1", "rate": 1.0})
+    [finding] = triage([*usual, idle]).findings
+    assert (finding.state, finding.why) == ("untested", "With rate 1, system store@1: Too few.")
+    assert not triage([*usual, replace(idle, variant=usual[0].variant)]).findings
+
+
+def test_an_untested_night_resolves_nothing() -> None:
+    records = [run(0, "lost-write")]
+    for number in range(1, RESOLVED_AFTER + 1):
+        records.append(run(number))
+        records += [run(number, "stale-read", promised=False, decided=0, seed=seed) for seed in (2, 3)]
+    assert states(triage(records)) == {
+        ("kill", "lost-write"): "open",
+        ("kill", "stale-read"): "known",
+        ("kill", ""): "untested",
+    }

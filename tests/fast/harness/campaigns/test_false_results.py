@@ -17,6 +17,7 @@ from splitbrain.harness.archive.jobs import Job
 from splitbrain.harness.archive.receipts import Receipt
 from splitbrain.harness.campaigns import matrix
 from splitbrain.harness.campaigns.cases import CaseResult
+from splitbrain.harness.campaigns.hunt.rounds import Round
 from splitbrain.harness.cli import main, planning
 from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.harness.testing import simulate
@@ -249,3 +250,35 @@ def test_a_test_needs_a_seed(count, pytestconfig):
         simulate(seeds=count)
     with pytest.raises(pytest.UsageError, match="at least 1"):
         pytestconfig._parser.parse_known_args([f"--splitbrain-seeds={count}"])
+
+
+# ── nights ───────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+TINY = "nodes = 3, seed = 1, time_limit_s = 0.3, quiet_s = 0.2, concurrency = 3, nemesis = []"
+
+
+def test_a_night_names_the_hunt_whose_round_failed(monkeypatch, capsys):
+    def make(self, _bench):
+        if self.number == 2:
+            return CaseResult(outcome="infrastructure", reason="The server did not start.")
+        return CaseResult(outcome="valid", is_decided=True)
+
+    monkeypatch.setattr(Round, "make", make)
+    Path("night.toml").write_text(f"[[hunts]]\nrounds = 3\nplan = {{ {TINY} }}\n")
+    for words in ("nightly night.toml", "runs summary store --store all"):
+        assert command(words) == 2
+        assert "1 of the 3 rounds of this hunt failed. Round 2: The server did not start." in capsys.readouterr().out
+
+
+def test_a_night_names_the_load_that_proves_nothing(capsys):
+    loads = "[[configurations]]\nrate = 150\n[[configurations]]\nrate = 10\n"
+    Path("night.toml").write_text(f"plan = {{ {TINY} }}\n{loads}")
+    assert command("nightly night.toml") == 2
+    assert "why: With rate 10: " in capsys.readouterr().out
+
+
+@pytest.mark.usefixtures("panicking")
+def test_a_violation_does_not_make_an_untested_run_evidence():
+    assert command(f"run {SHORT} --rate 10") == 1
+    [record] = index.read(Path("store"))
+    assert (record.outcome, record.decided) == ("violation", 0)

@@ -14,7 +14,7 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.cli import planning
 from splitbrain.harness.runs import judge, stories
 from splitbrain.harness.runs.command import repeat_command
-from splitbrain.harness.runs.promises import classify_anomalies, find_promised, may_kill_all
+from splitbrain.harness.runs.promises import classify_anomalies, find_promised, find_untested_promises, may_kill_all
 from splitbrain.harness.runs.records import is_promised
 from splitbrain.harness.runs.resolve import Test
 
@@ -143,3 +143,47 @@ def test_a_stale_read_does_not_hide_a_bad_update_of_the_same_key(
     assert ("does not promise" in result.headline) is not is_bug
     why = stories.story_of(run, result).why
     assert why is not None and why.promised is is_bug
+
+
+@pytest.mark.parametrize(
+    ("arguments", "untested"),
+    [
+        ("--promises linearizability,durability,monotonic-reads,causal", {}),
+        ("--promises read-committed,durability", {}),
+        ("--promises causal,durability", {}),
+        ("--promises strict-serializable,linearizability", {}),
+        ("-w counter --promises linearizability,durability", {}),
+        ("--promises read-committed,durability --values 3", {"durability": "register"}),
+        ("--promises linearizability,serializable", {"linearizability": "register"}),
+        ("-w register --promises linearizability,serializable", {"serializable": "txn"}),
+        ("--promises read-committed,monotonic-reads", {"monotonic-reads": "session"}),
+        ("--promises serializable --level read-committed", {"serializable": "txn"}),
+    ],
+)
+def test_a_promise_that_a_run_cannot_test_is_named_with_the_way_to_test_it(
+    arguments: str, untested: dict[str, str]
+) -> None:
+    ways = find_untested_promises(parse(f"{OWN} {arguments}"))
+    assert ways == {name: f"-w {workload} --promises {name}" for name, workload in untested.items()}
+    for way in ways.values():
+        assert not find_untested_promises(parse(f"{OWN} {way}"))
+
+
+@pytest.mark.parametrize(("finals", "answer"), [([None, []], "invalid"), ([[], [1]], "valid"), ([], "unknown")])
+def test_a_committed_append_must_be_in_a_final_read_if_durability_is_promised(
+    tmp_path: Path, finals: list[Any], answer: str
+) -> None:
+    test = parse(f"{OWN} --promises read-committed,durability")
+    lines: list[Any] = [test.workload.header(test.plan)]
+    for element, end in ((1, "ok"), (2, "fail"), (3, "info")):
+        append = {"process": element, "f": "txn", "value": [["append", "x", element]]}
+        lines += [append | {"type": "invoke"}, append | {"type": end}]
+    lines.append({"process": "nemesis", "type": "info", "f": "final-reads"})
+    for final in finals:
+        lines.append({"process": 0, "type": "invoke", "f": "txn", "value": [["r", "x", None]]})
+        lines.append({"process": 0, "type": "ok", "f": "txn", "value": [["r", "x", final]]})
+    run = create_run(tmp_path, test.plan)
+    run.history_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
+    result = judge.judge(test, run.path)
+    assert [verdict.answer for verdict in result.verdicts[:2]] == ["valid", answer]
+    assert classify_anomalies(test, result) == ({"lost-commit": True} if answer == "invalid" else {})

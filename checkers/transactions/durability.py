@@ -1,0 +1,97 @@
+"""Durability of transactions: what a committed transaction appended is in a final read of its list.
+
+Most isolation levels say nothing about real time. Even a store that discards every write is read committed.
+
+    append x 1 → ok   …   final reads of x: [], []       1 is lost
+    append x 1 → ok   …   final reads of x: [], [1]      1 is there
+
+Limits: registers are not judged. A system that is still catching up on all nodes looks like one that lost appends.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, Final
+
+from splitbrain.checkers.json_values import Token, token_of
+from splitbrain.checkers.protocol import Budget, CheckerInfo
+from splitbrain.checkers.wording import format_key, format_plain
+from splitbrain.harness.base.deadline import with_checkpoints
+from splitbrain.harness.history import History
+from splitbrain.harness.history.op import FINAL_READS
+from splitbrain.harness.history.operations import NEVER, OK
+from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
+
+GUARANTEE: Final = "durability"
+ANOMALIES_MAX: Final = 100
+LOST: Final = AnomalyKind(
+    name="lost-commit",
+    headline="Committed appends were lost",
+    single="A committed append was lost",
+    one="committed append is gone",
+    many="committed appends are gone",
+    severity=95,
+    counted="anomalies",
+    out_of="appends",
+    breaks=GUARANTEE,
+)
+
+
+@dataclass(frozen=True)
+class DurableAppends:
+    """Committed appends survive every fault. It needs the final reads of one of our runs."""
+
+    info = CheckerInfo(
+        name="durable-appends",
+        guarantees=(GUARANTEE,),
+        kinds=(LOST,),
+        polls_budget=True,
+        models=("transactions",),
+    )
+
+    def check(self, history: History, budget: Budget) -> Verdict:
+        start = next((op.index for op in history.fault_events if op.f == FINAL_READS), NEVER)
+        kept: dict[Token, set[Token]] = {}
+        last_reads: dict[Token, int] = {}
+        for invoke, key, elements in _list_steps(history, "r"):
+            if invoke > start and isinstance(elements, list | None):
+                kept.setdefault(token_of(key), set()).update(map(token_of, elements or ()))
+                last_reads[token_of(key)] = invoke
+
+        appends = 0
+        lost = []
+        for invoke, key, element in _list_steps(history, "append"):
+            if token_of(key) not in kept:
+                continue
+            appends += 1
+            if token_of(element) not in kept[token_of(key)]:
+                lost.append(_describe_loss(key, element, invoke, last_reads[token_of(key)]))
+
+        name = self.info.name
+        if not appends:
+            reason = "no list with a committed append was read at the end."
+            return Verdict(name, "unknown", "No append was verified.", reason=reason)
+        counts = {"anomalies": len(lost), "appends": appends}
+        if lost:
+            summary = f"{len(lost):,} of {appends:,} committed appends are gone."
+            return Verdict(name, "invalid", summary, tuple(lost[:ANOMALIES_MAX]), counts)
+        return Verdict(name, "valid", f"No loss found; the final reads show {appends:,} appends.", counts=counts)
+
+
+def _list_steps(history: History, f: str) -> Iterator[tuple[int, Any, Any]]:
+    """For each step `f` of a committed transaction: the index of its invocation, its key, and its value."""
+    operations = history.operations
+    committed = operations.status == OK
+    invocations = operations.invoke[committed].tolist()
+    completions = operations.completion[committed].tolist()
+    for invoke, completion in with_checkpoints(zip(invocations, completions, strict=True)):
+        for step in history.events[completion].value:
+            if step[0] == f:
+                yield invoke, step[1], step[2]
+
+
+def _describe_loss(key: Any, element: Any, append: int, read: int) -> Anomaly:
+    sentence = f"A transaction appended {format_plain(element)} to {format_key(key)} and committed."
+    sentence += " No final read contains it."
+    return Anomaly(LOST.name, GUARANTEE, sentence, key, ops=(append, read), culprit=read)

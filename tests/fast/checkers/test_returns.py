@@ -1,0 +1,157 @@
+"""A follower that served before the faults must serve again. One that never served need not."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from splitbrain.checkers.evidence import RecordedRun, weigh_claims
+from splitbrain.checkers.exits import check_servers
+from splitbrain.harness.history.op import FINAL_READS, NEMESIS, NOT_WELL
+from splitbrain.harness.history.returns import find_final_answers, find_lapsed
+from splitbrain.harness.history.servers import parse_servers
+from splitbrain.harness.interfaces.product_protocol import Patience
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs import server_watch
+from tests.support.made_histories import Story
+
+NODES = ("n1", "n2", "n3")
+IN_TURNS = NODES * 2
+ONE_AFTER_ANOTHER = ("n3", "n3", "n2", "n3", "n2", "n1")
+
+
+class FastLoop(asyncio.SelectorEventLoop):
+    """Its clock jumps by a tenth of a second whenever it is read."""
+
+    now_s = 0.0
+
+    def __init__(self):
+        super().__init__()
+        select = self._selector.select
+        self._selector.select = lambda _timeout: select(0)
+
+    def time(self):
+        self.now_s += 0.1
+        return self.now_s
+
+
+def tell(readers, refusing=("n2", "n3"), end="fail", error="unavailable", *, is_sharded=False, not_well=False):
+    story = Story()
+    for node in readers:
+        story.read(1, None, node=node, key=node if is_sharded else "k")
+    story.fault("start", "kill")
+    story.fault("stop", "kill")
+    if not_well:
+        story.event(NEMESIS, "info", NOT_WELL, "nothing listens.")
+    story.event(NEMESIS, "info", FINAL_READS)
+    for process, node in enumerate(NODES * 2):
+        story.event(process, "invoke", "read", node=node)
+        if node in refusing:
+            story.event(process, end, "read", node=node, error=error)
+        else:
+            story.event(process, "ok", "read", node=node)
+    return story
+
+
+def judge(story, monkeypatch, *, back_after_s=1000, first_start_s=0, error="unavailable", are_nodes_assumed=False):
+    """Watch servers that serve again after some time. Returns the accused nodes, and the claims by name."""
+    written = []
+    system = SimpleNamespace(
+        name="own", patience=Patience(), only_leader_answers=False, are_nodes_assumed=lambda: are_nodes_assumed
+    )
+
+    async def state(_node):
+        return "running"
+
+    cluster = SimpleNamespace(
+        nodes=NODES,
+        processes=SimpleNamespace(state=state),
+        list_exits=list,
+        log_tail=lambda _node: "",
+        address=lambda node: (node, 1),
+    )
+
+    async def watch():
+        loop = asyncio.get_running_loop()
+        servers = server_watch.ServerWatch(system, cluster)
+        await asyncio.sleep(first_start_s)
+        servers.begin()
+        back_s = loop.time() + back_after_s
+
+        async def is_listening(_host, _port):
+            return loop.time() >= back_s
+
+        async def ask(_node, read):
+            return read.ok() if loop.time() >= back_s else read.fail(error)
+
+        monkeypatch.setattr(server_watch, "is_listening", is_listening)
+        await servers.record_final_states(story, ask)
+        servers.write(SimpleNamespace(write=lambda _name, content: written.append(content)))
+
+    with asyncio.Runner(loop_factory=FastLoop) as runner:
+        runner.run(watch())
+    servers = parse_servers(written[0])
+    verdict = check_servers(servers, [])
+    claims = weigh_claims(RecordedRun(story.history(), Plan(system="own", nodes=3), servers))
+    return [anomaly.key for anomaly in verdict.anomalies] if verdict else [], {claim.name: claim for claim in claims}
+
+
+@pytest.mark.parametrize(("end", "error"), [("fail", "unavailable"), ("fail", "timeout"), ("info", "timeout")])
+def test_followers_that_never_serve_again_did_not_come_back(monkeypatch, end, error):
+    accused, claims = judge(tell(IN_TURNS, end=end, error=error), monkeypatch)
+    assert accused == ["n2", "n3"]
+    assert not claims["recovery"].shown
+
+
+def test_a_follower_that_is_only_slow_is_not_accused(monkeypatch):
+    accused, claims = judge(tell(IN_TURNS), monkeypatch, back_after_s=40)
+    [gap] = claims["recovery"].gaps
+    assert (accused, gap.is_tolerated, gap.detail) == ([], True, "n2, n3 served again only after the final reads.")
+
+
+def test_a_broken_client_leaves_the_run_untested(monkeypatch):
+    accused, claims = judge(tell(IN_TURNS), monkeypatch, error="exit: the client program ended with status 1")
+    assert (accused, [gap.is_tolerated for gap in claims["recovery"].gaps]) == ([], [False])
+
+
+@pytest.mark.parametrize("story", [tell(["n1"] * 6), tell(ONE_AFTER_ANOTHER), tell(IN_TURNS, is_sharded=True)])
+def test_nodes_that_served_only_as_leaders_may_refuse(monkeypatch, story):
+    accused, claims = judge(story, monkeypatch)
+    assert (accused, claims["recovery"].shown) == ([], "The cluster served at the end, but not at n2, n3.")
+
+
+@pytest.mark.parametrize("end", ["fail", "info"])
+def test_a_node_that_lets_every_read_time_out_is_never_healthy(monkeypatch, end):
+    accused, claims = judge(tell(["n1"] * 6, end=end, error="timeout"), monkeypatch)
+    assert (accused, [gap.is_tolerated for gap in claims["recovery"].gaps]) == ([], [False])
+
+
+@pytest.mark.parametrize(("back_after_s", "expected"), [(1000, list(NODES)), (40, [])])
+def test_a_cluster_that_is_dead_for_good_did_not_come_back(monkeypatch, back_after_s, expected):
+    assert judge(tell(["n1"] * 6, refusing=NODES), monkeypatch, back_after_s=back_after_s)[0] == expected
+
+
+@pytest.mark.parametrize(
+    ("first_start_s", "back_after_s", "is_accused"), [(1, 50, False), (1, 80, True), (50, 80, False), (50, 120, True)]
+)
+def test_a_restart_may_take_as_long_as_a_first_start(monkeypatch, first_start_s, back_after_s, is_accused):
+    story = tell(IN_TURNS, refusing=(), not_well=True)
+    accused, _ = judge(story, monkeypatch, first_start_s=first_start_s, back_after_s=back_after_s)
+    assert bool(accused) is is_accused
+
+
+def test_nodes_that_the_client_does_not_name_were_only_asked(monkeypatch):
+    _, claims = judge(tell(IN_TURNS, refusing=()), monkeypatch, are_nodes_assumed=True)
+    assert claims["nodes"].shown == "The client was told to ask all 3 nodes, and does not say which answered."
+
+
+def test_followers_that_pass_writes_on_need_not_serve_reads():
+    story = Story()
+    for leader in ("n2", "n1"):
+        for node in NODES:
+            story.write(1, len(story.events), node=node)
+            story.read(1, None, node=node, end="ok" if node == leader else "fail")
+    events = [*story.events, *(replace(op, index=op.index + len(story.events)) for op in tell([]).events)]
+    answers = find_final_answers(events)
+    assert (list(answers.refusals), find_lapsed(events, answers)) == (["n2", "n3"], [])
