@@ -33,9 +33,9 @@ def elect(node: MemoryRaftNode) -> None:
     assert node.state == NodeState.LEADER
 
 
-def write(node: MemoryRaftNode, value: bytes) -> None:
+def write(node: MemoryRaftNode, key: bytes, value: bytes) -> None:
     """Return once the write is acknowledged."""
-    assert node.propose(serialize_command(CommandType.SET, key=b"k", value=value)).success
+    assert node.propose(serialize_command(CommandType.SET, key=key, value=value)).success
 
 
 def main() -> None:
@@ -44,8 +44,8 @@ def main() -> None:
     reachable.update({1: nodes[1], 3: nodes[3]})
     elect(nodes[1])
     for _ in range(110):
-        write(nodes[1], b"old")
-    write(nodes[1], b"new")
+        write(nodes[1], b"k", b"old")
+    write(nodes[1], b"k", b"new")
     del reachable[1]
     reachable[2] = nodes[2]
     elect(nodes[3])
