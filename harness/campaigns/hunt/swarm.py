@@ -71,6 +71,9 @@ CRASH_EVERY: Final = 3
 """Every nth round crashes at file operations, beside one episode."""
 ELECTIONS_PER_EPISODE: Final = 6
 """About how long an episode and its pause last, in election times."""
+ELECTIONS_PER_TIMEOUT: Final = 5
+"""A patient client must outlast a cut, to hear what the replaced leader says afterwards."""
+LONGEST_TIMEOUT_S: Final = 10.0
 LONGEST_ROUND_S: Final = 60.0
 UNDECIDED_MAX: Final = 3
 """Drop a workload after this many undecided rounds, if it never had a decided one and another workload did."""
@@ -314,6 +317,9 @@ class Swarm:
             changes["nemesis"] = tuple(fault_names)
             if "target" not in self._user_fields and not may_kill_all(test):
                 changes["target"] = "one"
+        if "op_timeout_s" not in self._user_fields and not test.environment.is_simulated:
+            outlasting_s = min(LONGEST_TIMEOUT_S, ELECTIONS_PER_TIMEOUT * self.profile.election_s)
+            changes["op_timeout_s"] = max(plan.op_timeout_s, round(outlasting_s, 1))
         if self._crash_kinds:
             changes["watch_files"] = bool(crashes) or self._crash_points.wants_to_watch(settings)
         if test.environment.is_simulated:

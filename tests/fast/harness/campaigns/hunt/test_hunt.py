@@ -143,6 +143,15 @@ def test_a_client_gets_the_workloads_that_it_has_offered():
     assert {plan.workload for plan in later} == {"register", "counter", "session"}
 
 
+@pytest.mark.parametrize(("fields", "timeout_s"), [({}, 6.0), ({"op_timeout_s": 1.0}, 1.0)])
+def test_on_a_system_that_elects_slowly_clients_wait_longer_unless_the_user_says(fields, timeout_s):
+    def measure(case):
+        return valid(case, profile=Profile(elections_s=(1.2,)))
+
+    _, second = draw_rounds(Hunt(own("db", **fields), HuntOptions(rounds=2)), measure)
+    assert second.plan.op_timeout_s == timeout_s
+
+
 def test_a_client_that_offers_no_list_gets_one_workload():
     assert {case.plan.workload for case in draw_rounds(Hunt(own("db"), HuntOptions(rounds=8)))} == {"register"}
 
