@@ -101,6 +101,7 @@ class System:
         versions: The versions that can be built without a container registry, and how.
         image: The official image; `{version}` is filled in. "" if there is none.
         data: Where a container has the node's volume. Use `Node.data`, which is right in every environment.
+        may_hold_old_data: Whether new servers may find the data of earlier runs. Each run then uses keys of its own.
         ports: Port numbers by name. "client" is required; "peer" is what the fault `port` cuts if there is one.
         programs: The names of the programs that each node runs, in the order in which they start.
         executables: What must be installed for local and ssh: names on PATH, or absolute paths, which may be globs.
@@ -135,6 +136,7 @@ class System:
     versions: Mapping[str, Recipe] = EMPTY
     image: str = ""
     data: str = "/data"
+    may_hold_old_data: bool = False
     ports: Mapping[str, int] = MappingProxyType({"client": 7000})
     programs: Sequence[str] = (SERVER,)
     executables: Sequence[str] = ()

@@ -5,13 +5,16 @@ The history has the workload's keys; the system gets them with a prefix.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from msgspec.structs import replace
 
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.scans import SCANS
 from splitbrain.harness.interfaces.protocols import Client
+
+UNSUPPORTED: Final = frozenset({"watch", "poll"})
+"""Operations whose values and answers name keys. `FreshKeys` does not rename those."""
 
 
 class FreshKeys:

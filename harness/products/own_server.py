@@ -128,6 +128,8 @@ class OwnServer(System):
         system.ports = {"client": int(settings["server_port"]) or DEFAULT_PORT}
         system.only_leader_answers = bool(settings["only_leader_answers"])
         system.normal_exits = _parse_statuses(settings["normal_exits"])
+        # Outside a container, a server that is not given our folder may have one of its own.
+        system.may_hold_old_data = not needs_image and "{data}" not in insert_values(settings["server"])
         if not needs_image and not environment_traits(plan.on).is_remote:
             system._current_folder = str(Path.cwd())
         system.files()

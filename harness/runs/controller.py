@@ -61,7 +61,7 @@ from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import FileOperation, PlannedFault
 from splitbrain.harness.products.client_programs import CLIENT
-from splitbrain.harness.products.fresh_keys import FreshKeys
+from splitbrain.harness.products.fresh_keys import UNSUPPORTED, FreshKeys
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
 from splitbrain.harness.runs.interpreter import Interpreter
@@ -464,7 +464,11 @@ class Controller:
         options = self.settings | {"deadline_s": timeout_s or self.plan.op_timeout_s, "hops": hops}
         seed = streams.stream(f"client/{process}").getrandbits(32)
         client = self.system.client(cluster, home, options, seed)
-        return FreshKeys(client, cluster.key_prefix) if cluster.key_prefix else client
+        if cluster.key_prefix:
+            return FreshKeys(client, cluster.key_prefix)
+        if self.system.may_hold_old_data and not self.workload.operations & UNSUPPORTED:
+            return FreshKeys(client, f"{self.run.run_id}-")
+        return client
 
     def _create_player(self, scenario: Scenario, recorder: Recorder, cluster: Cluster, streams: Streams) -> Player:
         return Player(

@@ -3,10 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 
+import pytest
+
+from splitbrain.harness.archive.store import Run
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.scans import select_rows
+from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.products.fresh_keys import FreshKeys
+from splitbrain.harness.randomness.streams import Streams
+from splitbrain.harness.runs.controller import Controller
+from splitbrain.harness.runs.resolve import resolve
 
 
 class RecordingClient:
@@ -43,3 +51,26 @@ def test_scans_find_only_the_keys_of_their_run() -> None:
     steps = [["rr", ["a", "c"], None], ["rp", [">", 1], None]]
     txn = asyncio.run(FreshKeys(Scanner(), "run-").invoke(Op(process=0, f="txn", value=steps)))
     assert txn.value == [["rr", ["a", "c"], {"b": 6}], ["rp", [">", 1], {"b": 6}]]
+
+
+@pytest.mark.parametrize(
+    ("server", "workload", "is_fresh"),
+    [("db fixed/{node}", "register", True), ("db {data}", "register", False), ("db fixed/{node}", "watch", False)],
+)
+def test_a_server_with_a_folder_of_its_own_gets_other_keys_in_each_run(
+    server: str, workload: str, is_fresh: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    test = resolve({"workload": workload, "nemesis": (), "options": {"server": server, "client": "ask"}})
+    keys = set()
+
+    class Recording:
+        async def invoke(self, op: Op) -> Op:
+            keys.add(op.key)
+            return op
+
+    monkeypatch.setattr(test.system, "client", lambda *_arguments: Recording())
+    for name in ("first", "second"):
+        controller = Controller(Run(tmp_path / name), test.plan, test.build_environment(), test.system, test.workload)
+        client = controller._open_client(Cluster(), Streams(1), "n1", 0, hops=False)
+        asyncio.run(client.invoke(Op(process=0, f="read", key="k1")))
+    assert keys == ({"first-k1", "second-k1"} if is_fresh else {"k1"})
