@@ -30,7 +30,8 @@ GRACE_S: Final = 5.0
 """How long after the lifting a server that ran into temporary damage may take to exit."""
 GUARANTEE: Final = "stability"
 ANOMALIES_MAX: Final = 100
-QUOTE_MAX: Final = 400
+QUOTE_MAX: Final = 270
+"""The reason is at the end of a log. With a longer quote, the terminal report would cut it off."""
 
 EXITED: Final = AnomalyKind(
     name="server-exit",

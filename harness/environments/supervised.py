@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import shutil
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
@@ -38,6 +39,8 @@ STARTING_POLL_S: Final = 1.0
 QUICK_EXIT_S: Final = 5.0
 QUICK_EXITS_MAX: Final = 10
 """After this many exits in a row, each within QUICK_EXIT_S of its start, a program is not started again."""
+FREE_BYTES_MIN: Final = 1 << 20
+"""A file system with less free space counts as full."""
 LOG: Final = logging.getLogger("servers")
 
 
@@ -105,6 +108,8 @@ class SupervisedNode(ABC):
         programs: By name, in the order in which they start.
         first_launch_ns: The wall clock when a program was first started; 0 before that.
         exits: Every exit that the harness had not asked for.
+        host_folders: The folders of this machine that hold the node's data, disk and logs, as far as they are known.
+        full_folder: The one of them that was found to be full; None if none was.
         watch_s: How often to poll for programs that have exited, in seconds.
     """
 
@@ -131,6 +136,8 @@ class SupervisedNode(ABC):
         self.members = Members(())
         self.programs = {program: Program(program) for program in system.programs}
         self.exits: list[ServerExit] = []
+        self.host_folders: Sequence[Path] = ()
+        self.full_folder: Path | None = None
         self.system = system
         self._options = options
         self._first_start = Start(())
@@ -208,6 +215,15 @@ class SupervisedNode(ABC):
             for program in self.programs.values():
                 await self._notice_exit(program)
 
+    def look_for_full_disk(self) -> bool:
+        """Whether this machine has run out of space for the node. It stays so, since writes may have been lost."""
+        for folder in self.host_folders:
+            with suppress(OSError):
+                usage = shutil.disk_usage(folder)
+                if usage.total and usage.free < FREE_BYTES_MIN:
+                    self.full_folder = folder
+        return self.full_folder is not None
+
     def select(self, program: str) -> list[Program]:
         """The program of that name; all programs for ""."""
         return [self.programs[program]] if program else list(self.programs.values())
@@ -269,6 +285,8 @@ class SupervisedNode(ABC):
     async def _start_programs(self, programs: Sequence[Program]) -> None:
         if not programs:
             return
+        if self.look_for_full_disk():
+            raise InfrastructureError(_describe_full_disk(self))
         self.has_data = await self._find_data()
         starts = await self._ask_system()
         files = {name: content for start in starts.values() for name, content in start.files.items()}
@@ -362,6 +380,7 @@ class SupervisedNode(ABC):
                 last_lines=quote_log(ending.log),
                 out_of_memory=ending.out_of_memory,
                 is_normal=is_declared or program.start.restarts,
+                has_bad_disk=self.look_for_full_disk(),
                 started_s=program.launched_s,
                 noticed_s=now_s,
             )
@@ -407,6 +426,10 @@ class SupervisedNode(ABC):
         return f"{self.name}: {_describe_exit(program, ending)}"
 
 
+def _describe_full_disk(node: SupervisedNode) -> str:
+    return f"This machine's disk is full, so {node.name} could not write its data: make room in {node.full_folder}."
+
+
 def _describe_exit(program: Program, ending: Exit) -> str:
     why = ", out of memory" if ending.out_of_memory else ""
     return f"{program.title} exited with code {ending.code}{why}: {quote_log(ending.log)}"
@@ -427,6 +450,15 @@ async def start_nodes(nodes: Sequence[SupervisedNode]) -> AsyncIterator[Members]
     try:
         await _wait_until_started(starting)
         yield members
+    except Exception as error:
+        for node in nodes:
+            if node.look_for_full_disk():
+                raise InfrastructureError(_describe_full_disk(node)) from error
+        raise
+    else:
+        for node in nodes:
+            if node.full_folder is not None:  # a server has exited, or was not started
+                raise InfrastructureError(_describe_full_disk(node))
     finally:
         tasks = [*starting.values(), *watching]
         for task in tasks:

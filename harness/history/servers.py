@@ -31,7 +31,7 @@ class ServerExit(msgspec.Struct, kw_only=True):
         code: Its exit status; 128 plus the number of the signal that killed it; None if the harness lost track of it.
         last_lines: The end of its log, on one line.
         is_normal: Whether the system declares such exits as its normal behaviour.
-        has_bad_disk: Whether its simulated disk had failed at random before, as `--world` asked.
+        has_bad_disk: Whether its disk had failed without a fault: at random, as `--world` asked, or on a full host.
         started_s, noticed_s: When it was started, and when the harness noticed the exit.
         back_s: When it was started again; None if it never was.
     """

@@ -111,6 +111,7 @@ class DockerNode(SupervisedNode):
             files=FILES,
         )
         self.containers = {program: ProgramContainer(KeptLog()) for program in product.programs}
+        self.host_folders = () if volume is None else (volume.place,)
         self.owner = "0:0"
         self.folder = DATA_FOLDER if volume is None else f"{DATA_FOLDER}/{DATA}"
         self._volume = f"splitbrain-{context.run_id}-{made.node}" if volume is None else str(volume.folder / DATA)

@@ -81,6 +81,11 @@ class Volume:
         self.node, self.image, self.folder, self._size = node, folder / f"{node}.image", folder / node, size_bytes
         self._top = self.folder / DISK
 
+    @property
+    def place(self) -> Path:
+        """The folder in which all runs keep their disks. An image is sparse, so it grows as it is written."""
+        return self.image.parent.parent
+
     def make(self) -> None:
         """Create and mount the file system; raises InfrastructureError if a step fails."""
         try:

@@ -72,6 +72,9 @@ class LocalNode(SupervisedNode):
         data = folder / "data" if volume is None else volume.folder / DATA
         files = folder / "files"
         super().__init__(system, options, name=name, host=host, ports=ports, data=str(data), files=str(files))
+        self.host_folders = [folder.parent.parent]
+        if volume is not None:
+            self.host_folders.append(volume.place)
         self.logs = {program: folder / f"{program}.log" for program in system.programs}
         self.keepers: dict[str, subprocess.Popen[bytes]] = {}
         self.paused: set[str] = set()
