@@ -31,6 +31,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from splitbrain.harness.archive import trust
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import StoreError, UsageError
 from splitbrain.harness.base.output import encodable
@@ -229,6 +230,7 @@ def create_run(store: Path, plan: Plan, run_id: str = "") -> Run:
     """
     run = create_folder(store, f"{short_name(plan.system)}-{plan.workload}", run_id)
     run.write("plan.json", plan.to_json())
+    trust.remember(plan)
     _update_link(run, store / "latest", Path(run.path.parent.name) / run.run_id)
     return run
 

@@ -242,10 +242,18 @@ def _allowed_for_user() -> list[str]:
 
 
 def _list_path() -> Path:
-    """Never a relative path: the current folder may be someone else's."""
+    return find_state_folder() / "splitbrain" / "system-files"
+
+
+def find_state_folder() -> Path:
+    """The user's $XDG_STATE_HOME. Never a relative path: the current folder may be someone else's.
+
+    Raises:
+        FileNotFoundError: The user has no home folder.
+    """
     state = Path(os.environ.get("XDG_STATE_HOME", ""))
     if not state.is_absolute():
         state = Path(os.path.expanduser("~/.local/state"))  # noqa: PTH111 - Path raises for a user without a home
     if not state.is_absolute():
         raise FileNotFoundError("the user has no home folder")
-    return state / "splitbrain" / "system-files"
+    return state

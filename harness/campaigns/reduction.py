@@ -139,7 +139,9 @@ def _read_exact_plan(run: Run, plan: Plan) -> Plan:
     """Return the plan with the faults that the run drew, and in the simulation with its operations."""
     if not run.file("exact.json").is_file():
         return plan
-    return msgspec.structs.replace(read_plan(run.file("exact.json")), options=plan.options)
+    exact = read_plan(run.file("exact.json"))
+    # The run may be a stranger's, and only `plan` has been checked.
+    return msgspec.structs.replace(exact, system=plan.system, on=plan.on, options=plan.options)
 
 
 def _build_tried(sentences: tuple[str, ...], faults: Sequence[str]) -> Tried:

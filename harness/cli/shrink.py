@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -9,7 +10,8 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.harness.archive.store import default_store, open_run
+from splitbrain.harness.archive import trust
+from splitbrain.harness.archive.store import Run, default_store, open_run
 from splitbrain.harness.base.errors import SplitbrainError, UsageError
 from splitbrain.harness.base.output import Table
 from splitbrain.harness.campaigns import planted_bugs
@@ -24,7 +26,10 @@ from splitbrain.harness.cli.printing import print_result
 from splitbrain.harness.cli.stored import find_latest, find_run
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan.plan import read_fields
+from splitbrain.harness.products.choices import COMMANDS, with_commands
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.harness.shrink.candidates import choose_anomalies, find_wanted
@@ -48,7 +53,7 @@ def build_parser() -> Parser:
         nargs="?",
         type=Path,
         metavar="RUN",
-        help="a run directory, a hunt, or the plan file of a simulated run (default: the latest run or hunt)",
+        help="a run directory or its plan.json, a hunt, or a plan file for sim (default: the latest run or hunt)",
     )
     add("--anomaly", help="the anomaly that must remain (default: the most serious one)")
     add(
@@ -60,6 +65,8 @@ def build_parser() -> Parser:
     add("--bugs", type=arguments.names, help="instead: shrink the first failure of these planted bugs, or of all")
     arguments.add_store(parser)
     arguments.add_json(parser)
+    commands = [Option(name, "", "replaces that of the run") for name in COMMANDS]
+    arguments.add_options(parser, "commands, if the run has masked a password in them", commands)
     return parser
 
 
@@ -75,11 +82,11 @@ def main(argv: Sequence[str]) -> int:
             sys.stderr.write(f"  {line}\n")
 
     source = find_run(given.run or find_latest(store))
-    if source.is_file():
+    if source.is_file() and not _is_plan_of_real_run(source):
         reduced = shrink_simulated(_resolve_file(source), store, given.time_limit, given.jobs, given.anomaly, report)
     else:
-        run = open_run(source)
-        plan = resolve(run.plan()).plan
+        run = open_run(source.parent) if source.is_file() and source == given.run else _open_trusted(source)
+        plan = resolve(with_commands(run.plan(), arguments.given_options(given))).plan
         reduced = reduce_finding(
             run, plan, store, time_limit_s=given.time_limit, jobs=given.jobs, anomaly=given.anomaly, report=report
         )
@@ -90,6 +97,24 @@ def main(argv: Sequence[str]) -> int:
     else:
         _print_listing(reduced, reduced.shrunk)
     return 1
+
+
+def _is_plan_of_real_run(path: Path) -> bool:
+    if path.name != "plan.json" or not path.with_name("verdict.json").is_file():
+        return False
+    return not environment_traits(open_run(path.parent).plan().on).is_simulated
+
+
+def _open_trusted(folder: Path) -> Run:
+    """Open a run whose plan the user has not named, and so may not have read."""
+    run = open_run(folder)
+    if not trust.is_trusted(run.plan()):
+        plan_file = shlex.quote(str(folder / "plan.json"))
+        raise UsageError(
+            f"Shrinking {folder} would start commands or servers that you have never run here."
+            f" Read its plan. If you trust it, name the file: `splitbrain shrink {plan_file}`."
+        )
+    return run
 
 
 def _print_listing(reduced: Reduced, shrunk: Shrunk) -> None:

@@ -16,7 +16,7 @@ import msgspec
 
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.interfaces.arguments import flag
-from splitbrain.harness.plan import Plan
+from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.randomness.streams import Streams
 
 COMMANDS: Final = ("server", "client", "init_command", "ready_command", "leader_command")
@@ -112,6 +112,21 @@ def reopen(plan: Plan, typed: Mapping[str, object]) -> Plan:
     """Give a resolved plan the commands of the options that the user `typed`, so that each seed draws anew."""
     commands = {name: str(typed[name]) for name in COMMANDS if name in typed}
     return msgspec.structs.replace(plan, options=plan.options | commands)
+
+
+def with_commands(stored: Plan, commands: Mapping[str, Setting]) -> Plan:
+    """Return a stored plan with commands that the user gave again. Their choices keep what the stored run drew.
+
+    Raises:
+        PlanError: A choice is malformed.
+    """
+    plan = msgspec.structs.replace(stored, options={**stored.options, **commands})
+    values = {}
+    for old, new in zip(find_choices(stored), find_choices(plan), strict=False):
+        is_same = old.name == new.name and len(old.values) == len(new.values)
+        if is_same and new.drawn is None and old.drawn is not None:
+            values[new] = new.values[old.values.index(old.drawn)]  # by its place, since the old value may be masked
+    return with_values(plan, values)
 
 
 def insert_values(command: str) -> str:

@@ -1,0 +1,62 @@
+"""`shrink` starts the commands of a run directory only if the user has run them, or names its plan."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.archive.store import Run, create_run
+from splitbrain.harness.base.errors import PlanError, UsageError
+from splitbrain.harness.cli import main
+from splitbrain.harness.runs.resolve import resolve
+
+SERVER = "db --password hunter2 --every {choose:1,2,3}"
+
+
+@pytest.fixture
+def started(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[str]:
+    """The server commands that `shrink` would have run."""
+    commands = []
+
+    def reduce_finding(_run, plan, *_arguments, **_settings):
+        commands.append(plan.options["server"])
+        raise UsageError("Far enough.")
+
+    monkeypatch.setattr("splitbrain.harness.cli.shrink.reduce_finding", reduce_finding)
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    return commands
+
+
+def store_run(store: Path, server: str) -> Run:
+    run = create_run(store, resolve({"nemesis": (), "options": {"server": server, "client": "ask"}}).plan)
+    run.write("verdict.json", b"{}")
+    return run
+
+
+def test_only_the_users_own_commands_are_started_unless_the_plan_is_named(started, tmp_path, capsys) -> None:
+    run = store_run(tmp_path, "mine")
+    main(["shrink", str(run.path)])
+    run.write("plan.json", run.file("plan.json").read_bytes().replace(b"mine", b"foreign"))
+    main(["shrink", str(run.path)])
+    assert started == ["mine"]
+    assert f"`splitbrain shrink {run.path}/plan.json`" in capsys.readouterr().err
+    main(["shrink", f"{run.path}/plan.json"])
+    assert started == ["mine", "foreign"]
+
+
+@pytest.mark.parametrize("drawn", "123")
+def test_a_masked_command_is_given_again_and_keeps_its_choice(started, tmp_path, capsys, drawn) -> None:
+    server = SERVER.replace("}", f"->{drawn}}}")
+    run = store_run(tmp_path, server)
+    main(["shrink", str(run.path)])
+    assert "Give --server again" in capsys.readouterr().err
+    main(["shrink", str(run.path), "--server", SERVER])
+    assert started == [server]
+
+
+@pytest.mark.parametrize("system", ["own", "leader-follower"])
+@pytest.mark.parametrize("options", [{"client": "ask"}, {"client": "ask", "server": "serve"}])
+def test_a_simulation_takes_no_commands(system, options) -> None:
+    with pytest.raises(PlanError):
+        resolve({"system": system, "on": "sim", "options": options})
