@@ -39,6 +39,7 @@ from splitbrain.harness.base.errors import InfrastructureError
 Kind = Literal["link", "namespace", "folder"]
 NO_RUN: Final = "work"
 """The run id of temporary things that belong to no stored run."""
+MOUNTS: Final = Path("/proc/self/mountinfo")
 RETRIES_S: Final = (0.0, 0.05, 0.2, 0.5)
 """Pauses before each attempt to remove a folder: a process that is being killed may still write to it."""
 
@@ -96,7 +97,7 @@ class Ledger:
         Args:
             where: The parent folder; by default the system's temporary folder.
         """
-        parent = (where or Path(tempfile.gettempdir())).absolute()
+        parent = Path(os.path.realpath(where or tempfile.gettempdir()))  # as the kernel names mounts and disks
         folder = parent / f"splitbrain-{self._run_id}-{secrets.token_hex(4)}"
         self.add("folder", str(folder))
         try:
@@ -123,14 +124,25 @@ def remove_leftovers(run_id: str | None = None, everything: bool = False) -> Ite
         everything: Include runs that are still alive.
 
     Raises:
-        InfrastructureError: Something could not be removed. Its ledger is kept.
+        InfrastructureError: Something could not be removed. Its ledger is kept, and the other ledgers are cleaned.
     """
+    failures = []
     for folder in filter(_is_private, _candidate_folders()):
         for path in sorted(folder.glob("*.jsonl")):
             if run_id in (None, _run_of(path)):
-                with contextlib.suppress(FileNotFoundError), path.open("r+b") as file:  # another cleanup may be quicker
-                    if _try_lock(file) or everything:
-                        yield from _remove_all(path)
+                try:
+                    yield from _remove_unless_alive(path, everything)
+                except InfrastructureError as error:
+                    failures.append(str(error))
+    if failures:
+        raise InfrastructureError(" ".join(failures))
+
+
+def _remove_unless_alive(path: Path, everything: bool) -> list[str]:
+    with contextlib.suppress(FileNotFoundError), path.open("r+b") as file:  # another cleanup may be quicker
+        if _try_lock(file) or everything:
+            return _remove_all(path)
+    return []
 
 
 def _run_of(path: Path) -> str:
@@ -148,12 +160,19 @@ def _try_lock(file: IO[bytes]) -> bool:
 
 def _remove_all(path: Path) -> list[str]:
     """Remove everything that a ledger lists, and then the ledger."""
-    removed, run = [], _run_of(path)
+    run = _run_of(path)
+    removed = []
+    failures = []
     # Links first: the kernel removes a deleted namespace's links only some time later.
     for entry in sorted(_read_entries(path), key=lambda entry: list(_REMOVERS).index(entry.kind)):
         pattern, remove = _REMOVERS[entry.kind]
-        if re.fullmatch(pattern, entry.name) and remove(entry.name):
-            removed.append(f"{entry.kind} {entry.name}" + (f", of the run {run}" if run != NO_RUN else ""))
+        try:
+            if re.fullmatch(pattern, entry.name) and remove(entry.name):
+                removed.append(f"{entry.kind} {entry.name}" + (f", of the run {run}" if run != NO_RUN else ""))
+        except InfrastructureError as error:
+            failures.append(str(error))
+    if failures:
+        raise InfrastructureError(" ".join(failures))
     path.unlink(missing_ok=True)
     return removed
 
@@ -192,7 +211,8 @@ def _remove_folder(name: str) -> bool:
         return False
     if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid():
         return False
-    for mount_point in mounted_below(name):
+    folder = folder.resolve()
+    for mount_point in mounted_below(str(folder)):
         commands.run(["umount", "--lazy", mount_point])
     for device in _loop_devices(folder):
         commands.run(["losetup", "--detach", device])
@@ -206,8 +226,11 @@ def _remove_folder(name: str) -> bool:
 
 def mounted_below(folder: str) -> list[str]:
     """The mount points at or below a folder, most recent first."""
-    mounts = Path("/proc/self/mountinfo")
-    points = [line.split()[4] for line in mounts.read_text().splitlines()] if mounts.exists() else []
+    points = []
+    for line in MOUNTS.read_bytes().splitlines() if MOUNTS.exists() else ():
+        escaped = line.split(b" ")[4]  # a space is written as \040
+        point = re.sub(rb"\\([0-7]{3})", lambda match: bytes([int(match[1], 8)]), escaped)
+        points.append(os.fsdecode(point))
     return [point for point in reversed(points) if f"{point}/".startswith(f"{folder.rstrip('/')}/")]
 
 

@@ -180,3 +180,32 @@ def test_two_cleanups_at_once_do_not_disturb_a_run_that_begins(monkeypatch: pyte
     with Ledger() as entries:
         entries.make_folder()
         assert len(list(ledgers.iterdir())) == 1 and not seen[0].exists()
+
+
+def test_mounts_are_found_behind_a_link_and_with_a_space(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "with space").mkdir()
+    (tmp_path / "link").symlink_to("with space")
+    monkeypatch.setattr("splitbrain.harness.environments.ledger.MOUNTS", tmp_path / "mountinfo")
+    commands: list[list[str]] = []
+    monkeypatch.setattr("splitbrain.harness.base.commands.run", commands.append)
+    with temporary_folder(tmp_path / "link") as folder:
+        assert folder.parent.name == "with space"
+        escaped = str(folder).replace(" ", "\\040")
+        (tmp_path / "mountinfo").write_text(f"36 35 7:3 / {escaped}/n1 rw - ext4 /dev/loop3 rw\n")
+    assert commands == [["umount", "--lazy", f"{folder}/n1"]]
+
+
+def test_a_folder_that_stays_does_not_stop_the_cleanup(
+    tmp_path: Path, ledgers: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stuck, second, third = folders = [tmp_path / f"splitbrain-{name}" for name in ("stuck", "second", "third")]
+    for folder in folders:
+        folder.mkdir()
+    kept = plant_ledger(ledgers, Entry("folder", str(stuck)), Entry("folder", str(second)), name="a-00.jsonl")
+    plant_ledger(ledgers, Entry("folder", str(third)), name="b-00.jsonl")
+    monkeypatch.setattr("splitbrain.harness.environments.ledger.RETRIES_S", (0.0,))
+    with monkeypatch.context() as patch, pytest.raises(InfrastructureError, match="stuck could not be removed"):
+        patch.setattr("shutil.rmtree", lambda folder, **_settings: folder == stuck or folder.rmdir())
+        list(remove_leftovers())
+    assert [folder for folder in folders if folder.exists()] == [stuck]
+    assert list(ledgers.iterdir()) == [kept]
