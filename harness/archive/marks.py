@@ -10,6 +10,7 @@ link = "https://example.org/issues/17"
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +19,7 @@ import msgspec
 from splitbrain.harness.base.errors import StoreError, UsageError
 
 KNOWN: Final = "known.toml"
+EMPTY_LIST: Final = re.compile(r"^[ \t]*known *= *\[\s*\]", re.MULTILINE)
 
 
 class Mark(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -64,17 +66,25 @@ def add_mark(path: Path, mark: Mark) -> None:
     """Append a mark to the file. What somebody wrote there by hand stays as it is.
 
     Raises:
-        UsageError: The finding is marked already.
+        UsageError: The finding is marked already, or the file has its marks in one list.
         StoreError: The file cannot be written.
     """
-    if mark.finding in {known.finding for known in read_marks(path)}:
+    marks = read_marks(path)
+    if mark.finding in {known.finding for known in marks}:
         raise UsageError(f"{path}: this finding is marked as known already.")
     fields = [(name, getattr(mark, name)) for name in Mark.__struct_fields__ if getattr(mark, name)]
     # A JSON string is a TOML string, too, except that TOML wants DEL escaped.
     lines = [f"{name} = {msgspec.json.encode(text).decode()}".replace("\x7f", "\\u007f") for name, text in fields]
     try:
         before = path.read_text(encoding="utf-8") if path.exists() else ""
+        if not marks and EMPTY_LIST.search(before):  # TOML cannot add to such a list
+            before = EMPTY_LIST.sub("", before)
+            path.write_text(before, encoding="utf-8")
+        addition = "\n".join([*([""] if before else []), "[[known]]", *lines, ""])
+        msgspec.toml.decode(before + addition)
         with path.open("a", encoding="utf-8") as file:
-            file.write("\n".join([*([""] if before else []), "[[known]]", *lines, ""]))
+            file.write(addition)
+    except msgspec.DecodeError as error:
+        raise UsageError(f"{path}: nothing can be added to `known = […]`. Give each mark its own [[known]].") from error
     except OSError as error:
         raise StoreError(f"{path}: cannot be written: {error.strerror}.") from error

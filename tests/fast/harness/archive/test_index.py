@@ -98,3 +98,16 @@ def test_marks_are_added_to_what_a_user_wrote_and_only_once(tmp_path: Path) -> N
     path.write_text("[[known]]\nreason = 1\n", encoding="utf-8")
     with pytest.raises(UsageError, match="not a list of known findings"):
         marks.read_marks(path)
+
+
+def test_a_mark_never_breaks_a_file_that_has_a_list(tmp_path: Path) -> None:
+    path = tmp_path / marks.KNOWN
+    mark = marks.Mark(configuration="a", fault="kill", anomaly="lost-write", reason="r")
+    path.write_text("known = []  # none yet\n", encoding="utf-8")
+    marks.add_mark(path, mark)
+    assert marks.read_marks(path) == (mark,)
+    listed = 'known = [{configuration = "b", fault = "kill", anomaly = "lost-write", reason = "r"}]'
+    path.write_text(listed, encoding="utf-8")
+    with pytest.raises(UsageError, match="nothing can be added"):
+        marks.add_mark(path, mark)
+    assert path.read_text(encoding="utf-8") == listed
