@@ -164,7 +164,10 @@ def _hiding_passwords(test: Test, run: Run) -> Iterator[None]:
     # A password such as "postgres" may also be the name of a user or a program. It is then no secret.
     public = " ".join(map(str, [plan.system, *plan.masked().options.values()]))
     found = [password for each in plan.find_passwords().values() for password in each]
-    hidden = [password for password in found if len(password) < passwords.SHORTEST or password not in public]
+    hidden = []
+    for password in found:
+        if len(password) < passwords.SHORTEST or passwords.is_distinctive(password) or password not in public:
+            hidden.append(password)
     with passwords.hiding(hidden):
         try:
             yield

@@ -361,7 +361,7 @@ def _check_option(option: Option, value: Setting) -> Setting:
 def _check_passwords(plan: Plan) -> None:
     """Refuse a plan or a command that was copied from a stored run, where its passwords are masked."""
     for name, found in plan.find_passwords().items():
-        if passwords.MASK in found:
+        if any(passwords.MASK in password for password in found):
             raise PlanError(
                 f"The password in {flag(name)} is masked as {passwords.MASK}, since no run stores one. Give "
                 f"{flag(name)} again, with the password or, in a command, with a variable such as $DB_PASSWORD."

@@ -204,19 +204,25 @@ class Swarm:
         return self._promised[key]
 
     def _list_settings(self) -> list[_Setting]:
-        sources: list[tuple[str, str | Choice, Sequence[Setting]]] = []
+        # Each has a name, a source, the values, and the same values as reports may show them.
+        sources: list[tuple[str, str | Choice, Sequence[Setting], Sequence[Setting]]] = []
         for option, values in self.test.system.varies.items():
             if option in self.plan.options and option not in self._typed_options:
-                sources.append((option.replace("_", "-"), option, values))
-        for choice in find_choices(self.plan):
+                sources.append((option.replace("_", "-"), option, values, values))
+        for choice, masked in zip(find_choices(self.plan), find_choices(self.plan.masked()), strict=True):
             if choice.drawn is None:
-                sources.append((choice.name, choice, choice.values))
+                sources.append((masked.name, choice, choice.values, masked.values))
         settings = []
         uses = Counter(["workload", "rate", "scheduler"])
-        for word, source, values in sources:
+        for word, source, values, shown in sources:
             uses[word] += 1
             name = word if uses[word] == 1 else f"{word} #{uses[word]}"
-            columns = {Column(name=name, value=format_value(value)): value for value in values}
+            columns: dict[Column, Setting] = {}
+            for value, label in zip(values, map(format_value, shown), strict=True):
+                column = Column(name=name, value=label)
+                if columns.get(column, value) != value:  # they differ only in a password
+                    column = Column(name=name, value=f"{label} #{len(columns) + 1}")
+                columns[column] = value
             settings.append(_Setting(source=source, values=columns))
         return settings
 
@@ -392,7 +398,7 @@ class Swarm:
             column = self._dealer.deal(dict.fromkeys(candidates, 1.0), hand)
             columns.append(column)
             if isinstance(setting.source, Choice):
-                chosen[setting.source] = column.value
+                chosen[setting.source] = str(setting.values[column])
             else:
                 options[setting.source] = setting.values[column]
         return with_values(msgspec.structs.replace(plan, options=options), chosen), columns

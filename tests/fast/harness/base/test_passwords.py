@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
+from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.base.passwords import hide, hiding, mask
 from splitbrain.harness.plan import Plan
+from splitbrain.harness.runs.execute import _hiding_passwords
 from splitbrain.harness.runs.resolve import resolve
 
 
@@ -31,6 +35,15 @@ from splitbrain.harness.runs.resolve import resolve
         "mongosh -u app -p <>",
         "etcdctl --user root:<> get",
         "curl -H 'Authorization: Bearer <>' {host}",
+        "curl -H 'X-Api-Key: <>' {host}",
+        "TOKEN=<> client",
+        "client --pwd <>",
+        "client 'host=h password = <>'",
+        'sh -c "db --password \\"<>\\""',
+        "db --password \\\n  <> --port 1",
+        "PGPASSWORD=<>; login <>",
+        "db {choose:--password=<>,--open->--password=<>} --port 1",
+        "DSN={choose:db://app:<>@a,db://app:<>@b} db",
     ],
 )
 @pytest.mark.parametrize("password", ["hunter2", "p@s$w0rd!", "a/b+c="])
@@ -53,10 +66,37 @@ def test_a_password_is_masked_and_the_rest_stays(command: str, password: str) ->
         "mysql-client -port 3306",
         "initdb --auth=trust",
         "ALLOW_EMPTY_PASSWORD=yes server",
+        "DB_FENCING_TOKEN=epoch db --fencing-token lease",
+        "db --enable-auth /etc/conf.toml --auth ./conf.toml",
+        "db --client-auth {choose:on,off->on} --auth {choose:,on,off}",
+        "db --cluster raft://n1:7000,n2@h",
+        """sh -c "db --password '$DB_PASSWORD'" """,
     ],
 )
 def test_what_is_no_password_stays(command: str) -> None:
     assert mask(command) == command
+
+
+@pytest.mark.parametrize(
+    ("command", "password"),
+    [
+        ("etcdctl --user root:<> get", "123456"),
+        ("db --password='<>'", "$ecret1"),
+        ("db --password '<>' x", r"it'\''s"),
+        ("db --password=<> x", r"two\ words"),
+        ("git clone https://<>@host/x", "ghp_abc"),
+    ],
+)
+def test_an_unusual_password_is_masked(command: str, password: str) -> None:
+    assert mask(command.replace("<>", password)) == command.replace("<>", "***")
+
+
+def test_a_log_loses_a_password_that_is_also_a_bare_argument_but_not_a_name(tmp_path: Path) -> None:
+    options = {"server": "db --password hunter2", "client": "ask hunter2 db://postgres:postgres@h"}
+    (tmp_path / "server.log").write_text("postgres got hunter2")
+    with _hiding_passwords(resolve({"nemesis": (), "options": options}), Run(tmp_path)):
+        pass
+    assert (tmp_path / "server.log").read_text() == "postgres got ***"
 
 
 def test_a_password_is_hidden_anywhere_but_only_during_its_run() -> None:

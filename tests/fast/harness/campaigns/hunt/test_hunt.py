@@ -366,3 +366,11 @@ def test_show_prints_the_summary_of_a_hunt_without_a_finding(tmp_path, capsys, m
     assert page.endswith("hunt.html")
     assert main(["shrink", str(tmp_path / "hunt" / "latest")]) == 254
     assert "has no finding" in capsys.readouterr().err
+
+
+def test_each_password_of_a_choice_is_tried_but_none_is_shown():
+    hunt = Hunt(own("db --password {choose:hunter2,hunter3}"), HuntOptions(rounds=6))
+    cases = draw_rounds(hunt)
+    assert {find_choices(case.plan)[0].drawn for case in cases} == {"hunter2", "hunter3"}
+    assert [column.value for column in hunt.swarm.list_columns() if column.name == "password"] == ["***", "*** #2"]
+    assert "hunter" not in repr([case.draw for case in cases])
