@@ -109,7 +109,6 @@ class SupervisedNode(ABC):
         first_launch_ns: The wall clock when a program was first started; 0 before that.
         exits: Every exit that the harness had not asked for.
         host_folders: The folders of this machine that hold the node's data, disk and logs, as far as they are known.
-        full_folder: The one of them that was found to be full; None if none was.
         watch_s: How often to poll for programs that have exited, in seconds.
     """
 
@@ -137,7 +136,7 @@ class SupervisedNode(ABC):
         self.programs = {program: Program(program) for program in system.programs}
         self.exits: list[ServerExit] = []
         self.host_folders: Sequence[Path] = ()
-        self.full_folder: Path | None = None
+        self._full_disk = ""
         self.system = system
         self._options = options
         self._first_start = Start(())
@@ -215,14 +214,14 @@ class SupervisedNode(ABC):
             for program in self.programs.values():
                 await self._notice_exit(program)
 
-    def look_for_full_disk(self) -> bool:
-        """Whether this machine has run out of space for the node. It stays so, since writes may have been lost."""
+    def find_full_disk(self) -> str:
+        """A sentence if this machine has ever been seen without space for the node; "" otherwise."""
         for folder in self.host_folders:
             with suppress(OSError):
                 usage = shutil.disk_usage(folder)
                 if usage.total and usage.free < FREE_BYTES_MIN:
-                    self.full_folder = folder
-        return self.full_folder is not None
+                    self._full_disk = f"This machine's disk is full, so servers cannot write: make room in {folder}."
+        return self._full_disk
 
     def select(self, program: str) -> list[Program]:
         """The program of that name; all programs for ""."""
@@ -285,8 +284,8 @@ class SupervisedNode(ABC):
     async def _start_programs(self, programs: Sequence[Program]) -> None:
         if not programs:
             return
-        if self.look_for_full_disk():
-            raise InfrastructureError(_describe_full_disk(self))
+        if full_disk := self.find_full_disk():  # its data may be damaged, and the server would be blamed
+            raise InfrastructureError(full_disk)
         self.has_data = await self._find_data()
         starts = await self._ask_system()
         files = {name: content for start in starts.values() for name, content in start.files.items()}
@@ -380,7 +379,7 @@ class SupervisedNode(ABC):
                 last_lines=quote_log(ending.log),
                 out_of_memory=ending.out_of_memory,
                 is_normal=is_declared or program.start.restarts,
-                has_bad_disk=self.look_for_full_disk(),
+                has_bad_disk=bool(self.find_full_disk()),
                 started_s=program.launched_s,
                 noticed_s=now_s,
             )
@@ -426,10 +425,6 @@ class SupervisedNode(ABC):
         return f"{self.name}: {_describe_exit(program, ending)}"
 
 
-def _describe_full_disk(node: SupervisedNode) -> str:
-    return f"This machine's disk is full, so {node.name} could not write its data: make room in {node.full_folder}."
-
-
 def _describe_exit(program: Program, ending: Exit) -> str:
     why = ", out of memory" if ending.out_of_memory else ""
     return f"{program.title} exited with code {ending.code}{why}: {quote_log(ending.log)}"
@@ -450,15 +445,6 @@ async def start_nodes(nodes: Sequence[SupervisedNode]) -> AsyncIterator[Members]
     try:
         await _wait_until_started(starting)
         yield members
-    except Exception as error:
-        for node in nodes:
-            if node.look_for_full_disk():
-                raise InfrastructureError(_describe_full_disk(node)) from error
-        raise
-    else:
-        for node in nodes:
-            if node.full_folder is not None:  # a server has exited, or was not started
-                raise InfrastructureError(_describe_full_disk(node))
     finally:
         tasks = [*starting.values(), *watching]
         for task in tasks:
@@ -542,3 +528,6 @@ class SupervisedCluster(Cluster, Generic[NodeType]):
 
     async def notice_exits(self, node: str) -> None:
         await self.by_name[node].notice_exits()
+
+    def find_full_disk(self) -> str:
+        return next(filter(None, (node.find_full_disk() for node in self.by_name.values())), "")

@@ -367,6 +367,10 @@ class Cluster:
     async def notice_exits(self, node: str) -> None:
         """Return once `list_exits` has all exits of this node that have happened."""
 
+    def find_full_disk(self) -> str:
+        """A sentence if the machine that holds the nodes' data has run out of space; "" if not, or nobody knows."""
+        return ""
+
     def log_tail(self, node: str) -> str:
         """The end of a server's log; "" if it cannot be read during the run. Called from another thread."""
         return ""

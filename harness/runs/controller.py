@@ -177,7 +177,8 @@ class Controller:
             cluster_context, DEADLINES_S["provision"], DEADLINES_S["tear down"]
         ) as cluster:
             try:
-                await self._test(cluster, streams, stop)
+                with _reporting_full_disk(cluster):
+                    await self._test(cluster, streams, stop)
             finally:
                 await self.system.close_clients()
                 await self._collect_logs(cluster)
@@ -587,6 +588,18 @@ async def _describe_stopped_servers(cluster: Cluster) -> str:
         raise InfrastructureError(" ".join(errors))
     stopped = [f"{node} {state}" for node, state in zip(cluster.nodes, states, strict=True) if state != "running"]
     return f" Servers: {', '.join(stopped)}." if stopped else ""
+
+
+@contextmanager
+def _reporting_full_disk(cluster: Cluster) -> Iterator[None]:
+    """Fail if the host's disk has filled up. That also explains any other error."""
+    try:
+        yield
+    except Exception:
+        if not cluster.find_full_disk():
+            raise
+    if full_disk := cluster.find_full_disk():
+        raise InfrastructureError(full_disk)
 
 
 @asynccontextmanager

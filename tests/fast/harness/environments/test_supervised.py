@@ -4,12 +4,21 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.base.errors import SetupError
-from splitbrain.harness.environments.supervised import QUICK_EXITS_MAX, Exit, SupervisedNode, start_nodes
+from splitbrain.harness.base.errors import InfrastructureError, SetupError
+from splitbrain.harness.environments.supervised import (
+    QUICK_EXITS_MAX,
+    Exit,
+    SupervisedCluster,
+    SupervisedNode,
+    start_nodes,
+)
 from splitbrain.harness.products import Start, System
+from splitbrain.harness.runs.controller import _reporting_full_disk
 
 
 class Pair(System):
@@ -150,3 +159,26 @@ def test_nodes_do_not_wait_for_a_founder_that_has_exited(monkeypatch):
     monkeypatch.setattr("splitbrain.harness.environments.supervised.STARTING_POLL_S", 0.001)
     with pytest.raises(SetupError, match=r"^n1: the server exited with code 2: bad flag$"):
         asyncio.run(main())
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+def test_a_full_disk_of_the_host_excuses_an_exit_and_fails_the_run(is_full, tmp_path, monkeypatch):
+    usage = SimpleNamespace(total=1 << 30, free=1 << 29)
+    monkeypatch.setattr("shutil.disk_usage", lambda _folder: usage)
+    node = MemoryNode(Pair())
+    node.host_folders = [tmp_path]
+
+    async def exit_and_restart():
+        usage.free = 0 if is_full else usage.free
+        node.states["store"] = "stopped"
+        await node.notice_exits()
+        usage.free = 1 << 29  # what was lost stays lost
+        with suppress(InfrastructureError):
+            await node.start()
+
+    supervise(node, exit_and_restart)
+    assert [each.has_bad_disk for each in node.exits] == [is_full]
+    assert node.states["store"] == ("stopped" if is_full else "running")
+    cluster = SupervisedCluster({"n1": node}, node.members, None, 0)
+    with pytest.raises(InfrastructureError if is_full else FileNotFoundError), _reporting_full_disk(cluster):
+        raise FileNotFoundError
