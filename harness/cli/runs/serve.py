@@ -21,6 +21,11 @@ from splitbrain.harness.runs import overview
 
 HOST: Final = "127.0.0.1"
 BODY_MAX: Final = 10_000
+IDLE_S: Final = 10.0
+"""A silent connection is closed after this time, so that idle ones cannot use up all file descriptors."""
+NO_FRAMES: Final = "frame-ancestors 'none'"
+SANDBOX: Final = f"{NO_FRAMES}; sandbox allow-scripts allow-popups allow-downloads"
+"""In a sandbox, a page cannot read ours."""
 TYPES: Final = {".html": "text/html", ".json": "application/json", ".xml": "application/xml"}
 
 
@@ -99,10 +104,12 @@ class _Handler(BaseHTTPRequestHandler):
     address begins with a token, the Host header must be ours, and a mark needs a token that only our own page has.
 
     A run may come from someone else, and its page can read its own address. So the files of a run are served under a
-    token that opens only that run.
+    token that opens only that run, and so is any other file. Only the pages of nights, which link to all runs, have the
+    main token; no script but ours runs in them.
     """
 
     server: StoreServer
+    timeout = IDLE_S
 
     def do_GET(self) -> None:
         """A page or a file."""
@@ -149,16 +156,17 @@ class _Handler(BaseHTTPRequestHandler):
             self._send(200, page, "text/html")
         elif path == "compare":
             self._compare(parse_qs(urlsplit(self.path).query))
-        elif path.count("/") >= 2:
-            self._send(303, b"", "text/plain", location=f"/{self._find_run_token(path)}/{quote(path)}")
-        else:
-            self._send_file(path)
+        elif path.rpartition("/")[0] == overview.NIGHTS:
+            from splitbrain.reports.html.shell import bundle_scripts, hash_source
 
-    def _send_file(self, path: str) -> None:
+            self._send_file(path, policy=f"{SANDBOX}; script-src {hash_source(bundle_scripts('shell'))}")
+        else:
+            self._send(303, b"", "text/plain", location=f"/{self._find_run_token(path)}/{quote(path)}")
+
+    def _send_file(self, path: str, policy: str = SANDBOX) -> None:
         file = Run(self.server.store).file(path)
         if file.is_file():
-            # In a sandbox, a page cannot read ours.
-            self._send(200, file.read_bytes(), TYPES.get(file.suffix, "text/plain"), sandbox=True)
+            self._send(200, file.read_bytes(), TYPES.get(file.suffix, "text/plain"), policy=policy)
         else:
             self._send(404, b"There is no such page.", "text/plain")
 
@@ -198,7 +206,7 @@ class _Handler(BaseHTTPRequestHandler):
             raise UsageError("This path leads out of the store.")
         return "/".join(parts)
 
-    def _send(self, status: int, content: bytes, kind: str, *, sandbox: bool = False, location: str = "") -> None:
+    def _send(self, status: int, content: bytes, kind: str, *, policy: str = NO_FRAMES, location: str = "") -> None:
         self.send_response(status)
         self.send_header("Content-Type", f"{kind}; charset=utf-8")
         self.send_header("Content-Length", str(len(content)))
@@ -206,9 +214,6 @@ class _Handler(BaseHTTPRequestHandler):
         self.send_header("Cache-Control", "no-store")
         self.send_header("Referrer-Policy", "no-referrer")  # the address holds the token
         self.send_header("X-Frame-Options", "DENY")
-        policy = "frame-ancestors 'none'"
-        if sandbox:
-            policy += "; sandbox allow-scripts allow-popups allow-downloads"
         self.send_header("Content-Security-Policy", policy)
         if location:
             self.send_header("Location", location)

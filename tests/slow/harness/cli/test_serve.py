@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import http.client
 import re
+import socket
 import threading
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
@@ -140,3 +142,23 @@ def test_the_name_of_a_folder_becomes_no_script(server: StoreServer, store: Path
     index.add(store, [msgspec.structs.replace(run, run="javascript:alert(1)/1")])
     page = fetch(server, "/")[1]
     assert "javascript:" not in page and 'href="javascript%3Aalert%281%29/1/report.html"' in page
+
+
+def test_no_foreign_script_runs_under_the_main_token(server: StoreServer, store: Path) -> None:
+    for folder in ("mailed", "nights"):
+        (store / folder).mkdir(exist_ok=True)
+        (store / folder / "r.html").write_text("<script>steal()</script>")
+    connection = http.client.HTTPConnection("127.0.0.1", server.server_port)
+    with closing(connection):
+        connection.request("GET", f"/{server.token}/mailed/r.html")
+        location = connection.getresponse().headers["Location"]
+    assert server.token not in location
+    assert ask(server, location)[1] == "<script>steal()</script>"
+    response, _ = ask(server, f"/{server.token}/nights/r.html")
+    assert "script-src 'sha256-" in response.headers["Content-Security-Policy"]
+
+
+def test_an_idle_connection_is_closed(server: StoreServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(server.RequestHandlerClass, "timeout", server.RequestHandlerClass.timeout / 200)
+    with socket.create_connection(("127.0.0.1", server.server_port), timeout=30) as idle:
+        assert idle.recv(1) == b""
