@@ -108,6 +108,8 @@ class Narrator:
         """An operation stands where it was sent. If it waited for its node or its leader, it stands at its answer."""
         if call.start_ns is None or call.stop_ns is None or call.status != "ok":
             return call.start_ns
+        if self.example.fault:
+            return call.stop_ns  # the answer ends a slow recovery
         awaited_ns = [
             fault.stop_ns
             for fault in self.relations.faults
@@ -170,7 +172,7 @@ class Narrator:
         struck_ns = self.injected_ns.get(fault.fault, 0) if fault.kind == "power" else 0
         for call in self.example.calls:
             if call.status == "ok" and fault.start_ns <= (call.start_ns or 0) <= struck_ns:
-                start_ns = max(start_ns, struck_ns)
+                start_ns = max(start_ns, min(struck_ns, answer_ns(call)))
         return start_ns
 
     @property

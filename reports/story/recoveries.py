@@ -26,16 +26,21 @@ def slow_recoveries(history: History, anomalies: Sequence[Anomaly], faults: Sequ
         if not calls:
             continue
         summary = inert(anomaly.sentence, 600) + _describe_failures(history, calls)
-        shown = (calls[0], calls[-1]) if len(calls) > 1 else (calls[0],)
+        ends = (calls[0], calls[-1]) if len(calls) > 1 else (calls[0],)
+        shown = tuple(sorted(ends, key=lambda call: call.index))
         yield Example(calls=shown, decisive=calls[-1], summary=summary, fault=fault)
 
 
 def _list_until_success(history: History, since_ns: int) -> list[Call]:
-    """The operations that were sent from then on, up to the first one that succeeded."""
+    """The operations that were sent from then on, in the order of their answers, up to the first success."""
+    rows = np.flatnonzero(history.operations.invoke_ns >= since_ns)[:ROWS_MAX]
+    completions = history.operations.completion[rows]
     calls = []
-    for row in np.flatnonzero(history.operations.invoke_ns >= since_ns)[:ROWS_MAX].tolist():
-        calls.append(call_of(history.operations, row))
-        if calls[-1].status == "ok":
+    for row in rows[np.argsort(completions)].tolist():
+        call = call_of(history.operations, row)
+        if call.end is not None:
+            calls.append(call)
+        if call.status == "ok":
             break
     return calls
 

@@ -9,7 +9,7 @@ Being close in time is not enough. An event is related in one of these ways:
                     replaced the node that lacks the change, before that was made
     a fault         hit a node while it answered, or hit the leader while an operation waited
                     ended the leadership before such an election
-                    kept the node that lacks the change away from it, or restarted a node that had it
+                    kept the node that lacks the change away from it, or last restarted a node that had it
 
 Of a slow recovery, only its fault and the election after that are selected.
 If experiments have repeated the failure with some of the faults, exactly those are selected.
@@ -60,12 +60,16 @@ class Relations:
     @cached_property
     def last(self) -> Call:
         """The operation by whose end the damage was done."""
-        example = self.example
-        if any(call.f == "cas" and call.status not in ("ok", "fail") for call in example.calls):
-            # A change without an answer may have taken effect at any time until a read showed it.
-            reads = [call for call in example.calls if call.f == "read" and call.status == "ok"]
-            return max([example.decisive, *reads], key=answer_ns)
-        return example.first_sign or example.decisive
+        decisive = self.example.decisive
+        if not any(call.f == "cas" and call.status not in ("ok", "fail") for call in self.example.calls):
+            return self.example.first_sign or decisive
+        # A change without an answer may have taken effect at any time until a read showed it.
+        others = [call for call in self.example.calls if call.status == "ok" and call is not decisive]
+        latest = max(others, key=answer_ns, default=None)
+        if latest is None or latest.f != "read":
+            return decisive
+        has_seen_the_same = decisive.f == "cas" and latest.result == decisive.argument[0]
+        return latest if has_seen_the_same else max(decisive, latest, key=answer_ns)
 
     @cached_property
     def end_ns(self) -> int:
@@ -157,7 +161,7 @@ class Relations:
         if self.lacking is None and self._overwriter is not None:
             weights[self._overwriter] = EXPLAINS
         elif len(leaders) > 1 and self.lacking is None and not self._has_stayed_in_queue:
-            if not self._is_bystander(leaders[-1]):
+            if not (self._had_change(leaders[-1]) and self._is_read_of_follower):
                 weights[leaders[-1]] = EXPLAINS
         elif self.example.anomaly is not None and self.example.anomaly.other_cause and len(self.calls) == 1:
             weights |= dict.fromkeys(leaders, POSSIBLE)  # clients retry when the leader changes
@@ -189,13 +193,16 @@ class Relations:
         earlier = [event for event in self._between("elected") if event.time_ns <= self.deletion.time_ns]
         return earlier[-1] if earlier else None
 
-    def _is_bystander(self, election: LogEvent) -> bool:
-        """Whether the winner's log reached the origin's change, and it was a follower that answered without it."""
-        origin = self.origin
-        if origin is None or origin.version is None or election.end is None:
+    def _had_change(self, election: LogEvent) -> bool:
+        """Whether an election came after the origin, and the winner's log reached that far."""
+        version = None if self.origin is None else self.origin.version
+        if version is None or election.end is None or self.lacking or self.deletion:
             return False
-        if election not in self._between("elected") or election.end < origin.version:
-            return False
+        return election in self._between("elected") and election.end >= version and not self.find_twin(election)
+
+    @property
+    def _is_read_of_follower(self) -> bool:
+        """Whether a follower answered the last operation, from its own state."""
         role = role_at(self.nodes.get(self.last.node), self.end_ns - 1)
         return self.last.is_read and role is not None and role.state == "follower"
 
@@ -254,16 +261,26 @@ class Relations:
                 weights[fault] = max(weight, weights.get(fault, 0))
 
         for call in self.calls:
-            relate((fault for fault in begun if _touches(fault, call)), TOUCHES)
+            relate((fault for fault in begun if _touches(fault, call) and not self._is_late_cut(fault)), TOUCHES)
+        losing = self._find_losing(begun)
+        has_restarted = any(fault.kind in CRASHING for fault in losing)
         for election, weight in self.elections.items():
-            relate(self._find_unseating(election), weight - (EXPLAINS - TOUCHES))
-        relate(self._find_losing(begun), POSSIBLE)
+            # If the winner had the change, a restart explains its absence better than whatever led to the election.
+            if not (has_restarted and self._had_change(election)):
+                relate(self._find_unseating(election), weight - (EXPLAINS - TOUCHES))
+        relate(losing, POSSIBLE)
         if self.example.fault:
             weights = {fault: EXPLAINS for fault in begun if fault.fault == self.example.fault}
         if self.needed_faults is None:
             return weights
         needed = [fault for fault in begun if fault.fault in self.needed_faults]
         return {fault: max(TOUCHES, weights.get(fault, 0)) for fault in needed}
+
+    def _is_late_cut(self, fault: FaultProof) -> bool:
+        """Whether a partition began long after the follower that answered should have had the origin's change."""
+        if fault.kind != "partition" or self.origin is None or not self._is_read_of_follower:
+            return False
+        return fault.start_ns > answer_ns(self.origin) + NOTICE_NS
 
     def _find_unseating(self, election: LogEvent) -> list[FaultProof]:
         """The fault that ended the leadership before an election; none if no fault did."""
@@ -316,7 +333,9 @@ class Relations:
         if self.deletion is not None:
             return []
         if self._all_elections:
-            return away + restarts[:1] + restarts[-1:]
+            # The last restart built the state that answered. The first one may have lost what was not saved yet.
+            unsaved = [fault for fault in restarts[:1] if fault.kind == "power" or origin.version is None]
+            return away + unsaved + restarts[-1:]
         # No log shows the elections. The first fault that hit the origin's node or a leader may have caused one.
         unseating = [fault for fault in later if origin.node in fault.nodes or "leader" in fault.roles]
         stops = [fault for fault in later if fault.kind in CRASHING and not origin.node]

@@ -111,8 +111,8 @@ class Facts:
             rest = " and ".join([", ".join(others[:-1]), others[-1]]) if len(others) > 1 else others[0]
             expected += [f"The network cuts {who} off from {rest}."]
             expected += [f"The network splits into {sides[0]} and {sides[1]}."]
-        times = (invoked["time"], done["time"]) if value["kind"] == "power" else (invoked["time"],)
-        return value["proven"] and moment["time_ns"] in times and text in expected
+        latest_ns = done["time"] if value["kind"] == "power" else invoked["time"]
+        return value["proven"] and invoked["time"] <= moment["time_ns"] <= latest_ns and text in expected
 
     def _lifted(self, moment: dict[str, Any]) -> bool:
         invoked, done = self._nemesis(moment, "stop-")

@@ -91,6 +91,22 @@ def test_a_power_failure_that_waited_for_a_write_stands_after_it() -> None:
     assert steps(History(Header(model="register"), numbered), [power], [FIRST])[:2] == [WRITE, "n2 loses power."]
 
 
+def test_of_several_restarts_only_the_one_that_built_the_answering_state_is_shown() -> None:
+    events = [FIRST, logged(700, "n2", generation=2, end=(1, 9))]
+    shown = steps(record(MISSED), [kill("n2", 200, 250), kill("n2", 400, 450), kill("n1", 600, 650)], events)
+    assert shown == [WRITE, "n2 is killed.", "n2 starts again.", "n2 is elected.", READ]
+
+
+def test_a_cut_of_a_follower_long_after_the_write_is_left_out() -> None:
+    events = [FIRST, logged(0, "n2", "following", leader="n1")]
+
+    def count_steps(start_ms: int) -> int:
+        cut = FaultProof("cut", "partition", ("n2",), "n2 | n1 n3", start_ms * MS, 950 * MS, proven=True)
+        return len(steps(record(MISSED), [cut], events))
+
+    assert (count_steps(120), count_steps(800)) == (3, 2)
+
+
 def test_a_read_that_waited_for_its_node_stands_after_the_restart() -> None:
     waiting = [MISSED[0], (400, 910, "read", None, None, "n2")]
     assert steps(record(waiting), [kill("n2", 300, 800)], [FIRST]) == [WRITE, "n2 is killed.", "n2 starts again.", READ]
