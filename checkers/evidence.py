@@ -34,10 +34,10 @@ from splitbrain.harness.history.fault_families import NETWORK
 from splitbrain.harness.history.faults import FaultWindow, name_fault
 from splitbrain.harness.history.functions import CONSUMING
 from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NOT_WELL
-from splitbrain.harness.history.operations import NEVER, OK
+from splitbrain.harness.history.operations import INFO, NEVER, OK
 from splitbrain.harness.history.profile import learn_profile
 from splitbrain.harness.history.result import Claim, Gap
-from splitbrain.harness.history.returns import FinalAnswers, find_final_answers, find_lapsed
+from splitbrain.harness.history.returns import READS, FinalAnswers, find_final_answers, find_lapsed
 from splitbrain.harness.history.servers import FILE, RUNNING, ServerExit, Servers
 from splitbrain.harness.plan import Plan
 
@@ -545,7 +545,9 @@ def _find_silent_nodes(run: RecordedRun) -> list[str]:
         error = events[int(operations.completion[row])].error or ""
         if asked is None:
             continue
-        if TIMEOUT.search(error):  # a read that timed out may be reported as `fail` or as `info`
+        # A read that timed out may be reported as `fail` or as `info`. A poll may fail because nothing happened.
+        may_be_unanswered = operations.status[row] == INFO or operations.fs[operations.f[row]] in READS
+        if may_be_unanswered and TIMEOUT.search(error):
             timeouts[asked] += 1
         else:
             heard.add(asked)
