@@ -222,8 +222,8 @@ def find_untested_promises(test: Resolved) -> dict[str, str]:
     plan = test.plan
     if not plan.promises:
         return {}
-    covered = set()
-    levels = set()
+    covered: set[str] = set()
+    levels: set[str] = set()
     for name in find_judged(test):
         if name == TRANSACTIONS:
             level = level_of(plan.level) or STRICT
