@@ -268,6 +268,19 @@ def test_no_real_round_begins_that_would_not_end_within_the_time_limit(monkeypat
     assert hunt.is_late()
 
 
+def test_a_hunt_says_that_it_had_no_time_for_another_round(monkeypatch, tmp_path):
+    now_s = [0.0]
+    monkeypatch.setattr(campaign.clock, "monotonic_ns", lambda: round(now_s[0] * 1e9))
+
+    def take_time(case, _store):
+        now_s[0] += 52
+        return valid(case)
+
+    hunt = Hunt(own("db"), HuntOptions(time_limit_s=60))
+    run_campaign(hunt, workers_here(take_time, count=1), tmp_path)
+    assert hunt.report.ending == "It ended 8 s before its time limit, because there was no time for another round."
+
+
 # ── in a night ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
 NIGHT = "[[hunts]]\nrounds = 4\nplan = { nodes = 3 }\n[[hunts]]\nrounds = 4\nplan = { nodes = 5 }\n"
