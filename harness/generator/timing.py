@@ -20,7 +20,7 @@ from splitbrain.harness.generator.protocol import BUSY, Context, Generator, Pend
 from splitbrain.harness.history.op import NEMESIS, Op
 
 SECOND_NS: Final = 1_000_000_000
-RUSH_NS: Final = 50_000_000
+RUSH_NS_MAX: Final = 200_000_000
 RUSH_FACTOR: Final = 100
 
 
@@ -35,7 +35,7 @@ def delay(seconds: float, generator: Generator) -> Generator:
 
 
 def rush_at_faults(generator: Generator) -> Generator:
-    """Run up to a hundred times as fast for 50 ms whenever the nemesis begins to inject a fault.
+    """Run up to a hundred times as fast while the nemesis injects a fault, for at most 0.2 s.
 
     At an ordinary rate, a cluster is idle most of the time. Many bugs need an operation that is half done when the
     fault strikes.
@@ -98,19 +98,21 @@ class Rush(Wrapper, frozen=True):
     """See `rush_at_faults`. The wrapped generator has a clock of its own, which runs fast during a rush.
 
     Attributes:
-        began_ns: When the latest rush began; None before the first.
+        since_ns: When the latest rush began or ended.
         ahead_ns: How far the generator's clock was ahead by then.
+        rush_ns: For how long it runs fast from then on.
     """
 
-    began_ns: int | None = None
+    since_ns: int = 0
     ahead_ns: int = 0
+    rush_ns: int = 0
 
     def op(self, ctx: Context) -> Next:
         step = ask(self.generator, ctx.at(self._to_own_ns(ctx.time_ns)))
         if step is None:
             return None
         op, rest = step
-        after = Rush(rest, self.began_ns, self.ahead_ns)
+        after = Rush(rest, self.since_ns, self.ahead_ns, self.rush_ns)
         if not isinstance(op, Pending):
             return at(op, op.process, max(ctx.time_ns, self._to_real_ns(op.time or 0))), after
         if op.until_ns is None or op.until_ns == BUSY.until_ns:
@@ -120,24 +122,21 @@ class Rush(Wrapper, frozen=True):
     def update(self, ctx: Context, event: Op) -> Generator:
         own_ns = self._to_own_ns(ctx.time_ns)
         rest = tell(self.generator, ctx.at(own_ns), event)
-        if event.process == NEMESIS and event.type == "invoke" and event.f.startswith("start-"):
-            return Rush(rest, ctx.time_ns, own_ns - ctx.time_ns)
-        return self if rest is self.generator else Rush(rest, self.began_ns, self.ahead_ns)
+        if event.process == NEMESIS and event.f.startswith("start-"):
+            rush_ns = RUSH_NS_MAX if event.type == "invoke" else 0
+            return Rush(rest, ctx.time_ns, own_ns - ctx.time_ns, rush_ns)
+        return self if rest is self.generator else Rush(rest, self.since_ns, self.ahead_ns, self.rush_ns)
 
     def _to_own_ns(self, real_ns: int) -> int:
-        if self.began_ns is None:
-            return real_ns
-        rushed_ns = min(real_ns - self.began_ns, RUSH_NS)
+        rushed_ns = min(real_ns - self.since_ns, self.rush_ns)
         return real_ns + self.ahead_ns + rushed_ns * (RUSH_FACTOR - 1)
 
     def _to_real_ns(self, own_ns: int) -> int:
         """The first moment at which the generator's clock has reached this time."""
-        if self.began_ns is None:
-            return own_ns
-        since_ns = own_ns - self.ahead_ns - self.began_ns
-        if since_ns <= RUSH_NS * RUSH_FACTOR:
-            return self.began_ns + math.ceil(since_ns / RUSH_FACTOR)
-        return self.began_ns + since_ns - RUSH_NS * (RUSH_FACTOR - 1)
+        later_ns = own_ns - self.ahead_ns - self.since_ns
+        if later_ns <= self.rush_ns * RUSH_FACTOR:
+            return self.since_ns + math.ceil(later_ns / RUSH_FACTOR)
+        return self.since_ns + later_ns - self.rush_ns * (RUSH_FACTOR - 1)
 
 
 class Sleep(msgspec.Struct, frozen=True):

@@ -17,8 +17,8 @@ from splitbrain.harness.generator import (
     stagger,
     time_limit,
 )
-from splitbrain.harness.generator.simulate import perfect, quick
-from splitbrain.harness.generator.timing import RUSH_FACTOR, RUSH_NS, rush_at_faults
+from splitbrain.harness.generator.simulate import perfect, quick, simulate
+from splitbrain.harness.generator.timing import RUSH_FACTOR, RUSH_NS_MAX, rush_at_faults
 from splitbrain.harness.history.op import NEMESIS, Op
 
 MS = 1_000_000
@@ -108,12 +108,13 @@ def test_cycle_times_gives_each_its_periods_and_goes_on_where_it_was(seed):
     assert len(invocations(history, "b")) >= 30
 
 
-def test_clients_rush_when_a_fault_begins_and_then_keep_their_rate():
+@pytest.mark.parametrize(("injection_ns", "rush_ns"), [(50 * MS, 50 * MS), (500 * MS, RUSH_NS_MAX)])
+def test_clients_rush_while_a_fault_is_injected_and_then_keep_their_rate(injection_ns, rush_ns):
     reads = rush_at_faults(clients(delay(0.1, repeat(Op(f="read")))))
     faults = nemesis([sleep(1), Op(f="start-kill"), sleep(1), Op(f="stop-kill")])
-    history = quick(time_limit(3, any_(reads, faults)))
+    history = simulate(time_limit(3, any_(reads, faults)), lambda op: (op.ok(), 0 if op.f == "read" else injection_ns))
     times = [op.time for op in history if op.type == "invoke" and op.f == "read"]
-    rushed = [time for time in times if 1000 * MS < time <= 1000 * MS + RUSH_NS]
-    assert len(rushed) == RUSH_FACTOR * RUSH_NS // (100 * MS)
-    assert {after - before for before, after in pairwise(times)} == {100 * MS, 100 * MS // RUSH_FACTOR}
-    assert len(times) == 30 + len(rushed)
+    rushed = [time for time in times if 1000 * MS < time <= 1000 * MS + rush_ns]
+    assert len(rushed) == RUSH_FACTOR * rush_ns // (100 * MS)
+    gaps = {after - before for before, after in pairwise(times) if not 1000 * MS <= before < 1000 * MS + rush_ns}
+    assert gaps == {100 * MS}
