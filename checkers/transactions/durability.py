@@ -5,13 +5,15 @@ Most isolation levels say nothing about real time. Even a store that discards ev
     append x 1 → ok   …   final reads of x: [], []       1 is lost
     append x 1 → ok   …   final reads of x: [], [1]      1 is there
 
+A follower may be stale. So an append is lost only if every node that serves final reads has answered for its list.
+
 Limits: registers are not judged. A system that is still catching up on all nodes looks like one that lost appends.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from splitbrain.checkers.json_values import Token, token_of
@@ -52,21 +54,23 @@ class DurableAppends:
 
     def check(self, history: History, budget: Budget) -> Verdict:
         start = next((op.index for op in history.fault_events if op.f == FINAL_READS), NEVER)
-        kept: dict[Token, set[Token]] = {}
-        last_reads: dict[Token, int] = {}
-        for invoke, key, elements in _list_steps(history, "r"):
-            if invoke > start and isinstance(elements, list | None):
-                kept.setdefault(token_of(key), set()).update(map(token_of, elements or ()))
-                last_reads[token_of(key)] = invoke
+        finals = _collect_final_reads(history, start)
+        serving = {node for final in finals.values() for node in final.nodes}
 
         appends = 0
+        undecided = 0
         lost = []
-        for invoke, key, element in _list_steps(history, "append"):
-            if token_of(key) not in kept:
+        for invoke, completion, key, element in _list_steps(history, "append"):
+            final = finals.get(token_of(key))
+            if final is None or completion > start:
                 continue
             appends += 1
-            if token_of(element) not in kept[token_of(key)]:
-                lost.append(_describe_loss(key, element, invoke, last_reads[token_of(key)]))
+            if token_of(element) in final.elements:
+                continue
+            if final.nodes == serving:
+                lost.append(_describe_loss(key, element, invoke, final.last_read))
+            else:
+                undecided += 1
 
         name = self.info.name
         if not appends:
@@ -76,11 +80,35 @@ class DurableAppends:
         if lost:
             summary = f"{len(lost):,} of {appends:,} committed appends are gone."
             return Verdict(name, "invalid", summary, tuple(lost[:ANOMALIES_MAX]), counts)
+        if undecided:
+            summary = f"No final read shows {undecided:,} of {appends:,} committed appends."
+            reason = "a node that may have them did not answer for their lists."
+            return Verdict(name, "unknown", summary, counts=counts, reason=reason)
         return Verdict(name, "valid", f"No loss found; the final reads show {appends:,} appends.", counts=counts)
 
 
-def _list_steps(history: History, f: str) -> Iterator[tuple[int, Any, Any]]:
-    """For each step `f` of a committed transaction: the index of its invocation, its key, and its value."""
+@dataclass
+class _FinalReads:
+    """The successful final reads of one list: all that they show, the nodes that were asked, and the last of them."""
+
+    elements: set[Token] = field(default_factory=set)
+    nodes: set[str | None] = field(default_factory=set)
+    last_read: int = 0
+
+
+def _collect_final_reads(history: History, start: int) -> dict[Token, _FinalReads]:
+    finals: dict[Token, _FinalReads] = {}
+    for invoke, completion, key, elements in _list_steps(history, "r"):
+        if invoke > start and isinstance(elements, list | None):
+            final = finals.setdefault(token_of(key), _FinalReads())
+            final.elements.update(map(token_of, elements or ()))
+            final.nodes.add(history.events[invoke].node or history.events[completion].node)
+            final.last_read = invoke
+    return finals
+
+
+def _list_steps(history: History, f: str) -> Iterator[tuple[int, int, Any, Any]]:
+    """For each step `f` of a committed transaction: the indices of its two events, its key, and its value."""
     operations = history.operations
     committed = operations.status == OK
     invocations = operations.invoke[committed].tolist()
@@ -88,7 +116,7 @@ def _list_steps(history: History, f: str) -> Iterator[tuple[int, Any, Any]]:
     for invoke, completion in with_checkpoints(zip(invocations, completions, strict=True)):
         for step in history.events[completion].value:
             if step[0] == f:
-                yield invoke, step[1], step[2]
+                yield invoke, completion, step[1], step[2]
 
 
 def _describe_loss(key: Any, element: Any, append: int, read: int) -> Anomaly:

@@ -1,0 +1,40 @@
+"""The durability of appends against its definition, on small random histories."""
+
+from collections import Counter
+
+from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.transactions.durability import DurableAppends
+from splitbrain.harness.history import Header, History
+from tests.support.oracle.durable_appends import Cluster, judge_appends
+from tests.support.torture import some_and_many
+
+SEEDS = some_and_many(1_500)
+
+
+def check(events):
+    return DurableAppends().check(History(Header(splitbrain=1, model="transactions"), events), Budget(60))
+
+
+@SEEDS
+def test_appends_are_lost_exactly_where_no_serving_node_can_have_them(seeds):
+    answers = Counter()
+    for seed in seeds:
+        events = Cluster(seed, loss=0.3).run()
+        verdict = check(events)
+        lost, are_all_shown = judge_appends(events)
+        assert {(anomaly.ops[0], anomaly.key) for anomaly in verdict.anomalies} == lost, seed
+        assert verdict.answer == ("invalid" if lost else "valid" if are_all_shown else "unknown"), seed
+        answers[verdict.answer] += 1
+    seeds.note(answers["invalid"])
+    assert min(answers[answer] for answer in ("valid", "invalid", "unknown")) > len(seeds) // 10
+
+
+@SEEDS
+def test_a_cluster_that_forgets_nothing_is_never_accused_at_any_level_and_with_stale_followers(seeds):
+    valid = 0
+    for seed in seeds:
+        answer = check(Cluster(seed, loss=0.0).run()).answer
+        assert answer != "invalid", seed
+        valid += answer == "valid"
+    seeds.note(0)
+    assert valid > len(seeds) // 2
