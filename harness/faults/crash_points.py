@@ -178,7 +178,7 @@ class CrashPoints:
         if not point.hits_all or point.trigger.node or point.trigger.delay_s:
             return
         end_ns = self._now_ns() + round(GATHER_S * 1e9)
-        while self._is_armed(point) and len(point.held) < len(self._nodes) and self._now_ns() < end_ns:  # noqa: ASYNC110
+        while self._is_armed(point) and len(point.held) < len(self._nodes) and self._now_ns() < end_ns:  # noqa: ASYNC110 - polls the nodes
             await asyncio.sleep(POLL_S)
 
     def _announce_event(self, what: str, value: Mapping[str, object]) -> None:
