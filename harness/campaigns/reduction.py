@@ -20,6 +20,7 @@ from typing import Final
 import msgspec
 
 from splitbrain.harness.archive.store import Run, create_run
+from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import SplitbrainError, StoreError, UsageError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, Workbench
 from splitbrain.harness.campaigns.executors import open_workers
@@ -336,14 +337,15 @@ def shrink_simulated(
 
     failing = run_exactly(test)
     wanted = choose_anomalies(failing.result, anomaly)
-    shrunk, small_test = shrink_run(failing, wanted, limit_s or SIMULATED_LIMIT_S, jobs or 1, report_size)
+    budget_s = limit_s or SIMULATED_LIMIT_S
+    shrunk, small_test = shrink_run(failing, wanted, budget_s, jobs or 1, report_size)
     small = execute(small_test, begin_run(small_test, store), record="messages")
     remaining = find_wanted(small, wanted)
     if remaining is None:
         raise SplitbrainError(f"The shrunk plan failed a moment ago, but now its run is {small.result.outcome}.")
     run = small.run
     facts = {**shrunk.to_facts(remaining), "run": str(run.path)}
-    tried = _build_tried(_run_controls(small, wanted), [fault.fault for fault in small.result.faults])
+    tried = _build_tried(_run_controls(small, wanted, budget_s), [fault.fault for fault in small.result.faults])
     run.write("story.txt", list_finished(small, remaining).encode())
     run.write(f"{name_test(remaining)}.py", render_test(small.plan, remaining).encode())
     run.write("shrunk.json", msgspec.json.format(msgspec.json.encode(facts), indent=1))  # the page shows it
@@ -352,8 +354,12 @@ def shrink_simulated(
     return Reduced(run=kept.run, result=kept.result, story=kept.story, shrunk=shrunk)
 
 
-def _run_controls(small: FinishedRun, wanted: Wanted) -> tuple[str, ...]:
-    """Run a shrunk plan without each of its faults, with its own seed and with others."""
+def _run_controls(small: FinishedRun, wanted: Wanted, budget_s: float) -> tuple[str, ...]:
+    """Run a shrunk plan without each of its faults, with its own seed and with others.
+
+    No run begins after `budget_s` processor seconds: a search that was cut short may have left a long plan.
+    """
+    deadline_ns = clock.processor_ns() + round(budget_s * 1e9)
     assert small.history is not None
     plan = small.plan
     if not plan.faults:
@@ -366,8 +372,10 @@ def _run_controls(small: FinishedRun, wanted: Wanted) -> tuple[str, ...]:
         control = msgspec.structs.replace(plan, faults=tuple(f for f in plan.faults if f is not suspect.planned))
         count = Count()
         for number in range(SIMULATED_CONTROLS):
+            if clock.processor_ns() > deadline_ns:
+                break
             test = resolve(reseed(control, number), system=small.test.system, workload=small.test.workload)
             count.runs += 1
             count.failures += find_wanted(execute_in_scratch(test), wanted) is not None
-        sentences.append(describe_control(name, count, is_certain=True))
+        sentences.append(describe_control(name, count, is_certain=count.runs == SIMULATED_CONTROLS))
     return tuple(sentences)

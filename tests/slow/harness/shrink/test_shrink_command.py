@@ -66,6 +66,15 @@ def test_the_test_that_it_writes_fails_until_the_bug_is_gone(shrunk):
     test()
 
 
+def test_the_time_limit_also_ends_the_runs_without_each_fault(tmp_path, capsys):
+    words = f"run --seed 2 --nodes 3 --quiet-period 0.3 {BUGGY['with a fault']}".split()
+    assert main([*words, "--store", str(tmp_path)]) == 1
+    assert main(["shrink", "--time-limit", "0.001", "--store", str(tmp_path)]) == 1
+    printed = capsys.readouterr().out
+    assert "The time was up" in printed
+    assert "no run was made without it" in printed
+
+
 def test_candidates_fail_alike_with_one_job_and_with_two(shrunk):
     """`test_shrinking.py` shows that equal results lead to the same search steps."""
     plan = shrunk.plan()
