@@ -10,7 +10,8 @@ snapshots would repair the damage:
     fault                ├──────────┤
     reader of each node             └ w4 w3 w2, a sample of w1 … w90, and a few older ones
 
-A write whose answer came late is read back at once: it has probably waited through a change of leader.
+A write whose answer came late is read back at once: it has probably waited through a change of leader. While clients
+rush at a fault, the generator's clock runs fast (`rush_at_faults`), so the writes of that moment count as late too.
 
 A node that does not answer is asked at the usual pace. Its share of the read-back waits until it does answer: a
 follower that serves no reads shows what it has once it leads.
