@@ -37,7 +37,7 @@ from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NOT_WELL
 from splitbrain.harness.history.operations import INFO, NEVER, OK
 from splitbrain.harness.history.profile import learn_profile
 from splitbrain.harness.history.result import Claim, Gap
-from splitbrain.harness.history.returns import READS, FinalAnswers, find_final_answers, find_lapsed
+from splitbrain.harness.history.returns import HARMLESS_READS, FinalAnswers, find_final_answers, find_lapsed
 from splitbrain.harness.history.servers import FILE, RUNNING, ServerExit, Servers
 from splitbrain.harness.plan import Plan
 
@@ -196,7 +196,7 @@ def _need_enough_successes(run: RecordedRun) -> Iterator[Gap]:
     share = f"{successes} of {tried:,} operations" if successes < tried else format_count(successes, "operation")
     detail = f"Only {share} succeeded before the final reads; a run needs {SUCCESSES_MIN}."
     if np.any(main & ~run.need_a_server):
-        detail += " What consumers do is not counted."
+        detail += " Consumer operations are not counted."
     yield Gap(detail, FIX_ERRORS if tried >= 2 * SUCCESSES_MIN else "Raise --time-limit or --rate.")
 
 
@@ -546,7 +546,7 @@ def _find_silent_nodes(run: RecordedRun) -> list[str]:
         if asked is None:
             continue
         # A read that timed out may be reported as `fail` or as `info`. A poll may fail because nothing happened.
-        may_be_unanswered = operations.status[row] == INFO or operations.fs[operations.f[row]] in READS
+        may_be_unanswered = operations.status[row] == INFO or operations.fs[operations.f[row]] in HARMLESS_READS
         if may_be_unanswered and TIMEOUT.search(error):
             timeouts[asked] += 1
         else:

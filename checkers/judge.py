@@ -95,7 +95,7 @@ def judge_run(
         )
         checkers = [*checkers, availability]
     verdicts = check_all(history, [*checkers, Statistics()], budget)
-    evidence = RecordedRun(
+    run = RecordedRun(
         history=history,
         plan=plan,
         servers=servers,
@@ -103,14 +103,14 @@ def judge_run(
         is_scenario=scripted,
         untested_promises=untested_promises,
     )
-    if servers is not None and (failed := check_servers(servers, evidence.faults)) is not None:
+    if servers is not None and (failed := check_servers(servers, run.faults)) is not None:
         verdicts.append(failed)
-    claims = weigh_claims(evidence)
-    errors = find_commonest(evidence.errors)
-    verdicts.append(_sum_up_claims(claims, errors, evidence))
+    claims = weigh_claims(run)
+    errors = find_commonest(run.errors)
+    verdicts.append(_sum_up_claims(claims, errors, run))
 
     title = f"{short_name(plan.system)} / {plan.workload} on {plan.on}"
-    result = _result(history, verdicts, title, evidence.faults, plan)
+    result = _result(history, verdicts, title, run.faults, plan)
     sentences = [result.headline]
     if result.outcome == "valid":
         sentences += [f"{gap.caveat.capitalize()}." for claim in claims for gap in claim.gaps if gap.caveat]
@@ -125,16 +125,16 @@ def judge_run(
     )
 
 
-def _sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], evidence: RecordedRun) -> Verdict:
+def _sum_up_claims(claims: Sequence[Claim], errors: Sequence[ErrorCount], run: RecordedRun) -> Verdict:
     """The verdict on the test itself. "valid" means that it was meaningful, and says nothing about the system."""
     name = Coverage.info.name
     counts = {
-        "faults": len(evidence.faults),
-        "faults_proven": sum(fault.proven for fault in evidence.faults),
-        "operations_during_faults": evidence.during_faults,
-        "changes_of_leader": evidence.changes_of_leader or 0,
-        "malformed_answers": evidence.malformed_answers.total(),
-        "nodes_that_answered": len(evidence.answering),
+        "faults": len(run.faults),
+        "faults_proven": sum(fault.proven for fault in run.faults),
+        "operations_during_faults": run.during_faults,
+        "changes_of_leader": run.changes_of_leader or 0,
+        "malformed_answers": run.malformed_answers.total(),
+        "nodes_that_answered": len(run.answering),
     }
     gaps = [gap for claim in claims for gap in claim.gaps if not gap.is_tolerated]
     if gaps:

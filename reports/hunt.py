@@ -23,7 +23,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         anomaly, guarantee, sentence: As in `Anomaly`.
         headline: What reports call the kind.
-        story_headline: The headline of that round's story.
+        story_headline: The headline of that round's story; "" in an older report.
         promised: True if it breaks a declared promise; None if the system does not say.
         round: The number of that round, from 1.
         found_s: Seconds from the beginning of the hunt until that round was judged.
@@ -38,7 +38,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     anomaly: str
     guarantee: str
     headline: str
-    story_headline: str
+    story_headline: str = ""
     sentence: str
     promised: bool | None
     round: int
@@ -76,7 +76,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         name: As plans name it.
-        label: As reports show it: "single kill" for the episode "kill".
+        label: As reports show it: "single kill" for the episode "kill"; "" in an older report.
         summary: What happens, in one sentence; "" if the name says it.
         drawn: How many of the finished rounds had drawn it.
         total: The rounds in which it took effect.
@@ -85,8 +85,8 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
     group: Literal["faults", "crash point"]
     name: str
-    label: str
-    summary: str
+    label: str = ""
+    summary: str = ""
     drawn: int
     total: Cell
     cells: tuple[Cell, ...]
@@ -128,12 +128,12 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
 
     schema: int = 2
     title: str
-    server: str
+    server: str = ""
     outcome: Literal["valid", "violation", "untested", "harness"]
     seed: int
     seconds: float
-    ending: str
-    ended_at_finding: bool
+    ending: str = ""
+    ended_at_finding: bool = False
     rounds: int
     decided: int
     outcomes: dict[str, int]
@@ -144,7 +144,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
     learned: tuple[str, ...]
     columns: tuple[Column, ...]
     rows: tuple[Row, ...]
-    faults_noun: str
+    faults_noun: str = ""
     blind_spots: tuple[str, ...]
     problems: tuple[Problem, ...]
     repeated: int
@@ -154,7 +154,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
     def headline(self) -> str:
         """The result in a few words."""
         if self.findings:
-            return self.findings[0].story_headline
+            return self.findings[0].story_headline or self.findings[0].headline
         if not self.rounds:
             return "No round ended, so nothing was tested"
         if self.outcome == "harness":
@@ -211,8 +211,8 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
             return []
         if not self.decided:  # the headline says that nothing was tested
             return list(self.blind_spots)
-        undrawn = [row.label for row in self.fault_rows if not row.drawn]
-        idle = [row.label for row in self.fault_rows if row.drawn and not row.total.rounds]
+        undrawn = [row.label or row.name for row in self.fault_rows if not row.drawn]
+        idle = [row.label or row.name for row in self.fault_rows if row.drawn and not row.total.rounds]
         points = [row for row in self.rows if row.group == "crash point"]
         missed_points = sum(not row.total.rounds for row in points)
         untested = []

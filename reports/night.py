@@ -117,7 +117,10 @@ class NightSummary:
             text += f" The night is not shown to be clean: its evidence has {counted(len(self.gaps), 'gap')}."
         if self.triage.dropped:
             text += f" {counted(len(self.triage.dropped), 'combination')} of the night before did not run."
-        undecided = sum(record.runs - record.decided for record in self.records if record.kind != "bugs")
+        records = [record for record in self.records if record.kind != "bugs"]
+        if self.exit_code("new") != 2:  # a run with a violation proved something, unless its gaps may fail the night
+            records = [record for record in records if record.runs > 1 or not record.findings]
+        undecided = sum(record.runs - record.decided for record in records)
         return text + (f" {counted(undecided, 'run')} proved nothing." if undecided else "")
 
     def combinations(self) -> Sequence[Combination]:

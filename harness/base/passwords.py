@@ -33,12 +33,13 @@ _VALUE: Final = (
 )
 _GAP: Final = r"(?:[ \t]|\\\n)+"
 _NO_SWITCH: Final = r"(?![\w-]*-no-|--(?:ask|enable|disable|skip|use)-)"
+_MORE_HOSTS: Final = r"(?:\d+|\$?\{\w+\}|\$\w+),[^\s:/@,]+:[\d{$]"  # a port, then another host:port
 _PLACES: Final = tuple(
     re.compile(pattern)
     for pattern in (
-        r"""://[^\s:/@'"]*:(?!(?:\d+|\{port\}),)(?P<bare>[^\s/'"]+)@""",  # db://app:X@host, but no list of hosts
+        rf"""://[^\s:/@'"]*:(?!{_MORE_HOSTS})(?P<bare>[^\s/'"]+)@""",  # db://app:X@host, but no list of hosts
         # The same with a slash in X, unless that is a port and a path.
-        r"""://[^\s:/@'"]*:(?!(?:\d+|\$?\{\w+\}|\$\w+)[/,])(?P<bare>[^\s@'"]+)@""",
+        rf"""://[^\s:/@'"]*:(?!{_MORE_HOSTS})(?!(?:\d+|\$?\{{\w+\}}|\$\w+)/)(?P<bare>[^\s@'"]+)@""",
         r"""https?://(?P<bare>[^\s:/@'",]+)@""",  # https://X@host
         r"""(?<![\w:/])\w+:(?P<bare>[^\s'"]+)@(?:tcp|unix)\(""",  # app:X@tcp(host), as Go writes it
         rf"(?i:{NAME.pattern}|\bpass)=" + _VALUE,  # PGPASSWORD=X, --password=X, ?password=X
@@ -55,11 +56,12 @@ _PLACES: Final = tuple(
     )
 )
 _NO_PASSWORD: Final = re.compile(
-    r"\$\w+|\$[{(].*|`.*|\{\w+\}|\.\.?/.*"
+    r"\$\w+|\$[{(].*|`.*|\{\w+\}"
     r"|true|false|yes|no|on|off|none|trust|simple|strict|weak|required|optional|enabled|disabled",
     re.IGNORECASE,
 )
-"""A variable, a command, one of our placeholders, a file, a switch, or a mode."""
+"""A variable, a command, one of our placeholders, a switch, or a mode."""
+_FILE_STARTS: Final = ("./", "../")
 _LOWER_CASE_VARIABLE: Final = re.compile(r"\$[a-z]\w*")
 """In single quotes this is a password. '$NAME' is taken for a variable, which an outer shell may fill in."""
 _CHOICE: Final = re.compile(r"(?<!\$)\{choose:([^{}]*)\}")
@@ -94,6 +96,9 @@ def _find_spans(text: str) -> list[tuple[int, int]]:
     for place in _PLACES:
         for match in place.finditer(text):
             group = match.lastgroup or 0
+            name = text[match.start() : match.start(group)]
+            if match[group].startswith(_FILE_STARTS) and "password" not in name.lower():
+                continue
             is_literal = group == "single" and _LOWER_CASE_VARIABLE.fullmatch(match[group])
             if is_literal or not _NO_PASSWORD.fullmatch(match[group]):
                 spans.append(match.span(group))

@@ -68,7 +68,7 @@ def finish_night(night: str, made: Sequence[Run], gaps: Sequence[Gap], given: ar
     failed = sum(combination.failed for combination in summary.combinations())
     decided = sum(record.decided for record in summary.records)
     if failed:
-        sys.stdout.write("In brackets: how many of such runs show a finding, with 95 % confidence.\n")
+        sys.stdout.write("In brackets: the share of runs that show the finding (95 % confidence interval).\n")
     elif not any(record.kind == "hunt" for record in summary.records):  # its rounds differ, so they have no one rate
         sys.stdout.write(f"{describe_rate(0, decided)}\n")
     sys.stdout.write("\n")

@@ -119,7 +119,8 @@ def _parse_plan(
     base: dict[str, object] = {"nemesis": SINGLE_KINDS} if given.single_faults else {}
     shard = [] if given.shard is None else ["--shard", str(given.shard)]  # shards must agree on their first seed
     typed, fields = planning.parse_fields([*words, *shard], base, caller=parser)
-    if fields.get("nodes") == 1 and fields.get("nemesis") is SINGLE_KINDS:
+    has_default_kinds = given.single_faults and typed.nemesis is None and fields.get("nemesis") == SINGLE_KINDS
+    if fields.get("nodes") == 1 and has_default_kinds:
         fields["nemesis"] = ("kill",)
     for name, advice in _ONLY_FOR_RUN.items():
         if getattr(typed, name):

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS, Op, canonical
 
-READS: Final = ("read", "txn", "contains")
+HARMLESS_READS: Final = ("read", "txn", "contains")
 """The functions of final reads that change nothing, and that a serving node does not refuse."""
 REPEATED_TURNS_MIN: Final = 3
 """How often the answers must come back to an earlier node. A change of leader can cause one or two such turns."""
@@ -53,7 +53,7 @@ def find_final_answers(events: Sequence[Op]) -> FinalAnswers:
             invocations[op.process] = op
             continue
         read = invocations.pop(op.process, None)
-        if read is None or read.f not in READS:
+        if read is None or read.f not in HARMLESS_READS:
             continue
         node = read.node or op.node
         if node is None:

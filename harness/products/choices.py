@@ -66,7 +66,7 @@ def _parse(option: str, command: str) -> Iterator[Choice]:
     for match in LIKE_A_CHOICE.finditer(command):
         is_similar = difflib.get_close_matches(match[1].lower(), ["choose", "choice"], cutoff=SIMILARITY_MIN)
         if is_similar and not CHOICE.fullmatch(match[0]):
-            raise PlanError(f"{flag(option)}: {match[0]} is no choice. {advice}")
+            raise PlanError(f"{flag(option)}: {match[0]} is not a valid choice. {advice}")
     for match in CHOICE.finditer(command):
         listed, arrow, drawn = match[1].partition(ARROW)
         values = tuple(listed.split(","))
@@ -118,14 +118,18 @@ def with_commands(stored: Plan, commands: Mapping[str, Setting]) -> Plan:
     """Return a stored plan with commands that the user gave again. Their choices keep what the stored run drew.
 
     Raises:
-        PlanError: A choice is malformed.
+        PlanError: A choice is malformed, or masking has hidden which of its values was drawn.
     """
     plan = msgspec.structs.replace(stored, options={**stored.options, **commands})
     values = {}
     for old, new in zip(find_choices(stored), find_choices(plan), strict=False):
         is_same = old.name == new.name and len(old.values) == len(new.values)
         if is_same and new.drawn is None and old.drawn is not None:
-            values[new] = new.values[old.values.index(old.drawn)]  # by its place, since the old value may be masked
+            # By its place, since the old value may be masked.
+            candidates = {value for was, value in zip(old.values, new.values, strict=True) if was == old.drawn}
+            if len(candidates) > 1:
+                raise PlanError("The run does not say which value it drew. Add ->VALUE to the choice.")
+            values[new] = candidates.pop()
     return with_values(plan, values)
 
 

@@ -65,7 +65,8 @@ class ClientPrograms:
         self._concurrency = plan.concurrency
         self.patient_s = plan.op_timeout_s
         """A program is not blamed for missing a shorter timeout than this."""
-        self._needed = workload.operations - ({"cas"} if "cas" in plan.options else set())  # the option can do without
+        # cas is left out if the client does not offer it.
+        self._needed = workload.operations - ({"cas"} if "cas" in plan.options else set())
         self._idle: list[ClientProgram] = []
         self._all: set[ClientProgram] = set()
         self._tasks: set[asyncio.Task[Any]] = set()

@@ -83,7 +83,7 @@ def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: st
     begun = run.first_log_entry()
     measures = {name: value for verdict in result.verdicts for name, value in verdict.measures.items()}
     figures: Any = {field: round(measures[name], 4) for field, name in MEASURES.items() if name in measures}
-    lack = _find_lack(result)
+    lack = _explain_undecided(result)
     record = Record(
         run=f"{run.path.parent.name}/{run.run_id}",
         at=str(begun.get("at", ""))[:19] + "+00:00",
@@ -107,7 +107,7 @@ def make_record(run: Run, plan: Plan, result: Result, story: Story, *, night: st
     return record if played is None else _as_played(record, played)
 
 
-def _find_lack(result: Result) -> str:
+def _explain_undecided(result: Result) -> str:
     """Why a run is no evidence; "" if it is. A violation stands regardless, but says nothing about other anomalies."""
     if result.outcome not in DECIDED:
         return result.reason or result.headline

@@ -61,7 +61,8 @@ def wrap(lead: str, text: str) -> list[str]:
 def _describe_round(findings: list[Finding]) -> Iterator[str]:
     first = findings[0]
     found = f"Found after {first.found_s:,.0f} s, in round {first.round}: {first.means}."
-    yield from _wrap_all("finding", [first.story_headline, found, f"Anomalies: {name_anomalies(findings)}."])
+    headline = first.story_headline or first.headline
+    yield from _wrap_all("finding", [headline, found, f"Anomalies: {name_anomalies(findings)}."])
     yield from _wrap_all("", first.tried)
     yield _label("again", f"splitbrain run {shlex.quote(first.plan)}")
 

@@ -72,3 +72,11 @@ def test_the_page_names_what_changed_and_what_did_not_run() -> None:
     )
     page = render_night(summary(good, run(1, "clock"), bad)).decode()
     assert "etcd from 3.5 to 3.6" in page and "<td>clock</td>" in page
+
+
+def test_a_run_with_a_violation_proved_nothing_only_if_that_fails_the_night() -> None:
+    tonight = run(2, "kill", "lost-write", decided=0)
+    assert summary(tonight).lead == "1 run of 1 combination. 1 combination had a violation."
+    again = summary(run(1, "kill", "lost-write"), tonight)
+    assert again.exit_code("new") == 2
+    assert again.lead.endswith("1 run proved nothing.")

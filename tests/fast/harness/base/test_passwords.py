@@ -69,7 +69,7 @@ def test_a_password_is_masked_and_the_rest_stays(command: str, password: str) ->
         "DB_FENCING_TOKEN=epoch db --fencing-token lease",
         "db --enable-auth /etc/conf.toml --auth ./conf.toml",
         "db --client-auth {choose:on,off->on} --auth {choose:,on,off}",
-        "db --cluster raft://n1:7000,n2@h",
+        "db --cluster raft://n1:7000,n2:7000,n3@h",
         """sh -c "db --password '$DB_PASSWORD'" """,
     ],
 )
@@ -85,6 +85,8 @@ def test_what_is_no_password_stays(command: str) -> None:
         ("db --password '<>' x", r"it'\''s"),
         ("db --password=<> x", r"two\ words"),
         ("git clone https://<>@host/x", "ghp_abc"),
+        ("client db://app:<>@host:5432", "12,ab"),
+        ("db --password <>", "./abc123"),
     ],
 )
 def test_an_unusual_password_is_masked(command: str, password: str) -> None:

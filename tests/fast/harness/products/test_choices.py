@@ -5,7 +5,7 @@ import pytest
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.campaigns.options import WHOLE
 from splitbrain.harness.campaigns.seeds import SeedsCampaign
-from splitbrain.harness.products.choices import find_choices, reopen
+from splitbrain.harness.products.choices import find_choices, reopen, with_commands
 from splitbrain.harness.products.own_server import fill_in
 from splitbrain.harness.runs.records import configuration_of
 from splitbrain.harness.runs.resolve import resolve
@@ -51,7 +51,7 @@ def test_a_choice_is_named_after_the_word_before_it():
     ("choice", "message"),
     [
         ("{choose:20}", "leaves nothing to choose"),
-        ("{chose:1,2}", "is no choice"),
+        ("{chose:1,2}", "is not a valid choice"),
         ("{choose:20,30", "is not closed"),
         ("{choose:{data},x}", "has braces inside"),
         ("{choose:1,2->3}", "'3' is none of the values"),
@@ -60,3 +60,11 @@ def test_a_choice_is_named_after_the_word_before_it():
 def test_a_malformed_choice_is_refused(choice, message):
     with pytest.raises(PlanError, match=message):
         plan_of(f"db {choice}")
+
+
+def test_a_masked_draw_is_not_guessed():
+    drawn = "db --password {choose:alpha1,beta22->beta22}"
+    stored = plan_of(drawn).masked()
+    with pytest.raises(PlanError, match="Add ->VALUE"):
+        with_commands(stored, {"server": "db --password {choose:alpha1,beta22}"})
+    assert with_commands(stored, {"server": drawn}).options["server"] == drawn
