@@ -46,6 +46,8 @@ def repeat_command(plan: Plan) -> str:
         always_named = name == "nodes" and (environment_traits(plan.on).is_remote or not is_built_in)
         if name == "workload" and (plan.level or plan.promises):  # these choose another default
             always_named = True
+        if name == "nemesis" and "{data}" not in str(plan.options.get("server", "{data}")):
+            always_named = True  # such a server is killed only on request
         if plan.episodes and name in FAULT_FIELDS:
             continue  # naming one would replace the default episodes
         if name not in ("system", "on", "seed") and (always_named or value != getattr(defaults, name)):

@@ -108,6 +108,7 @@ class Controller:
         exact: After the run: its plan with every fault and operation listed, so that it can be run again exactly.
         file_operations: After the main phase: the servers' file calls, rarest first, if the plan traces files.
         started_ns: The environment's clock when the history began.
+        judges_sessions: Whether a checker takes each process for one session.
         recorder: Writes the history; None before it begins.
     """
 
@@ -120,6 +121,7 @@ class Controller:
     watch: Callable[[Op], str | None] | None = None
     scenario: Scenario | None = None
     playback: Playback = field(default_factory=Playback)
+    judges_sessions: bool = False
     violation: str = ""
     interrupted: int = 0
     abandoned: bool = False
@@ -426,7 +428,7 @@ class Controller:
             await asyncio.sleep(plan.quiet_s)
             return
         open_client = partial(self._open_client, cluster, Streams(plan.seed), process=0, hops=False)
-        await wait_until_caught_up(cluster.nodes, open_client, latest, plan.quiet_s, plan.op_timeout_s)
+        await wait_until_caught_up(cluster.nodes, open_client, latest, plan.quiet_s, plan.op_timeout_s, self._recover_s)
 
     async def _recover(self, cluster: Cluster, recorder: Recorder) -> None:
         """Wait until the system is ready again. If it isn't in time, record that and go on.
@@ -485,8 +487,11 @@ class Controller:
     def _create_interpreter(
         self, recorder: Recorder, cluster: Cluster, fault_nemesis: FaultNemesis, streams: Streams
     ) -> Interpreter:
+        # Opening a client program anew at another node would end a session that a checker takes to go on.
+        has_programs = bool(self.plan.options.get("client"))
+        hops = self.workload.hops or (has_programs and self.judges_sessions)
+
         def open_client(worker: int, process: int) -> Client:
-            hops = self.workload.hops
             timeout_s = interpreter.timeouts.seconds(worker, process)
             open_at = partial(self._open_client, cluster, streams, process=process, hops=hops, timeout_s=timeout_s)
             if hops or self.system.follows_node:  # a session that hops must stay with one client

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 NEEDED: Final = ("partition", "kill")
 """A default run that cannot inject these would test little. It is refused, with advice."""
 KINDS: Final = (*NEEDED, "pause", "clock", "power")
+LOSE_MEMORY: Final = ("kill", "power")
 FIRST_EPISODES: Final = (
     "cut-leader",
     "kill-leader",
@@ -43,6 +44,18 @@ FIRST_EPISODES: Final = (
 def names_faults(fields: Collection[str]) -> bool:
     """Whether these fields of a plan, set by a user or by a system's defaults, say anything about faults."""
     return any(name in fields for name in ("episodes", *FAULT_FIELDS))
+
+
+def drop_unasked_kills(test: Test, kinds: Collection[str], fields: Collection[str]) -> tuple[str, ...]:
+    """Return these kinds of faults, without kills and power failures if the user's own server keeps no data.
+
+    Outside episodes they can hit all nodes at once. They stay if the user's `fields` name faults or a target.
+    """
+    is_own_server = test.plan.system == "own" and bool(test.plan.options.get("server"))
+    is_asked = any(name in fields for name in ("nemesis", "target", "faults", "episodes"))
+    if not is_own_server or is_asked or may_kill_all(test):
+        return tuple(kinds)
+    return tuple(kind for kind in kinds if kind not in LOSE_MEMORY)
 
 
 def with_default_faults(test: Test) -> Plan:

@@ -38,6 +38,7 @@ from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.judge import Failure, read_and_judge, result_of_failure
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.processor_limit import discard_quietly, limit_processor_time
+from splitbrain.harness.runs.promises import judges_sessions
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.harness.runs.scenario.language import FILE, ScenarioError
 
@@ -90,6 +91,7 @@ def execute(
         observers=observers,
         watch=_build_watch(test),
         scenario=test.scenario,
+        judges_sessions=judges_sessions(test),
     )
     with _hiding_passwords(test, run):
         failure = _drive(controller, processor_limit_s)

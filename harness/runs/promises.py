@@ -29,6 +29,17 @@ if TYPE_CHECKING:
 
 OF_OBJECTS: Final = ("causal", *(level.name for level in OBJECTS))
 """The guarantees of single objects. "causal" is also an isolation level, but means this in `--promises`."""
+OF_SESSIONS: Final = (
+    "read-your-writes",
+    "monotonic-reads",
+    "monotonic-writes",
+    "writes-follow-reads",
+    "pram",
+    "causal",
+    "causal-convergent",
+    "sequential",
+)
+"""The guarantees that relate the operations of one client to each other."""
 
 
 class Resolved(Protocol):
@@ -69,6 +80,11 @@ def find_judged(test: Resolved) -> frozenset[str]:
     """The guarantees by which a test's checkers decide its outcome."""
     deciding = [checker for checker in test.checkers if checker.info.role == "guarantee"]
     return frozenset(name for checker in deciding for name in checker.info.judged)
+
+
+def judges_sessions(test: Resolved) -> bool:
+    """Whether a checker of the test takes each process for one session."""
+    return not find_judged(test).isdisjoint(OF_SESSIONS)
 
 
 def find_promised(test: Resolved, faults: Collection[str] | None = None) -> frozenset[str]:

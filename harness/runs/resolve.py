@@ -46,7 +46,7 @@ from splitbrain.harness.products.client_programs import CLIENT, with_client_prog
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.products.placeholders import refuse_in_client
 from splitbrain.harness.runs import promises, suites
-from splitbrain.harness.runs.default_faults import NEEDED, names_faults, with_default_faults
+from splitbrain.harness.runs.default_faults import NEEDED, drop_unasked_kills, names_faults, with_default_faults
 from splitbrain.harness.runs.scenario.language import Scenario, read_stored_scenario
 from splitbrain.harness.runs.scenario.play import KINDS
 
@@ -156,6 +156,9 @@ def resolve(
     )
     if not isinstance(plan, Plan) and not names_faults({*plan, *selection.system.defaults}):
         test = replace(test, plan=with_default_faults(test))
+    elif not isinstance(plan, Plan):
+        kinds = drop_unasked_kills(test, filled.nemesis, plan)
+        test = replace(test, plan=msgspec.structs.replace(filled, nemesis=kinds))
     _check_fit(test)
     try:
         _check_environment(test)

@@ -28,7 +28,7 @@ LOOK_S: Final = 30.0
 POLL_S: Final = 0.3
 RESTART_FACTOR: Final = 2.0
 """A restart may take this many times as long as the first start took."""
-CLIENT_ERRORS: Final = ("exit:", "client:", "starting:", MALFORMED)
+CLIENT_ERRORS: Final = ("exit:", "client:", "no-client:", "starting:", MALFORMED)
 """Errors of a client program. They say nothing about the server."""
 
 Ask = Callable[[str, Op], Awaitable[Op]]

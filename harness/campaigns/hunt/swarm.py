@@ -39,7 +39,7 @@ from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.products.choices import Choice, find_choices, reopen, with_values
 from splitbrain.harness.randomness.streams import Random, Streams
 from splitbrain.harness.runs.command import format_value
-from splitbrain.harness.runs.default_faults import FIRST_EPISODES, KINDS
+from splitbrain.harness.runs.default_faults import FIRST_EPISODES, KINDS, drop_unasked_kills
 from splitbrain.harness.runs.promises import find_judged, find_promised, may_kill_all
 from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.reports.hunt import Column
@@ -112,8 +112,13 @@ class Swarm:
         self._available = available_faults(described.build_environment(), described.plan.options)
         if described.plan.nodes == 1:
             self._available -= {"partition"}
+        # Episodes choose their own targets and times.
+        self._uses_episodes = not self._user_fields & {"faults", "target", "partition", "interval_s", "duration_s"}
         if not self._user_fields & {"nemesis", "faults", "episodes"}:
-            self._fields["nemesis"] = tuple(kind for kind in KINDS if kind in self._available)
+            kinds = tuple(kind for kind in KINDS if kind in self._available)
+            if described.plan.nodes == 1 or not self._uses_episodes:
+                kinds = drop_unasked_kills(described, kinds, self._user_fields)
+            self._fields["nemesis"] = kinds
         self._typed_options: Mapping[str, Setting] = fields.get("options", {})
         self._is_length_set = "time_limit_s" in fields
         self._is_rate_set = "rate" in self._user_fields
@@ -122,8 +127,6 @@ class Swarm:
         self.plan = reopen(self.test.plan, self._typed_options)
         self.profile = Profile()
         self.chooses_workload = not {"workload", "operations"} & self._user_fields
-        # Episodes choose their own targets and times.
-        self._uses_episodes = not self._user_fields & {"faults", "target", "partition", "interval_s", "duration_s"}
         self.fault_names = self._list_fault_names()
 
         has_long_rounds = self._uses_episodes and not self.test.environment.is_simulated

@@ -35,3 +35,20 @@ def test_naming_faults_replaces_the_default_even_in_a_stored_plan(named):
 
 def test_the_command_that_repeats_a_default_run_names_no_faults():
     assert repeat_command(resolve({"seed": 3}).plan) == "splitbrain run --on sim --seed 3"
+
+
+@pytest.mark.parametrize(
+    ("server", "named", "is_killed"),
+    [
+        ("db", {}, False),
+        ("db {data}", {}, True),
+        ("db", {"target": "one"}, True),
+        ("db", {"nemesis": ("partition", "kill")}, True),
+    ],
+)
+def test_a_timing_option_does_not_kill_a_server_that_keeps_no_data(server, named, is_killed, monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.runs.resolve._check_environment", lambda test: None)
+    options = {"server": server, "client": "client"}
+    plan = resolve({"options": options, "promises": ("linearizability",), "interval_s": 1.0, **named}).plan
+    assert ("kill" in plan.nemesis) == is_killed
+    assert ("--nemesis" in repeat_command(plan)) == (server == "db")
