@@ -115,7 +115,7 @@ class Swarm:
         # Episodes choose their own targets and times.
         self._uses_episodes = not self._user_fields & {"faults", "target", "partition", "interval_s", "duration_s"}
         if not self._user_fields & {"nemesis", "faults", "episodes"}:
-            kinds = tuple(kind for kind in KINDS if kind in self._available)
+            kinds: tuple[str, ...] = tuple(kind for kind in KINDS if kind in self._available)
             if described.plan.nodes == 1 or not self._uses_episodes:
                 kinds = drop_unasked_kills(described, kinds, self._user_fields)
             self._fields["nemesis"] = kinds
