@@ -52,7 +52,7 @@ def main(argv: Sequence[str]) -> int:
 
 
 def _add_commands(parent: argparse.ArgumentParser, summaries: Mapping[str, str], modules: Mapping[str, str]) -> None:
-    """Add each command with its options. A module with `COMMANDS` of its own, such as `runs`, gets those too."""
+    """Add each command with its options. A module with `module_of`, such as `runs`, also gets its `COMMANDS`."""
     commands = parent.add_subparsers()
     for name, summary in summaries.items():
         module = import_module(modules[name])
@@ -63,5 +63,5 @@ def _add_commands(parent: argparse.ArgumentParser, summaries: Mapping[str, str],
             if action.dest in NAMES and not action.choices:
                 action.choices = registry.names(NAMES[action.dest])
         parser = commands.add_parser(name, help=summary, parents=[own], add_help=False)
-        if inner := getattr(module, "COMMANDS", None):
-            _add_commands(parser, inner, {command: module.module_of(command) for command in inner})
+        if hasattr(module, "module_of"):
+            _add_commands(parser, module.COMMANDS, {command: module.module_of(command) for command in module.COMMANDS})
