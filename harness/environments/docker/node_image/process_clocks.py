@@ -173,7 +173,12 @@ class Vdso:
 
     def _is_within(self, thread: int, entries: list[int]) -> bool:
         """Whether a stopped thread would resume inside the bytes that the jumps overwrite."""
-        fields = _read(self._pid, f"task/{thread}/syscall").split()
+        try:
+            fields = _read(self._pid, f"task/{thread}/syscall").split()
+        except ClockError:
+            if thread in _threads(self._pid):
+                raise
+            return False  # it was already ending when the process was stopped
         instruction = int(fields[-1], 16) - self._start if fields[-1].startswith("0x") else 0
         return any(entry < instruction < entry + JUMP_BYTES for entry in entries)
 
@@ -279,8 +284,14 @@ def _threads(pid: int) -> list[int]:
 
 
 def _all_threads_in(pid: int, letters: str) -> bool:
-    states = [_read(pid, f"task/{thread}/stat").rpartition(")")[2].split()[0] for thread in _threads(pid)]
-    return all(state in letters for state in states)
+    for thread in _threads(pid):
+        try:
+            state = _read(pid, f"task/{thread}/stat").rpartition(")")[2].split()[0]
+        except ClockError:
+            continue  # it has ended meanwhile, as the threads of a server with one for each request do
+        if state not in letters:
+            return False
+    return True
 
 
 def _read(pid: int, name: str) -> str:

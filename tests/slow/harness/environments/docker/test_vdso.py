@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.environments.docker.node_image import process_clocks
 from splitbrain.harness.environments.docker.node_image.process_clocks import (
     FUNCTIONS,
     ClockError,
@@ -77,3 +78,14 @@ def test_a_process_that_is_gone_or_has_no_vdso_is_told() -> None:
 
 def test_a_clock_function_that_was_not_replaced_shows_the_kernels_time() -> None:
     assert offset_in(own_image(), 0) == 0
+
+
+def test_a_process_is_stopped_although_one_of_its_threads_has_just_ended(monkeypatch: pytest.MonkeyPatch) -> None:
+    ended = 2**31 - 1  # above every pid
+    with subprocess.Popen(["sleep", "60"]) as process:
+        monkeypatch.setattr(process_clocks, "_threads", lambda pid: [ended, pid])
+        try:
+            with process_clocks.stopped(process.pid, is_paused=False):
+                assert "(sleep) T" in Path(f"/proc/{process.pid}/stat").read_text()
+        finally:
+            process.kill()
