@@ -136,6 +136,7 @@ class Controller:
         self.patience = self.system.patience
         self._recover_s = self.patience.recover_s
         self._is_cancelled = False
+        self._is_real = not isinstance(self.environment, Traced)
 
     def execute(self) -> None:
         """Run all phases on the environment's event loop, including the teardown.
@@ -216,7 +217,7 @@ class Controller:
             recorder.listeners.append(lambda op: self._look_for_violation(op, stop))
         self.started_ns = self.environment.now_ns()
         servers.begin()
-        if not isinstance(self.environment, Traced):
+        if self._is_real:
             self._recover_s = max(self._recover_s, servers.restart_s)
         self.run.log("history", clock_ns=self.started_ns)  # relates the times of the nodes' logs to the history
         interpreter = self._create_interpreter(recorder, cluster, fault_nemesis, streams)
@@ -251,7 +252,7 @@ class Controller:
 
     def _write_blind_spots(self) -> None:
         """Record which classes of bugs this environment and this client cannot show."""
-        if isinstance(self.environment, Traced):
+        if not self._is_real:
             return
         sentences = describe_blind_spots(self.environment, self.plan.options)
         if self._lacks_cas():
@@ -264,7 +265,7 @@ class Controller:
     ) -> AbstractAsyncContextManager[None]:
         """While inside, record each new leader: if episodes wait for one, or if faults aim at one that nobody names."""
         has_episodes = any(fault.episode for fault in faults)
-        may_need_inference = not isinstance(self.environment, Traced) and any(map(needs_leader, faults))
+        may_need_inference = self._is_real and any(map(needs_leader, faults))
         if not has_episodes and not may_need_inference:
             return nullcontext()
         recorder.listeners.append(leaders.event)
@@ -327,8 +328,7 @@ class Controller:
         slack_s = plan.op_timeout_s + 120.0
         async with self._main(2 * plan.time_limit_s + slack_s, stop), triggers as watch:
             steering = find_steering(self.observers)
-            is_real = not isinstance(self.environment, Traced)
-            main = _main_phase(plan, self._work(faults), faults, self._script(faults), steering, is_real=is_real)
+            main = _main_phase(plan, self._work(faults), faults, self._script(faults), steering, is_real=self._is_real)
             await interpreter.run(main, stop=stop, impatient=self.workload.roles(plan).impatient)
         self._enter("heal")
         async with _deadline("heal", DEADLINES_S["heal"]):
@@ -339,8 +339,7 @@ class Controller:
 
     def _has_rushes(self, faults: Sequence[PlannedFault]) -> bool:
         """Whether clients hurry at each fault. A simulation needs no luck: its triggers can aim at a message."""
-        is_real = not isinstance(self.environment, Traced)
-        return is_real and self.plan.operations is None and any(fault.episode for fault in faults)
+        return self._is_real and self.plan.operations is None and any(fault.episode for fault in faults)
 
     def _lacks_cas(self) -> bool:
         """Whether the workload would send compare-and-sets to a client program that has not offered them."""
@@ -366,7 +365,7 @@ class Controller:
             return None
         plan = self.plan
         # Only on real nodes does it take time to inject, prove and lift a fault.
-        keeps_pauses = plan.faults is None and not isinstance(self.environment, Traced)
+        keeps_pauses = plan.faults is None and self._is_real
         single = FaultScript.of(faults, plan.combine, elect_s=self.patience.elect_s, keeps_pauses=keeps_pauses)
         if not any(fault.episode for fault in faults):
             return nemesis(single)
@@ -488,7 +487,7 @@ class Controller:
         self, recorder: Recorder, cluster: Cluster, fault_nemesis: FaultNemesis, streams: Streams
     ) -> Interpreter:
         # Opening a client program anew at another node would end a session that a checker takes to go on.
-        has_programs = bool(self.plan.options.get("client"))
+        has_programs = bool(self.plan.options.get(CLIENT.name))
         hops = self.workload.hops or (has_programs and self.judges_sessions)
 
         def open_client(worker: int, process: int) -> Client:
