@@ -18,6 +18,7 @@ import msgspec
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.base.system_files import short_name
+from splitbrain.harness.base.words import join_words
 from splitbrain.harness.campaigns.hunt.crash_points import Crash, CrashPoints
 from splitbrain.harness.campaigns.hunt.dealer import Dealer
 from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
@@ -445,7 +446,7 @@ class Swarm:
             sentences.append(f"Bugs in recovery from the disk cannot show, because {reason}.")
         left_out = [kind for kind in KINDS if kind in self._available and kind not in self.plan.nemesis]
         if left_out:
-            sentences.append(f"Not tested: {' and '.join(left_out)} faults. Add them to --nemesis.")
+            sentences.append(f"Not tested: {join_words(left_out)} faults. Add them to --nemesis.")
         if self._unpromised:
             sentences.append(f"Skipped, because the system promises nothing under them: {', '.join(self._unpromised)}.")
         return sentences
