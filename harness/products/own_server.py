@@ -264,8 +264,10 @@ async def _run_in_group(words: Sequence[str], timeout_s: float) -> subprocess.Co
     except OSError as error:
         raise InfrastructureError(f"the program {words[0]} cannot be started: {error.strerror}.") from error
     watchdog = commands.start_watchdog('kill -s KILL -- "-$1"', str(process.pid))
+    reading = asyncio.get_running_loop().run_in_executor(None, _read_and_close, process, timeout_s)
     try:
-        stdout, stderr = await asyncio.to_thread(process.communicate, timeout=timeout_s)
+        # Without the shield, a cancellation that comes before the thread has begun would leave the pipes open.
+        stdout, stderr = await asyncio.shield(reading)
     except BaseException as error:
         watchdog.communicate()  # at the end of its input, it kills the group
         process.kill()
@@ -275,6 +277,16 @@ async def _run_in_group(words: Sequence[str], timeout_s: float) -> subprocess.Co
         raise
     commands.cancel_watchdog(watchdog)
     return subprocess.CompletedProcess(words, process.returncode, stdout, stderr)
+
+
+def _read_and_close(process: subprocess.Popen[bytes], timeout_s: float) -> tuple[bytes, bytes]:
+    """Return the standard output and error of a process. Its pipes are closed, also after a timeout."""
+    try:
+        return process.communicate(timeout=timeout_s)
+    finally:
+        for pipe in (process.stdout, process.stderr):
+            if pipe is not None:
+                pipe.close()
 
 
 def _addresses(cluster: Members) -> dict[str, tuple[str, int]]:

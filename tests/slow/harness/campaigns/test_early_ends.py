@@ -6,8 +6,11 @@ import asyncio
 import json
 import os
 import signal
+import subprocess
 import sys
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from xml.etree import ElementTree
@@ -158,3 +161,28 @@ def test_a_command_of_the_user_ends_with_the_run(tmp_path):
     while is_running(pid):
         assert time.monotonic() < deadline
         time.sleep(0.05)
+
+
+def test_a_command_that_is_cancelled_before_its_output_is_read_leaves_no_pipe_open(monkeypatch):
+    started = []
+    start = subprocess.Popen
+
+    def start_and_note(*arguments, **options):
+        started.append(start(*arguments, **options))
+        return started[-1]
+
+    async def cancel_while_all_threads_are_busy():
+        loop = asyncio.get_running_loop()
+        loop.set_default_executor(ThreadPoolExecutor(max_workers=1))
+        cancelled = threading.Event()
+        loop.run_in_executor(None, cancelled.wait)
+        task = asyncio.create_task(own_server._run("--init-command", "sleep 600", 600))
+        await asyncio.sleep(0)
+        task.cancel()
+        await asyncio.wait([task])
+        cancelled.set()
+
+    monkeypatch.setattr(subprocess, "Popen", start_and_note)
+    asyncio.run(cancel_while_all_threads_are_busy())
+    assert started[0].stdout.closed
+    assert started[0].stderr.closed
