@@ -80,12 +80,13 @@ class Recipe:
     Attributes:
         dockerfile: Text of the Dockerfile; `ARG BASE` is a Debian. A change rebuilds the image.
         files: Further files of the build context, by name. A change rebuilds the image, too.
-        fetch: Downloads more files into the build context. It is called only when the image is built.
+        fetch: Downloads more files into the build context. It gets that folder, and the engine's processor by Docker's
+            name: "amd64" or "arm64". It is called only when the image is built.
     """
 
     dockerfile: str
     files: Mapping[str, bytes | Path] = field(default_factory=dict)
-    fetch: Callable[[Path], None] | None = None
+    fetch: Callable[[Path, str], None] | None = None
 
 
 class System:

@@ -10,7 +10,7 @@ from splitbrain.harness.products.http import Http
 from splitbrain.harness.products.key_value import KeyValue, Refused
 from splitbrain.harness.products.membership import Elastic
 from splitbrain.harness.products.promises import Break, PromiseTable, stale_reads
-from splitbrain.harness.products.recipes import apt, go_module, maven, wheel
+from splitbrain.harness.products.recipes import apt, conda, go_module, maven, wheel
 from splitbrain.harness.products.sql import Sql
 from splitbrain.harness.products.tls import make_certificate
 
@@ -31,6 +31,7 @@ __all__ = [
     "Status",
     "System",
     "apt",
+    "conda",
     "fail_over_fault",
     "go_module",
     "make_certificate",

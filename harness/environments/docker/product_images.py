@@ -103,7 +103,7 @@ class Images:
             folder.mkdir()
             if recipe.fetch is not None:
                 self.tell(f"fetching {name}", "")
-                recipe.fetch(folder)
+                recipe.fetch(folder, self.client.version()["Arch"])
             fetched = {path.relative_to(folder).as_posix(): path for path in folder.rglob("*") if path.is_file()}
             context = {**recipe.files, **fetched, "Dockerfile": recipe.dockerfile.encode()}
             build(

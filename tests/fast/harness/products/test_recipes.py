@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import tarfile
 from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.products import go_module, recipes
+from splitbrain.harness.base import commands as programs
+from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.products import apt, conda, go_module, recipes
 
 
 def test_a_program_may_come_from_another_module_of_any_major_version(
@@ -15,11 +18,67 @@ def test_a_program_may_come_from_another_module_of_any_major_version(
 ) -> None:
     commands: list[Sequence[str]] = []
     monkeypatch.setattr(recipes, "_find_go", lambda _folder: "go")
-    monkeypatch.setattr(recipes, "_run", lambda words, _folder: commands.append(words))
+    monkeypatch.setattr(recipes, "_run", lambda words, _folder, **_: commands.append(words))
     recipe = go_module("example.org/server/v2@v2.1.0", server="cmd.Main()", control="example.org/control/v2/cmd.Main()")
     assert recipe.fetch is not None
-    recipe.fetch(tmp_path)
+    recipe.fetch(tmp_path, "amd64")
     assert [words[2] for words in commands if words[1] == "get"] == [
         "example.org/server/v2@v2.1.0",
         "example.org/control/v2@v2.1.0",
     ]
+
+
+@pytest.fixture
+def micromamba(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Stand in for micromamba, and collect its arguments."""
+    heard: list[str] = []
+
+    def create(words: Sequence[str], folder: Path, **_: str) -> None:
+        heard.extend(words)
+        library = folder / "prefix" / "lib"
+        library.mkdir(parents=True)
+        (library / "libx.so.1").touch(0o700)
+        (library / "libx.so").symlink_to("libx.so.1")
+        (library / "libx.a").touch()
+
+    monkeypatch.setattr(programs, "found", lambda program: program)
+    monkeypatch.setattr(recipes, "_run", create)
+    return heard
+
+
+def fetch_from_conda(folder: Path, pattern: str, architecture: str = "amd64") -> None:
+    recipe = conda("server=1.2", pattern)
+    assert recipe.fetch is not None
+    folder.mkdir()
+    recipe.fetch(folder, architecture)
+
+
+def test_conda_keeps_the_named_files_for_the_engines_processor(tmp_path: Path, micromamba: list[str]) -> None:
+    fetch_from_conda(tmp_path / "context", "lib/*.so*", "arm64")
+    assert "--platform=linux-aarch64" in micromamba
+    with tarfile.open(tmp_path / "context" / "conda.tar") as archive:
+        assert archive.getnames() == ["lib/libx.so", "lib/libx.so.1"]
+        assert archive.getmember("lib/libx.so").issym()
+        assert archive.getmember("lib/libx.so.1").mode == 0o755
+    assert [path.name for path in tmp_path.iterdir()] == ["context"]
+
+
+@pytest.mark.usefixtures("micromamba")
+@pytest.mark.parametrize(
+    ("pattern", "architecture", "sentence"),
+    [("bin/srever", "amd64", "has no file bin/srever"), ("lib", "s390x", "no server=1.2 for the engine's processor")],
+)
+def test_conda_says_what_it_lacks(tmp_path: Path, pattern: str, architecture: str, sentence: str) -> None:
+    with pytest.raises(InfrastructureError, match=sentence):
+        fetch_from_conda(tmp_path / "context", pattern, architecture)
+
+
+def test_without_micromamba_one_sentence_says_how_to_get_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(programs, "found", lambda _program: None)
+    with pytest.raises(InfrastructureError, match="needs the program micromamba on PATH: install it as https://"):
+        fetch_from_conda(tmp_path / "context", "lib")
+
+
+def test_conda_adds_to_another_recipe() -> None:
+    below = apt("etcd-server")
+    assert conda("server=1.2", "bin/server", on=below).dockerfile.startswith(below.dockerfile)
