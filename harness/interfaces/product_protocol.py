@@ -6,6 +6,7 @@ the product gets its nodes (`Node`), on which it can run programs, and the clust
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,6 +15,7 @@ from typing import Final, Protocol
 from splitbrain.harness.base.errors import InfrastructureError
 
 CONNECT_S: Final = 2.0
+RUN_S_MIN: Final = 30.0
 
 
 @dataclass(frozen=True)
@@ -75,6 +77,18 @@ class Patience:
     start_s: float = 60.0
     elect_s: float = 5.0
     recover_s: float = 15.0
+
+    @property
+    def run_s(self) -> float:
+        """The default length of a run: three elections and a recovery, rounded up to tens of seconds.
+
+        A fault waits for an election for at most a third of the run (`faults/schedule/pacing.py`).
+
+        >>> Patience().run_s, Patience(elect_s=8, recover_s=75).run_s
+        (30.0, 100.0)
+        """
+        needed_s = 3 * self.elect_s + self.recover_s
+        return max(RUN_S_MIN, 10.0 * math.ceil(needed_s / 10))
 
 
 @dataclass(frozen=True)

@@ -107,7 +107,7 @@ class System:
         programs: The names of the programs that each node runs, in the order in which they start.
         executables: What must be installed for local and ssh: names on PATH, or absolute paths, which may be globs.
         search_path: Folders that local and ssh search before PATH. They may be globs, and `{version}` is filled in.
-        patience: How long the system may take to start, to elect and to recover.
+        patience: How long the system may take to start, to elect and to recover. It sets the length of a run.
         crash_log: Regular expression of log lines that mean a crash, besides the reports of common runtimes.
         healthy_log: Regular expression of log lines that look like a crash but are harmless.
         normal_exits: Exit statuses with which a server may end by itself. The harness starts it again. Any other exit

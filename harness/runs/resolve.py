@@ -283,6 +283,7 @@ def _system_defaults(system: System) -> dict[str, Any]:
     defaults = {"nodes": system.nodes, **system.defaults}
     if not isinstance(system, Simulated):
         defaults["on"] = system.on
+        defaults.setdefault("time_limit_s", system.patience.run_s)
     return defaults
 
 

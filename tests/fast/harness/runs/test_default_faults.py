@@ -52,3 +52,9 @@ def test_a_timing_option_does_not_kill_a_server_that_keeps_no_data(server, named
     plan = resolve({"options": options, "promises": ("linearizability",), "interval_s": 1.0, **named}).plan
     assert ("kill" in plan.nemesis) == is_killed
     assert ("--nemesis" in repeat_command(plan)) == (server == "db")
+
+
+def test_the_default_length_follows_the_time_that_a_product_needs_to_recover() -> None:
+    assert resolve({"system": "etcd"}).plan.time_limit_s == 30
+    assert resolve({"system": "postgres"}).plan.time_limit_s == 50
+    assert resolve({"system": "postgres", "time_limit_s": 7}).plan.time_limit_s == 7
