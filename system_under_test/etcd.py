@@ -11,6 +11,8 @@ from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from typing import Any
 
+from urllib3 import HTTPConnectionPool
+
 from splitbrain.harness import products as sb
 
 READ = sb.Option(
@@ -54,14 +56,14 @@ def format_url(node: sb.Node, port: str) -> str:
     return f"http://{node.host}:{node.ports[port]}"
 
 
-def ask(http: sb.Http, path: str, **body: Any) -> Any:
+def ask(http: HTTPConnectionPool, path: str, **body: Any) -> Any:
     """Send one request to the gateway, and return the answer.
 
     Raises:
         Refused: The request did not happen and never will.
         OSError: The request may have happened.
     """
-    status, answer = http.post(f"/v3/{path}", body)
+    status, answer = sb.request_json(http, "POST", f"/v3/{path}", body)
     if status == 200:
         return answer
     # A member that knows no leader refuses before it proposes anything. After other errors, Raft may still commit.
@@ -80,7 +82,7 @@ class Store:
     lease_id = "0"
 
     def __init__(self, node: sb.Node, serializable: bool, deadline_s: float) -> None:
-        self.http = sb.Http(node, timeout_s=deadline_s)
+        self.http = sb.open_http(node, timeout_s=deadline_s)
         self.serializable = serializable
 
     def get(self, key: str) -> tuple[str | None, int]:
@@ -209,7 +211,7 @@ class Etcd(sb.KeyValue, sb.Elastic):
         return sb.Start(command=["etcd", *arguments])
 
     def status(self, node: sb.Node) -> sb.Status:
-        answer = ask(sb.Http(node, timeout_s=1), "maintenance/status")
+        answer = ask(sb.open_http(node, timeout_s=1), "maintenance/status")
         leader_id = answer.get("leader")
         own_id = answer["header"]["member_id"]
         return sb.Status(
@@ -224,7 +226,7 @@ class Etcd(sb.KeyValue, sb.Elastic):
 
     def list_members(self, leader: sb.Node) -> dict[str, str]:
         """Return the id of each member, by the name of its node."""
-        answer = ask(sb.Http(leader, timeout_s=2), "cluster/member/list")
+        answer = ask(sb.open_http(leader, timeout_s=2), "cluster/member/list")
         # A member that was added has no name until it starts, so its address identifies it.
         names = {format_url(node, "peer"): node.name for node in leader.members.nodes}
         ids = {}
@@ -236,11 +238,11 @@ class Etcd(sb.KeyValue, sb.Elastic):
 
     def remove_member(self, leader: sb.Node, node: sb.Node) -> None:
         member_id = self.list_members(leader)[node.name]
-        ask(sb.Http(leader, timeout_s=5), "cluster/member/remove", ID=member_id)
+        ask(sb.open_http(leader, timeout_s=5), "cluster/member/remove", ID=member_id)
 
     def add_member(self, leader: sb.Node, node: sb.Node) -> None:
         peer_url = format_url(node, "peer")
-        ask(sb.Http(leader, timeout_s=5), "cluster/member/add", peerURLs=[peer_url])
+        ask(sb.open_http(leader, timeout_s=5), "cluster/member/add", peerURLs=[peer_url])
 
     async def defragment(self, cluster: sb.Members, node: sb.Node) -> str:
         """Rewrite the member's database file. The member serves nothing meanwhile."""

@@ -38,7 +38,7 @@ async def crash_defragmentation(_etcd: Etcd, _cluster: sb.Members, node: sb.Node
 
 def fill(node: sb.Node) -> None:
     """Store data that no client reads, unless it is there already."""
-    http = sb.Http(node, timeout_s=10)
+    http = sb.open_http(node, timeout_s=10)
     status = ask(http, "maintenance/status")
     if int(status.get("dbSize", 0)) >= FILLER_MIB * MIB:
         return
@@ -50,7 +50,7 @@ def fill(node: sb.Node) -> None:
 def defragment(node: sb.Node) -> bool:
     """Defragment the member, and return whether it confirmed that."""
     try:
-        ask(sb.Http(node, timeout_s=60), "maintenance/defragment")
+        ask(sb.open_http(node, timeout_s=60), "maintenance/defragment")
     except OSError:
         return False
     return True

@@ -36,11 +36,11 @@ class HolderStore(Store):
 
     def __init__(self, node: sb.Node, deadline_s: float) -> None:
         super().__init__(node, serializable=False, deadline_s=deadline_s)
-        self.holder = sb.Http(node, timeout_s=deadline_s, port="holder")
+        self.holder = sb.open_http(node, timeout_s=deadline_s, port="holder")
 
     def increment(self, key: str, number: int) -> int:
         """Add `number` to a counter, and return the sum."""
-        status, answer = self.holder.post("/increment", {"key": key, "number": number})
+        status, answer = sb.request_json(self.holder, "POST", "/increment", {"key": key, "number": number})
         if status == HTTPStatus.OK:
             return int(answer)
         if status == HTTPStatus.CONFLICT:  # the application wrote nothing
@@ -112,7 +112,7 @@ class EtcdWithHolder(Etcd):
 
     def status(self, node: sb.Node) -> sb.Status:
         """Report who holds the lease. A later holder has a higher fencing token, so the token serves as the term."""
-        _, token = sb.Http(node, timeout_s=1, port="holder").get("/status")
+        _, token = sb.request_json(sb.open_http(node, timeout_s=1, port="holder"), "GET", "/status")
         etcd = super().status(node)
         return sb.Status(
             leads=token > 0,

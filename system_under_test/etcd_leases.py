@@ -14,6 +14,8 @@ from itertools import cycle
 from threading import Thread
 from typing import Any
 
+from urllib3 import HTTPConnectionPool
+
 from splitbrain.harness import products as sb
 from splitbrain.harness.base import clock
 from splitbrain.system_under_test.etcd import Etcd, Store, ask
@@ -32,7 +34,7 @@ class Lease:
     """A lease that is renewed as in client libraries: through one member until it fails, then through the next."""
 
     def __init__(self, nodes: Sequence[sb.Node]) -> None:
-        ask(sb.Http(nodes[0], TTL_S), "lease/grant", ID=LEASE_ID, TTL=TTL_S)
+        ask(sb.open_http(nodes[0], TTL_S), "lease/grant", ID=LEASE_ID, TTL=TTL_S)
         self._renewed_ns = clock.monotonic_ns()
         self._ended_ns: int | None = None
         Thread(target=self._keep_alive, args=(nodes,), daemon=True).start()
@@ -45,14 +47,14 @@ class Lease:
     def _keep_alive(self, nodes: Sequence[sb.Node]) -> None:
         for node in cycle(nodes):
             with suppress(OSError, sb.Refused):
-                self._renew_until_expired(sb.Http(node, RENEWAL_TIMEOUT_S))
+                self._renew_until_expired(sb.open_http(node, RENEWAL_TIMEOUT_S))
                 break
             if self._age_s() > GIVE_UP_AFTER_S:
                 break
             clock.sleep_s(NEXT_MEMBER_AFTER_S)
         self._ended_ns = clock.monotonic_ns()
 
-    def _renew_until_expired(self, http: sb.Http) -> None:
+    def _renew_until_expired(self, http: HTTPConnectionPool) -> None:
         """Renew the lease through one member, until that says that it has expired. Raises if the member fails."""
         while True:
             # etcd restarts the lease's time at some point after this, so the lease lasts at least `TTL_S` from here.

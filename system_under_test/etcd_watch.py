@@ -9,7 +9,6 @@ operations.
 
 from __future__ import annotations
 
-import asyncio
 import dataclasses
 import json
 from collections.abc import Mapping
@@ -18,23 +17,8 @@ from typing import Any
 from splitbrain.harness import products as sb
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.products.key_value import KeyValueClient
+from splitbrain.harness.products.watching import SILENCE_S, WatchingClient
 from splitbrain.system_under_test.etcd import Etcd, ask, decode, encode
-
-RESPONSES_MAX = 200
-"""The most responses that one operation takes from a stream."""
-NEXT_RESPONSE_S = 0.001
-"""How long an operation that has a response waits for another."""
-LINE_BYTES_MAX = 16 * 1024 * 1024
-"""A stream that catches up gets many events in one line, more than asyncio's default of 64 KiB."""
-
-
-def parse_response(result: Mapping[str, Any]) -> list[Any] | int:
-    """Translate a response into its events. One without events is a bookmark, and becomes its revision."""
-    events = result.get("events")
-    if not events:
-        return int(result["header"]["revision"])
-    return [parse_event(event) for event in events]
 
 
 def parse_event(event: Mapping[str, Any]) -> list[Any]:
@@ -82,88 +66,28 @@ def encode_watch(watch: Mapping[str, Any]) -> dict[str, Any]:
     return {"create_request": request}
 
 
-class Stream:
-    """The HTTP connection of one watch stream."""
+class EtcdWatchingClient(WatchingClient):
+    """Sends the operations of the model `watch` to the gateway."""
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader = reader
-        self._writer = writer
-        self._error = ""  # why the stream has ended
-
-    async def create(self, watch: Mapping[str, Any]) -> int:
-        """Send the request, and return the member's revision."""
-        body = json.dumps(encode_watch(watch))
-        # With HTTP/1.0 the answer is not chunked.
-        self._writer.write(f"POST /v3/watch HTTP/1.0\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
-        await self._reader.readuntil(b"\r\n\r\n")  # skip the headers
-        confirmation = await self._read()
-        return int(confirmation["header"]["revision"])
-
-    async def take(self, op: Op, wait_s: float) -> Op:
-        """Wait for a response, and return it with those that follow at once.
-
-        The completion names no node: a response may have waited here since before its node was killed.
-        """
-        responses: list[Any] = []
-        try:
-            while not self._error and len(responses) < RESPONSES_MAX:
-                async with asyncio.timeout(NEXT_RESPONSE_S if responses else wait_s):
-                    result = await self._read()
-                responses.append(parse_response(result))
-        except TimeoutError:
-            pass
-        except sb.Refused as error:
-            self._error = str(error)
-        except (OSError, EOFError):
-            self._error = "closed"
-        if responses:  # if the stream has ended too, the next operation reports that
-            return op.ok(responses)
-        return op.fail(self._error or "timeout")
-
-    def close(self) -> None:
-        self._writer.close()
-
-    async def _read(self) -> Any:
-        """Read one response. Raises `Refused` if the member has ended the stream."""
-        response = json.loads(await self._reader.readuntil(b"\n"))
-        if "result" not in response:  # an error, such as that the member shuts down
+    def parse_response(self, line: Any) -> list[Any] | int:
+        """Translate a response into its events. One without events is a bookmark, and becomes its revision."""
+        if "result" not in line:  # an error, such as that the member shuts down
             raise sb.Refused("closed")
-        result = response["result"]
-        if not result.get("canceled"):
-            return result
-        if "compact_revision" in result:
+        result = line["result"]
+        if result.get("canceled") and "compact_revision" in result:
             raise sb.Refused(f"compacted: {result['compact_revision']}")
-        raise sb.Refused("closed")
-
-
-class WatchingClient(KeyValueClient):
-    """Adds the operations of the model `watch`. The base class calls the method `_put` for `put`, and so on."""
-
-    _stream: Stream | None = None
-
-    async def invoke(self, op: Op) -> Op:
-        if op.f != "events":
-            return await super().invoke(op)
-        if self._stream is None:
-            return op.fail("closed")
-        return await self._stream.take(op, wait_s=self._deadline_s / 2)
-
-    async def close(self) -> None:
-        self._close_stream()
-        await super().close()
+        if result.get("canceled"):
+            raise sb.Refused("closed")
+        if not result.get("events"):
+            return int(result["header"]["revision"])
+        return [parse_event(event) for event in result["events"]]
 
     async def _watch(self, op: Op, store: Any) -> Op:
-        """Replace the client's stream with a new one."""
-        self._close_stream()
-        node = self._members[op.node or self._home]
-        reader, writer = await asyncio.open_connection(node.host, node.ports["client"], limit=LINE_BYTES_MAX)
-        stream = Stream(reader, writer)
-        try:
-            revision = await stream.create(op.value)
-        except BaseException:  # also the cancellation at the deadline
-            stream.close()
-            raise
-        self._stream = stream
+        """Open a stream. Its first response confirms that, and looks like a bookmark at the member's revision."""
+        http = sb.open_http(self._members[op.node or self._home], timeout_s=SILENCE_S)
+        stream = sb.JsonStream(http, "POST", "/v3/watch", encode_watch(op.value))
+        await self._follow(stream)
+        revision = self.parse_response(await stream.read())
         return op.ok(version=(0, revision))
 
     async def _put(self, op: Op, store: Any) -> Op:
@@ -207,11 +131,6 @@ class WatchingClient(KeyValueClient):
         self._is_writing = True
         return await self._call(lambda: ask(store.http, path, **body))
 
-    def _close_stream(self) -> None:
-        if self._stream is not None:
-            self._stream.close()
-            self._stream = None
-
 
 class EtcdWatch(Etcd):
     """etcd with a client that can watch."""
@@ -230,7 +149,7 @@ class EtcdWatch(Etcd):
         return dataclasses.replace(start, command=[*start.command, f"--{flag}=500ms"])
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> WatchingClient:
-        return WatchingClient(self, self.members_of(cluster), home, options)
+        return EtcdWatchingClient(self, self.members_of(cluster), home, options)
 
 
 SYSTEM = EtcdWatch()

@@ -203,10 +203,10 @@ class Nats(sb.KeyValue):
 
     def status(self, node: sb.Node) -> sb.Status:
         """Ask the server's monitoring port."""
-        http = sb.Http(node, timeout_s=1, port="monitor")
-        _, health = http.get("/healthz")
-        _, jetstream = http.get("/jsz?streams=true")
-        _, server = http.get("/varz")
+        http = sb.open_http(node, timeout_s=1, port="monitor")
+        _, health = sb.request_json(http, "GET", "/healthz")
+        _, jetstream = sb.request_json(http, "GET", "/jsz?streams=true")
+        _, server = sb.request_json(http, "GET", "/varz")
         return sb.Status(
             leads=find_leader(node, jetstream) == node.name,
             missing=health.get("error", ""),

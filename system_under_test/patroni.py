@@ -195,7 +195,7 @@ class Patroni(PostgresClients):
 
     def status(self, node: sb.Node) -> sb.Status:
         """Ask Patroni's REST API."""
-        _, answer = sb.Http(node, timeout_s=1, port="rest").get("/patroni")
+        _, answer = sb.request_json(sb.open_http(node, timeout_s=1, port="rest"), "GET", "/patroni")
         leads = answer["role"] in ("master", "primary")  # Patroni 4 says "primary"
         followers = answer.get("replication", ())
 
@@ -216,11 +216,11 @@ class Patroni(PostgresClients):
 
 def lacks_synchronous_standby(leader: sb.Node) -> bool:
     """Whether Patroni is in synchronous mode, and has not chosen its standby yet. Until then it cannot fail over."""
-    http = sb.Http(leader, timeout_s=1, port="rest")
-    _, settings = http.get("/config")
+    http = sb.open_http(leader, timeout_s=1, port="rest")
+    _, settings = sb.request_json(http, "GET", "/config")
     if not settings.get("synchronous_mode"):
         return False
-    _, cluster = http.get("/cluster")
+    _, cluster = sb.request_json(http, "GET", "/cluster")
     roles = [member["role"] for member in cluster["members"]]
     return "sync_standby" not in roles
 

@@ -6,18 +6,18 @@ from splitbrain.harness.interfaces.product_protocol import Members, Node, Patien
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import Recipe, System
 from splitbrain.harness.products.faults import fail_over_fault, product_fault
-from splitbrain.harness.products.http import Http
+from splitbrain.harness.products.http import JsonStream, open_http, request_json
 from splitbrain.harness.products.key_value import KeyValue, Refused
 from splitbrain.harness.products.membership import Elastic
 from splitbrain.harness.products.promises import Break, PromiseTable, stale_reads
 from splitbrain.harness.products.recipes import apt, conda, go_module, maven, wheel
 from splitbrain.harness.products.sql import Sql
-from splitbrain.harness.products.tls import make_certificate
+from splitbrain.harness.products.tls import make_certificate, make_tls_context
 
 __all__ = [
     "Break",
     "Elastic",
-    "Http",
+    "JsonStream",
     "KeyValue",
     "Members",
     "Node",
@@ -35,8 +35,11 @@ __all__ = [
     "fail_over_fault",
     "go_module",
     "make_certificate",
+    "make_tls_context",
     "maven",
+    "open_http",
     "product_fault",
+    "request_json",
     "stale_reads",
     "wheel",
 ]

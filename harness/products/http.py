@@ -1,56 +1,148 @@
-"""A small client for products that speak JSON over HTTP.
+"""Sets up urllib3 for products that speak JSON over HTTP.
 
-    http = Http(node, timeout_s=1.0)
-    status, response = http.post("/v3/kv/range", {"key": "YQ=="})
+    http = open_http(node, timeout_s=1.0)
+    status, answer = request_json(http, "POST", "/v3/kv/range", {"key": "YQ=="})
 
-It keeps one connection, sends each request once, and never retries by itself: after an error it is unknown whether the
-request arrived. Only `ConnectionRefusedError` is certain to come before anything was sent.
+A request is sent once and never repeated: after an error it is unknown whether it arrived, and a write that is sent
+twice would be blamed on the server. Errors become Python's own, which the families of products classify. Only
+`ConnectionRefusedError` is certain to come before anything was sent.
+
+urllib3 is imported late, since it would slow the start of every command.
 """
 
 from __future__ import annotations
 
+import asyncio
 import json
-from http.client import HTTPConnection, HTTPException
-from typing import Any
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from threading import Event, Thread
+from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.interfaces.product_protocol import Node
 
+if TYPE_CHECKING:
+    from ssl import SSLContext
 
-class Http:
-    """One connection to a port of a node. It is opened when first used, and again after an error. Calls block.
+    from urllib3 import BaseHTTPResponse, HTTPConnectionPool
 
-    The connection closes with the last reference, so `Http(...).get(path)` is fine for a single request.
+
+def open_http(
+    node: Node,
+    timeout_s: float,
+    port: str = "client",
+    *,
+    headers: Mapping[str, str] | None = None,
+    tls: SSLContext | None = None,
+) -> HTTPConnectionPool:
+    """Return a pool of urllib3 that never retries. It connects when first used, and closes with its last reference.
+
+    Args:
+        node: Whom to ask.
+        timeout_s: How long to wait for a connection, and for each piece of an answer.
+        port: A name in `node.ports`.
+        headers: Sent with every request.
+        tls: For HTTPS, such as `make_tls_context(cluster)`.
+    """
+    import urllib3
+
+    settings: dict[str, Any] = {"timeout": timeout_s, "headers": headers, "retries": False}
+    if tls is None:
+        return urllib3.HTTPConnectionPool(node.host, node.ports[port], **settings)
+    return urllib3.HTTPSConnectionPool(node.host, node.ports[port], ssl_context=tls, **settings)
+
+
+def request_json(http: HTTPConnectionPool, method: str, path: str, body: Any = None) -> tuple[int, Any]:
+    """Send one request, with `body` as JSON. Return the status code and the decoded answer, or its text. This blocks.
+
+    Raises:
+        ConnectionRefusedError: Nothing was sent.
+        OSError: The request may have arrived. A timeout is a `TimeoutError`.
+    """
+    with _builtin_errors():
+        response = http.request(method, path, json=body)
+    return response.status, _decode(response.data)
+
+
+class JsonStream:
+    """A request whose answer goes on and on, with one JSON value per line. A thread of its own reads it.
+
+    Create it on the event loop. The arguments are those of `request_json`. The stream closes the pool when it ends,
+    which it also does after a silence as long as the pool's timeout.
     """
 
-    def __init__(self, node: Node, timeout_s: float, port: str = "client") -> None:
-        self._connection = HTTPConnection(node.host, node.ports[port], timeout=timeout_s)
+    def __init__(self, http: HTTPConnectionPool, method: str, path: str, body: Any = None) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._values: asyncio.Queue[Any] = asyncio.Queue()
+        self._status: asyncio.Queue[int | OSError] = asyncio.Queue()
+        self._response: BaseHTTPResponse | None = None
+        self._closed = Event()
+        Thread(target=self._receive, args=(http, method, path, body), name="stream", daemon=True).start()
 
-    def get(self, path: str) -> tuple[int, Any]:
-        """Return the status code and the decoded response."""
-        return self._request("GET", path, None)
+    async def wait_for_status(self) -> int:
+        """Return the status code; call this once. Raises as `request_json` does."""
+        status = await self._status.get()
+        if isinstance(status, OSError):
+            raise status
+        return status
 
-    def post(self, path: str, body: Any) -> tuple[int, Any]:
-        """Send a JSON body; return the status code and the decoded response."""
-        return self._request("POST", path, json.dumps(body).encode())
+    async def read(self) -> Any:
+        """Return the next value. Nothing is lost if this is cancelled.
+
+        Raises:
+            EOFError: The stream has ended, for whatever reason.
+        """
+        value = await self._values.get()
+        if isinstance(value, EOFError):
+            self._values.put_nowait(value)  # for the next call
+            raise value
+        return value
 
     def close(self) -> None:
-        """Close the connection."""
-        self._connection.close()
+        """End the stream, without waiting for its thread."""
+        self._closed.set()
+        if self._response is not None:
+            with suppress(OSError, ValueError, RuntimeError):  # it has ended already
+                self._response.shutdown()
 
-    def __del__(self) -> None:
-        self.close()
-
-    def _request(self, method: str, path: str, body: bytes | None) -> tuple[int, Any]:
+    def _receive(self, http: HTTPConnectionPool, method: str, path: str, body: Any) -> None:
         try:
-            self._connection.request(method, path, body, {"Content-Type": "application/json"} if body else {})
-            response = self._connection.getresponse()
-            text = response.read().decode(errors="replace")
-        except (HTTPException, OSError) as error:
-            self._connection.close()
-            if isinstance(error, OSError):
-                raise
-            raise OSError(f"{type(error).__name__}: {error}") from error
-        try:
-            return response.status, json.loads(text or "null")
+            with http, _builtin_errors(), http.request(method, path, json=body, preload_content=False) as response:
+                self._response = response
+                self._hand_over(self._status, response.status)
+                if self._closed.is_set():
+                    return
+                for line in response:
+                    self._hand_over(self._values, json.loads(line))
+        except OSError as error:
+            self._hand_over(self._status, error)
         except ValueError:
-            return response.status, text
+            pass  # the last line was cut off
+        finally:
+            self._hand_over(self._values, EOFError())
+
+    def _hand_over(self, queue: asyncio.Queue[Any], item: Any) -> None:
+        with suppress(RuntimeError):  # the run is over, and its loop closed
+            self._loop.call_soon_threadsafe(queue.put_nowait, item)
+
+
+def _decode(data: bytes) -> Any:
+    text = data.decode(errors="replace")
+    try:
+        return json.loads(text or "null")
+    except ValueError:
+        return text
+
+
+@contextmanager
+def _builtin_errors() -> Iterator[None]:
+    """Replace an error of urllib3 by the `OSError` that caused it."""
+    from urllib3.exceptions import HTTPError
+
+    try:
+        yield
+    except HTTPError as error:
+        cause = error.__cause__ or error.__context__
+        if isinstance(cause, OSError):
+            raise cause from None
+        raise OSError(f"{type(error).__name__}: {error}") from error

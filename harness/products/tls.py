@@ -8,7 +8,10 @@ from __future__ import annotations
 import hashlib
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import lru_cache
 from ipaddress import ip_address
+from ssl import PROTOCOL_TLS_CLIENT, SSLContext
+from tempfile import NamedTemporaryFile
 from typing import Final
 
 from splitbrain.harness.interfaces.product_protocol import Members
@@ -28,19 +31,28 @@ class Certificate:
 
 def make_certificate(cluster: Members) -> Certificate:
     """Make the certificate for the hosts of a cluster. Ed25519 is deterministic, so all calls agree."""
+    return _make_certificate(cluster.password, tuple(node.host for node in cluster.nodes))
+
+
+def make_tls_context(cluster: Members) -> SSLContext:
+    """Return the context of a client that trusts only the cluster's certificate, and shows it if a server asks."""
+    return _make_context(cluster.password, tuple(node.host for node in cluster.nodes))
+
+
+def _make_certificate(password: str, hosts: tuple[str, ...]) -> Certificate:
     # Imported late: cryptography would slow the start of every product.
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-    hosts: list[x509.GeneralName] = []
-    for node in cluster.nodes:
+    names: list[x509.GeneralName] = []
+    for host in hosts:
         try:
-            hosts.append(x509.IPAddress(ip_address(node.host)))
+            names.append(x509.IPAddress(ip_address(host)))
         except ValueError:
-            hosts.append(x509.DNSName(node.host))
+            names.append(x509.DNSName(host))
 
-    key = Ed25519PrivateKey.from_private_bytes(hashlib.sha256(cluster.password.encode()).digest())
+    key = Ed25519PrivateKey.from_private_bytes(hashlib.sha256(password.encode()).digest())
     name = x509.Name([x509.NameAttribute(x509.NameOID.ORGANIZATION_NAME, "splitbrain")])
     builder = x509.CertificateBuilder(
         issuer_name=name,
@@ -51,8 +63,20 @@ def make_certificate(cluster: Members) -> Certificate:
         not_valid_after=VALID_UNTIL,
     )
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-    builder = builder.add_extension(x509.SubjectAlternativeName(hosts), critical=False)
+    builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
     return Certificate(
         certificate=builder.sign(key, algorithm=None).public_bytes(Encoding.PEM),
         key=key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()),
     )
+
+
+@lru_cache(maxsize=4)
+def _make_context(password: str, hosts: tuple[str, ...]) -> SSLContext:
+    pair = _make_certificate(password, hosts)
+    context = SSLContext(PROTOCOL_TLS_CLIENT)
+    context.load_verify_locations(cadata=pair.certificate.decode())
+    with NamedTemporaryFile() as file:  # `ssl` reads keys only from files; this one is private
+        file.write(pair.key + pair.certificate)
+        file.flush()
+        context.load_cert_chain(file.name)
+    return context

@@ -30,7 +30,7 @@ def run_keep_alive(
     clock = SimpleNamespace(sleep_s=slept_s.append, monotonic_ns=lambda: int(sum(slept_s) * 1e9))
     monkeypatch.setattr(etcd_leases, "clock", clock)
     monkeypatch.setattr(etcd_leases, "ask", ask)
-    monkeypatch.setattr(etcd_leases.sb, "Http", lambda node, _: node)
+    monkeypatch.setattr(etcd_leases.sb, "open_http", lambda node, _: node)
     monkeypatch.setattr(
         etcd_leases, "Thread", lambda target, args, daemon: SimpleNamespace(start=lambda: target(*args))
     )

@@ -8,9 +8,9 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from splitbrain.harness import products
 from splitbrain.harness.environments.running.environment import RunningCluster
 from splitbrain.harness.interfaces.product_protocol import Address, Members
-from splitbrain.harness.products import Http
 from splitbrain.system_under_test import patroni, postgres
 
 
@@ -53,5 +53,5 @@ def test_patroni_is_ready_once_it_can_fail_over(
         "/config": {"synchronous_mode": is_synchronous},
         "/cluster": {"members": [{"role": "leader"}, {"role": role}]},
     }
-    monkeypatch.setattr(Http, "get", lambda _, path: (200, answers[path]))
+    monkeypatch.setattr(products, "request_json", lambda _http, _method, path: (200, answers[path]))
     assert (patroni.SYSTEM.status(Address("n1", "db", patroni.SYSTEM.ports)).missing == "") == is_ready

@@ -48,14 +48,15 @@ def test_watch_streams_resume_without_a_gap(tmp_path: Path, capsys: pytest.Captu
 def test_a_watch_that_drops_deletions_is_caught(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    read = etcd_watch.Stream._read
+    parse = etcd_watch.EtcdWatchingClient.parse_response
 
-    async def drop_deletions(stream: etcd_watch.Stream) -> Any:
-        result = await read(stream)
-        events = result.get("events", [])
-        return result | {"events": [event for event in events if event.get("type") != "DELETE"] or events}
+    def drop_deletions(client: etcd_watch.EtcdWatchingClient, line: Any) -> Any:
+        response = parse(client, line)
+        if isinstance(response, int):
+            return response
+        return [event for event in response if event[0] != "delete"] or response
 
-    monkeypatch.setattr(etcd_watch.Stream, "_read", drop_deletions)
+    monkeypatch.setattr(etcd_watch.EtcdWatchingClient, "parse_response", drop_deletions)
     result = run(tmp_path, capsys, *WATCH, "--nemesis", "none", "--time-limit", "3")
     assert result["outcome"] == "violation", result
     assert "lost-event" in {anomaly["name"] for anomaly in result["verdicts"][0]["anomalies"]}

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import http.server
 import logging
 import threading
 import warnings
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
@@ -20,7 +17,7 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.interfaces.product_protocol import Address, Image, Members
-from splitbrain.harness.products import Http, Status, System, apt, go_module
+from splitbrain.harness.products import Status, System, apt, go_module
 from splitbrain.harness.runs.client_logs import logged_to
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.kafka import Kafka
@@ -173,37 +170,6 @@ def test_etcd_listens_where_its_ports_say() -> None:
         "--initial-advertise-peer-urls=http://n1:2",
         "--initial-cluster=n1=http://n1:2,n2=http://n2:2",
     }
-
-
-class EchoHandler(http.server.BaseHTTPRequestHandler):
-    """Answers with the body that it got, and counts connections."""
-
-    protocol_version = "HTTP/1.1"
-    connections = 0
-
-    def setup(self) -> None:
-        type(self).connections += 1
-        super().setup()
-
-    def do_POST(self) -> None:
-        body = self.rfile.read(int(self.headers["Content-Length"]))
-        self.send_response(503 if b"busy" in body else 200)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_: object) -> None:
-        """Suppress the request log."""
-
-
-def test_http_reuses_its_connection_and_reports_a_refused_one() -> None:
-    with http.server.HTTPServer(("127.0.0.1", 0), EchoHandler) as server, ThreadPoolExecutor(1) as threads:
-        threads.submit(server.handle_request)  # serves a single connection
-        with closing(Http(Address("n1", "127.0.0.1", {"client": server.server_address[1]}), 60)) as client:
-            assert [client.post("/", {"a": 1}), client.post("/", "busy")] == [(200, {"a": 1}), (503, "busy")]
-            assert EchoHandler.connections == 1
-    with pytest.raises(ConnectionRefusedError):
-        client.post("/", {})
 
 
 def test_the_first_warning_of_each_kind_is_shown_and_the_others_are_counted(tmp_path: Path) -> None:
