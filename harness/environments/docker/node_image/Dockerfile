@@ -1,12 +1,16 @@
 # Our container on every node, beside the product's. The base image is a Debian (or a child of one); what it has already
-# is not fetched. The compiler stays behind in a stage of its own. Where there is none, or the machine is of another kind
-# than vdso.c knows, there is no vdso.bin, and clock faults are refused.
+# is not fetched. The compiler stays behind in a stage of its own. On a processor that vdso.c does not know there is no
+# vdso.bin, and clocks are shifted with libfaketime. The programs' containers mount a copy of /tools (TOOLS_FOLDER).
 ARG BASE
 FROM ${BASE} AS compiler
+RUN apt-get update && apt-get install --yes --no-install-recommends busybox-static gcc libc6-dev libfaketime
 COPY vdso.c vdso.flags vdso.ld /vdso/
-RUN { command -v gcc >/dev/null || { apt-get update && apt-get install --yes --no-install-recommends gcc; }; \
-        cd /vdso && gcc @vdso.flags -o vdso.bin vdso.c; } \
-    || echo "vdso.bin could not be made; clock faults will be missing"
+RUN cd /vdso && gcc @vdso.flags -o vdso.bin vdso.c || echo "vdso.bin could not be made"
+COPY preload.c /
+RUN mkdir -p /tools/bin && cd /tools \
+    && gcc -O2 -shared -fPIC -pthread -o preload.so /preload.c -ldl -lrt \
+    && cp /usr/lib/*/faketime/libfaketime.so.1 /bin/true /bin/busybox . \
+    && for name in sh cat cp env find ls mkdir mv rm sleep sync; do ln -s ../busybox "bin/$name"; done
 
 FROM ${BASE}
 RUN if ! { [ -x /usr/sbin/sshd ] && command -v iptables-restore && command -v ip && command -v ping \
@@ -20,7 +24,8 @@ RUN if ! { [ -x /usr/sbin/sshd ] && command -v iptables-restore && command -v ip
     && rm -f /etc/ssh/ssh_host_* \
     && mkdir -p /run/sshd /run/splitbrain/heard /var/lib/splitbrain /var/log/splitbrain
 COPY entrypoint.sh probe_listener.py connect.py link_queue.py process_clocks.py sync_faults.py disk_tool.py capture.py \
-        file_calls.py sshd.conf /opt/splitbrain/node/
+        faketime_clocks.py file_calls.py sshd.conf /opt/splitbrain/node/
 COPY --from=compiler /vdso/ /opt/splitbrain/node/
+COPY --from=compiler /tools/ /opt/splitbrain/tools/
 RUN chmod 755 /opt/splitbrain/node/*.sh
 CMD ["/opt/splitbrain/node/entrypoint.sh"]

@@ -6,6 +6,7 @@
     connect.py          tries connections to the product's ports
     link_queue.py       holds, delays, drops, duplicates and corrupts packets from peers
     process_clocks.py, vdso.*    give the server's processes their own clocks
+    faketime_clocks.py, preload.c    shift their clocks with libfaketime, on other processors
     sync_faults.py      an fsync that fails or lies
     file_calls.py       counts the server's file calls, and holds it at a crash point
     disk_tool.py        tests the disk, finds the files that the server uses, and damages them
@@ -27,8 +28,10 @@ FILES: Final = (
     "connect.py",
     "disk_tool.py",
     "entrypoint.sh",
+    "faketime_clocks.py",
     "file_calls.py",
     "link_queue.py",
+    "preload.c",
     "probe_listener.py",
     "process_clocks.py",
     "sshd.conf",
@@ -50,6 +53,9 @@ QUEUE: Final = 7
 """Number of the packet filter's queue that link_queue.py answers."""
 TELL_LINKS: Final = (*PYTHON, "/opt/splitbrain/node/link_queue.py", str(QUEUE), "/run/splitbrain/links.sock")
 CLOCKS: Final = (*PYTHON, "/opt/splitbrain/node/process_clocks.py")
+FAKETIME_CLOCKS: Final = (*PYTHON, "/opt/splitbrain/node/faketime_clocks.py")
+TOOLS_FOLDER: Final = "/opt/splitbrain/tools"
+"""Also in the programs' containers: libfaketime, and in `bin` a shell and a few commands for images that lack them."""
 SYNC_FAULTS: Final = (*PYTHON, "/opt/splitbrain/node/sync_faults.py")
 FILE_CALLS: Final = (*PYTHON, "/opt/splitbrain/node/file_calls.py")
 TRACER_STATE: Final = "/run/splitbrain/file_calls.json"

@@ -1,0 +1,160 @@
+"""Runs on a node: shifts the wall clock of the server's processes with libfaketime, and reads it inside them.
+
+    python3 faketime_clocks.py offset FILE -250000000    the wall clock is 250 ms behind from now on
+    python3 faketime_clocks.py show FILE PID...          prints the offset that these processes see, in ns
+    python3 faketime_clocks.py check PID...              prints why libfaketime cannot reach one of them, if it cannot
+
+The server starts with preload.c (`build_environment`), which hands its readings of the wall clock to libfaketime. That
+looks the offset up in FILE at every call. preload.c also adds a thread, the witness, that says what time it is there.
+
+Limits: a program that does not ask the C library for the time keeps the right one. Clocks jump, but do not drift. The
+`local` environment imports this module.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import mmap
+import re
+import signal
+import sys
+import time  # noqa: TID251 - runs on a node, where there is no harness
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+PROC = Path("/proc")
+LIBRARY = "libfaketime.so.1"
+ANSWER = re.compile(r"sb(\?|[+-]\d+)\n")
+"""The name of the witness: "sb?" until it is asked, then its last answer in ms."""
+GO_MARK = b"\xff Go buildinf:"
+"""Go's linker writes this into every program, also into a stripped one."""
+MILLISECOND_NS = 1_000_000
+CLOSE_NS = 10_000_000
+LOOK_EVERY_S = 0.02
+WAIT_S = 5.0
+LOADING_S = 1.0
+"""How long a new process may take to load its libraries."""
+
+
+class FaketimeError(Exception):
+    """The server's clock cannot be read."""
+
+
+def build_environment(preload: str, libfaketime: str, file: str) -> dict[str, str]:
+    """The variables that make a program follow an offset, from the paths of the two libraries and of its file."""
+    return {
+        "LD_PRELOAD": preload,
+        "SPLITBRAIN_LIBFAKETIME": libfaketime,
+        "FAKETIME_TIMESTAMP_FILE": file,
+        "FAKETIME_NO_CACHE": "1",
+    }
+
+
+def write_offset(file: Path, offset_ns: int) -> None:
+    """Replace the file in one step, because the server reads it all the time."""
+    new = file.with_suffix(".new")
+    new.write_text(f"{offset_ns:+d}e-9\n")  # seconds, without a decimal point, which would depend on the locale
+    new.chmod(0o644)
+    new.replace(file)
+
+
+def measure_offset_ns(file: Path, pids: Sequence[int]) -> int:
+    """Ask the running processes for their offsets, and return the one that is farthest from what `file` says.
+
+    A busy process may need a while to answer, so they are asked for up to WAIT_S. If all have ended, the result is
+    the offset with which the next one will start.
+
+    Raises:
+        FaketimeError: There are processes, but none answers.
+    """
+    wanted = int(file.read_text().partition("e")[0])
+    deadline_s = time.monotonic() + WAIT_S
+    while True:
+        for pid, thread in find_witnesses(pids):
+            ctypes.CDLL(None).tgkill(pid, thread, signal.SIGRTMAX - 3)  # QUESTION of preload.c
+        time.sleep(LOOK_EVERY_S)
+        answers = list(find_witnesses(pids).values())
+        if not answers and not any(map(is_alive, pids)):
+            return wanted
+        offsets = [int(answer) * MILLISECOND_NS for answer in answers if answer != "?"]
+        farthest = max(offsets, key=lambda offset: abs(offset - wanted), default=None)
+        is_late = time.monotonic() > deadline_s
+        if farthest is not None and (is_late or ("?" not in answers and abs(farthest - wanted) < CLOSE_NS)):
+            return farthest
+        if is_late:
+            raise FaketimeError("none of its processes says what time it is")
+
+
+def find_witnesses(pids: Sequence[int]) -> dict[tuple[int, int], str]:
+    """The last answer of each witness, by pid and thread id. A forked process has none, but reads the same file."""
+    answers = {}
+    for pid in pids:
+        with suppress(OSError):  # it has ended meanwhile
+            for thread in (PROC / str(pid) / "task").iterdir():
+                with suppress(OSError):
+                    if match := ANSWER.fullmatch((thread / "comm").read_text(errors="replace")):
+                        answers[pid, int(thread.name)] = match[1]
+    return answers
+
+
+def is_alive(pid: int) -> bool:
+    """Whether the process exists, and is no zombie."""
+    return bool(read_maps(pid))
+
+
+def read_maps(pid: int) -> str:
+    """The list of what a process has in its memory; "" if it has ended."""
+    try:
+        return (PROC / str(pid) / "maps").read_text(errors="replace")
+    except (FileNotFoundError, ProcessLookupError):
+        return ""
+
+
+def why_unreachable(pids: Sequence[int]) -> str:
+    """Say which of these processes would keep the right time, and why; "" if none would."""
+    for pid in pids:
+        program = PROC / str(pid) / "exe"
+        with suppress(FileNotFoundError, ProcessLookupError):  # it has ended meanwhile
+            name = program.readlink().name
+            if name == "busybox":
+                continue  # a static shell, which only starts the server
+            if is_go_program(program):
+                return f"{name} is a Go program"
+            if not has_library(pid):
+                return f"{name} is linked statically or drops LD_PRELOAD"
+    return ""
+
+
+def is_go_program(program: Path) -> bool:
+    """Go reads the kernel's clock by itself, even where it is linked with the C library."""
+    with program.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
+        return content.find(GO_MARK) >= 0
+
+
+def has_library(pid: int) -> bool:
+    """Whether the process has loaded libfaketime, or has ended."""
+    for _ in range(round(LOADING_S / LOOK_EVERY_S)):
+        maps = read_maps(pid)
+        if not maps or LIBRARY in maps:
+            return True
+        time.sleep(LOOK_EVERY_S)
+    return False
+
+
+def main(verb: str, arguments: Sequence[str]) -> None:
+    """Carry out one command."""
+    if verb == "offset":
+        write_offset(Path(arguments[0]), int(arguments[1]))
+    elif verb == "show":
+        pids = [int(pid) for pid in arguments[1:]]
+        sys.stdout.write(f"{measure_offset_ns(Path(arguments[0]), pids)}\n")
+    else:
+        sys.stdout.write(why_unreachable([int(pid) for pid in arguments]))
+
+
+if __name__ == "__main__":
+    try:
+        main(sys.argv[1], sys.argv[2:])
+    except (FaketimeError, OSError) as error:
+        sys.exit(f"the server's clock cannot be set or read: {error}")
