@@ -55,6 +55,8 @@ class Guard:
                 # To refuse plans early, `resolve` lets a process try the kernel's packet queues. Here they just work.
                 for module in ("docker.availability", "local.environment"):
                     patch.setattr(f"splitbrain.harness.environments.{module}.no_queue", lambda: None)
+                # It asks the engine about its machine. Here no engine answers.
+                patch.setattr("splitbrain.harness.environments.docker.engine._ask_machine", lambda _host: None)
                 # It tries strace in the same way.
                 patch.setattr("splitbrain.harness.environments.local.environment.why_no_tracing", lambda: "")
                 return (yield)

@@ -11,7 +11,6 @@ Limits: whether the engine runs on this machine shows only when a cluster is pro
 from __future__ import annotations
 
 import os
-import platform
 import shutil
 import subprocess
 import sys
@@ -21,6 +20,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from splitbrain.harness.environments.docker import node_image
+from splitbrain.harness.environments.docker.engine import find_machine
 from splitbrain.harness.environments.docker.host import IN_CONTAINER, why_not
 from splitbrain.harness.environments.docker.netem import no_netem
 from splitbrain.harness.environments.docker.volume import why_no_loop_device
@@ -58,8 +58,11 @@ def lacking(options: Mapping[str, Any]) -> dict[str, str]:
     reasons = {"freeze": "the engine stops processes, not a whole machine; use pause"}
     if (reason := no_loop(options)) is not None:
         reasons |= dict.fromkeys(ON_LOOP, reason)
-    if platform.machine() != "x86_64":
-        reasons |= dict.fromkeys(CLOCKS, f"clock faults need x86-64, and this machine is {platform.machine()}")
+    machine = find_machine()
+    if machine is not None and machine.architecture != "x86_64":
+        reasons |= dict.fromkeys(
+            CLOCKS, f"clock faults need x86-64, and the engine's machine is {machine.architecture}"
+        )
     if (reason := no_queue()) is not None:
         reasons |= dict.fromkeys(ON_QUEUE if options.get("links") != "netem" else ("clog", "swizzle"), reason)
     if "disk-slow" not in reasons and not _can_throttle_disks():

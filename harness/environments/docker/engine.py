@@ -3,11 +3,11 @@
     with connect() as client:
         client.api.version()
 
+The engine is chosen as the `docker` command chooses it: by DOCKER_HOST, else DOCKER_CONTEXT, else the current context.
+
 A Unix socket is first opened directly, to tell a missing engine from a missing permission. Over SSH
 (DOCKER_HOST=ssh://user@machine), every call uses a session of one connection, and the SDK releases some of them late.
 sshd's default of ten sessions is too few for a run; MaxSessions 100 was enough.
-
-Limits: even over SSH, the containers' addresses must be reachable from this machine.
 """
 
 from __future__ import annotations
@@ -16,17 +16,24 @@ import os
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final
+from dataclasses import dataclass
+from functools import cache
+from typing import Any, Final
 
 import docker
 import docker.errors
 import paramiko
 import requests
+from docker.context import ContextAPI
+from docker.context.config import get_current_context_name
+from docker.utils import kwargs_from_env
 
 from splitbrain.harness.base.errors import InfrastructureError
 
 TIMEOUT_S: Final = 60
 """Deadline for one answer of the engine."""
+ASK_S: Final = 10
+"""Deadline for the description of the engine's machine."""
 CONNECTIONS_MAX: Final = 64
 SESSIONS_MAX: Final = 4
 """Maximum number of concurrent calls over SSH."""
@@ -36,17 +43,74 @@ DEFAULT_SOCKET: Final = "unix:///var/run/docker.sock"
 REMEDY: Final = "Start one (systemctl start docker), or name one in DOCKER_HOST."
 
 
+@dataclass(frozen=True)
+class Machine:
+    """The machine on which the engine runs containers: this one, a virtual one, or a remote one.
+
+    Attributes:
+        architecture: Its processor, as `uname -m` prints it: "x86_64", "aarch64".
+        kernel: Its kernel's release, as `uname -r` prints it.
+        is_here: Whether this process runs on it, outside any container, and the engine is not rootless.
+    """
+
+    architecture: str
+    kernel: str
+    is_here: bool
+
+
+def find_machine() -> Machine | None:
+    """Describe the engine's machine; None if no engine answers. Each engine is asked once."""
+    try:
+        return _ask_machine(find_engine()["base_url"])
+    except InfrastructureError:
+        return None
+
+
+@cache
+def _ask_machine(host: str) -> Machine:
+    with connect(ASK_S) as client:
+        info = client.api.info()
+    here = os.uname()
+    is_rootless = "name=rootless" in (info.get("SecurityOptions") or ())
+    is_same = info["Name"] == here.nodename and info["KernelVersion"] == here.release
+    return Machine(
+        architecture=info["Architecture"],
+        kernel=info["KernelVersion"],
+        # A container may have its host's name, but it does not have the engine's files.
+        is_here=is_same and host.startswith("unix://") and os.path.isdir(info["DockerRootDir"]) and not is_rootless,  # noqa: PTH112 (Path.is_dir raises without permission)
+    )
+
+
+def find_engine() -> dict[str, Any]:
+    """The arguments of `DockerClient` that name the engine: `base_url`, and maybe `tls`.
+
+    Raises:
+        InfrastructureError: The context does not exist, or it or the certificates cannot be read.
+    """
+    name = os.environ.get("DOCKER_CONTEXT") or get_current_context_name() or "default"  # type: ignore[no-untyped-call]  # the SDK has no types
+    try:
+        if os.environ.get("DOCKER_HOST") or name == "default":
+            return {"base_url": DEFAULT_SOCKET, **kwargs_from_env()}
+        context = ContextAPI.get_context(name)
+    except Exception as error:  # the SDK raises a plain Exception for a damaged file
+        raise InfrastructureError(f"Docker's settings cannot be read: {plain(error)}. Correct them.") from error
+    if context is None:
+        raise InfrastructureError(f"There is no Docker context {name!r}. Choose one that `docker context ls` lists.")
+    return {"base_url": context.Host, "tls": context.TLSConfig or False}
+
+
 @contextmanager
 def connect(timeout_s: float = TIMEOUT_S) -> Iterator[docker.DockerClient]:
-    """Open a client for the engine in DOCKER_HOST, or for the local one.
+    """Open a client for the engine that the `docker` command would use.
 
     Raises:
         InfrastructureError: The engine does not answer, or a call inside the block fails.
     """
-    host = os.environ.get("DOCKER_HOST") or DEFAULT_SOCKET
+    engine = find_engine()
+    host = engine["base_url"]
     _try_socket(host)
     try:
-        client = docker.from_env(timeout=int(timeout_s), max_pool_size=calls_at_once())
+        client = docker.DockerClient(**engine, timeout=int(timeout_s), max_pool_size=calls_at_once())
     except (*FAILURES, OSError) as error:
         raise InfrastructureError(f"The Docker engine at {host} does not answer: {plain(error)}. {REMEDY}") from error
     try:
@@ -70,7 +134,7 @@ def connect(timeout_s: float = TIMEOUT_S) -> Iterator[docker.DockerClient]:
 
 def calls_at_once() -> int:
     """The maximum number of concurrent engine calls."""
-    return SESSIONS_MAX if os.environ.get("DOCKER_HOST", "").startswith("ssh://") else CONNECTIONS_MAX
+    return SESSIONS_MAX if find_engine()["base_url"].startswith("ssh://") else CONNECTIONS_MAX
 
 
 def plain(error: Exception) -> str:

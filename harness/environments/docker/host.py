@@ -13,6 +13,7 @@ from typing import Final
 
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.environments.docker.engine import find_machine
 from splitbrain.harness.environments.docker.owner import PROC
 
 TIMEOUT_S: Final = 20.0
@@ -68,6 +69,9 @@ class Host:
 
 def why_not() -> str | None:
     """Why this process cannot act on containers from outside; None if it can."""
+    machine = find_machine()
+    if machine is not None and not machine.is_here:
+        return "the harness is not root on the engine's machine; run it as root there, with a rootful engine"
     return None if os.geteuid() == 0 else "the harness is not root on the engine's machine; run it as root there"
 
 

@@ -12,6 +12,7 @@ import pytest
 
 from splitbrain.harness.environments import doctor
 from splitbrain.harness.environments.docker.availability import refused
+from splitbrain.harness.environments.docker.engine import Machine
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.images import DEFAULT_BASE, MADE_BASE
 from splitbrain.harness.faults.catalogue import general_faults
@@ -33,6 +34,7 @@ class FakeEngine:
 
     def __init__(self, *present: str, platform: str = "Docker Engine - Community") -> None:
         self.images, self._present, self._platform = self, present, platform
+        self.machine = Machine(architecture="x86_64", kernel="6.1", is_here=True)
 
     def version(self) -> dict[str, Any]:
         return {"Version": "28.2.2", "ApiVersion": "1.50", "Platform": {"Name": self._platform}}
@@ -51,6 +53,7 @@ def examine(monkeypatch: pytest.MonkeyPatch, engine: FakeEngine) -> dict[str, do
         yield engine
 
     monkeypatch.setattr("splitbrain.harness.environments.docker.engine.connect", connect)
+    monkeypatch.setattr("splitbrain.harness.environments.docker.engine._ask_machine", lambda _host: engine.machine)
     return {finding.capability: finding for finding in doctor.examine_docker()}
 
 
@@ -142,11 +145,12 @@ def test_the_base_image_of_the_environment_is_looked_for(
 @pytest.mark.parametrize("kind", ["power", "disk-full", "clock-drift", "packet"])
 def test_an_unavailable_fault_has_a_reason_and_a_remedy(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.geteuid", lambda: 1000)
-    monkeypatch.setattr("platform.machine", lambda: "riscv64")
+    engine = FakeEngine(MADE_BASE)
+    engine.machine = Machine(architecture="riscv64", kernel="6.1", is_here=True)
     monkeypatch.setattr(
         "splitbrain.harness.environments.docker.availability.no_queue", lambda: "the kernel cannot; change it"
     )
-    finding = examine(monkeypatch, FakeEngine(MADE_BASE))[kind]
+    finding = examine(monkeypatch, engine)[kind]
     assert not finding.available
     assert {"power": "root", "disk-full": "root", "clock-drift": "x86-64", "packet": "kernel"}[kind] in finding.detail
     assert finding.remedy
