@@ -8,7 +8,7 @@ Limits: a valid verdict has no certificate. A wrong previous value is compared o
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import pairwise
-from typing import Any, NamedTuple
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -165,102 +165,4 @@ def verify_offsets(history: History, verdict: Verdict) -> Checks:
     return verify_registers(History(Header(), events), replace(verdict, anomalies=anomalies))
 
 
-# ── watch streams ────────────────────────────────────────────────────────────────────────────────────────────────────
-
-
-class _Change(NamedTuple):
-    """A put, a delete, or a bookmark without a key. If unknown, `revision` is None and `previous` is `...`."""
-
-    kind: str
-    key: str | None
-    value: Any
-    revision: Any
-    previous: Any = ...
-
-    @property
-    def effect(self) -> tuple[str, str | None, bytes]:
-        """What a write and its events have in common, even if their revisions differ."""
-        return self.kind, self.key, json_of(self.value)
-
-
-def _changes(*ops: Operation) -> Iterator[_Change]:
-    """Yield what the operations received, wrote or may have written."""
-    for op in ops:
-        if op.f == "events" and op.kind == "ok":
-            for response in op.result:
-                events = [["bookmark", None, None, response]] if isinstance(response, int) else response
-                yield from (_Change(*event) for event in events)
-        elif op.f in ("put", "delete", "txn") and op.kind != "fail":
-            value = op.result if op.kind == "ok" and op.f != "put" else op.argument
-            for kind, key, *rest in value if op.f == "txn" else [[op.f, op.begin.key, value]]:
-                if kind == "put" or rest != [False]:  # ["delete", key, false] found nothing to delete
-                    yield _Change(kind, key, rest[0] if kind == "put" else None, op.version and op.version[1])
-
-
-def _diverges(writes: Ops, witnesses: Ops, revision: int) -> bool:
-    """Whether the witnesses contradict the rule that one write, and only that write, has this revision."""
-    shown = [change for change in _changes(*witnesses) if change.kind != "bookmark" and change.revision is not None]
-    here = {change.effect for change in shown if change.revision == revision}
-    elsewhere = {change.effect for change in shown if change.revision != revision and change.kind == "put"}
-    writers = {
-        op for op in writes for made in _changes(op) if made.effect in here and made.revision in (None, revision)
-    }
-    # A write that was acknowledged with this revision rules out the indeterminate ones.
-    effects = [{change.effect for change in _changes(op)} for op in [op for op in writers if op.version] or writers]
-    is_explained = any(here <= made and made.isdisjoint(elsewhere) for made in effects)
-    return len(writers.intersection(witnesses)) > 1 or not is_explained
-
-
-def _watch_shows(ops: Ops, own: Ops, culprit: Operation, anomaly: Anomaly) -> object:
-    """Whether the events show an anomaly of a watch stream. Its certificate names the revision of an event."""
-    key, revision = anomaly.key, anomaly.certificate["revision"]
-    writes, witnesses = select(ops, "put", "delete", "txn"), [op for op in ops if op.invoke in anomaly.ops]
-    blamed = [change for change in _changes(culprit) if change.key == key and change.revision == revision]
-    known = [change for change in _changes(*witnesses) if change.key == key and change.revision is not None]
-
-    match anomaly.name:
-        case "divergent-event":
-            return blamed and _diverges(writes, witnesses, revision)
-        case "invented-event":
-            begun = {change.effect for op in writes if op.invoke < culprit.response for change in _changes(op)}
-            return any(change.effect not in begun for change in blamed)
-        case "wrong-previous":
-            last = max((change.revision for change in known if change.revision < revision), default=None)
-            expected = {json_of(change.value) for change in known if change.revision == last} or {b"null"}
-            return any({json_of(change.previous)} != expected for change in blamed if change.previous is not ...)
-        case "lost-event" | "resume-gap":
-            return any(change.revision == revision for change in known) and _stream_shows(own, culprit, anomaly)
-    return blamed and _stream_shows(own, culprit, anomaly)
-
-
-def _stream_shows(own: Ops, culprit: Operation, anomaly: Anomaly) -> bool:
-    """Apply the rules that concern only the culprit's stream, which lasts from one watch of its process to the next."""
-    key, revision = event = anomaly.key, anomaly.certificate["revision"]
-    watches = select(own, "watch", kinds=["ok"])
-    watch = [op for op in watches if op.invoke < culprit.invoke][-1]
-    end = min((op.invoke for op in watches if op.invoke > watch.invoke), default=NEVER)
-    batches = [op for op in select(own, "events", kinds=["ok"]) if watch.invoke < op.invoke < end]
-
-    asked = watch.argument
-    start = asked.get("from") or (watch.version[1] + 1 if watch.version else NEVER)
-    is_wanted = revision >= start and (key == asked["key"] if "key" in asked else str(key).startswith(asked["prefix"]))
-
-    delivered = [(change.key, change.revision) for change in _changes(*batches)]
-    copies = [index for index, each in enumerate(delivered) if each == event]
-    earlier = delivered[: copies[-1]] if copies else delivered
-    reached = max([start - 1, *(number for _, number in earlier)])
-    is_after_bookmark = any(revision <= number for name, number in earlier if name is None)
-    responses = [response for op in batches for response in op.result if isinstance(response, list)]
-
-    rules: dict[str, bool] = {
-        "wrong-filter": not is_wanted,
-        "repeated-event": len(copies) > 1,
-        "bad-bookmark": revision < reached if key is None else is_after_bookmark,
-        "unordered-event": revision < reached,
-        "split-revision": sum(any(_Change(*row).revision == revision for row in rows) for rows in responses) > 1,
-        "lost-event": is_wanted and revision <= reached and not copies,
-    }
-    return culprit in batches and rules[anomaly.name.replace("resume-gap", "lost-event")]
-
-
-verify_log, verify_watch = partial(_verify, _log_shows), partial(_verify, _watch_shows)
+verify_log = partial(_verify, _log_shows)

@@ -1,33 +1,48 @@
-"""Checks etcd-style watch streams: a stream delivers every requested change exactly once, in revision order.
+"""Checks etcd-style watch streams: the writes form a possible store, and a stream delivers its changes once, in order.
 
     put a → revision 2, put a → 3, put a → 4, a stream delivers 2 and 4        the event of 3 is lost
 
 The guarantees are those of etcd's documentation. The true changes are taken from the answers to writes and from all
-streams together, so no access to disks is needed. Takes O(n log n) for each stream.
+streams together, so no access to disks is needed. This module compares each stream with them, in O(n log n). If all
+agree, `store.py` searches for an execution of the writes, which is the certificate of a valid verdict.
 
 Limits: the store begins empty, and every change comes from a write of the history, not from an expired lease. Each
-kind of anomaly is reported at most once for each stream.
+kind of anomaly is reported at most once for each stream, and the search reports one anomaly.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import cache
-from itertools import filterfalse
-from operator import attrgetter
-from typing import Any, Final
+from itertools import accumulate, filterfalse
+from operator import attrgetter, itemgetter
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.checkers.certificates.delivery import verify_watch
+from splitbrain.checkers.certificates.watches import verify_watch
 from splitbrain.checkers.datatypes.calls import Call, calls_of
+from splitbrain.checkers.delivery.store import (
+    ABSENT,
+    AT,
+    IDLE,
+    PRESENT,
+    Change,
+    DeadEnd,
+    Fact,
+    Step,
+    Store,
+    Version,
+    Write,
+)
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_count, format_plain, format_value
-from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
@@ -35,9 +50,47 @@ from splitbrain.harness.history.op import FINAL_READS, process_name
 from splitbrain.harness.history.operations import FAIL, NEVER
 from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
 
+RIVALS_MAX: Final = 3
+"""How many of the indeterminate writes that have a share in an anomaly are shown."""
+
 _revision: Final = attrgetter("revision")
 
 KINDS: Final = (
+    AnomalyKind(
+        name="vanished-key",
+        headline="A key vanished that nobody had deleted",
+        one="key vanished",
+        many="keys vanished",
+        severity=73,
+    ),
+    AnomalyKind(
+        name="resurrected-key",
+        headline="A delete found a key that should not have existed",
+        one="deletion found a key that could not have existed",
+        many="deletions found a key that could not have existed",
+        severity=72,
+    ),
+    AnomalyKind(
+        name="revision-goes-back",
+        headline="The store's revision went back",
+        one="write got a revision that the store had passed",
+        many="writes got a revision that the store had passed",
+        severity=71,
+    ),
+    AnomalyKind(
+        name="missing-event",
+        headline="A write happened, but a watch stream lacks its event",
+        one="event is missing",
+        many="events are missing",
+        severity=68,
+    ),
+    AnomalyKind(
+        name="partial-transaction",
+        headline="A watch stream delivered only a part of a transaction",
+        one="transaction was delivered in part",
+        many="transactions were delivered in part",
+        severity=70,
+    ),
     AnomalyKind(
         name="divergent-event",
         headline="Clients disagree about a revision",
@@ -113,13 +166,13 @@ KINDS: Final = (
 
 @dataclass(frozen=True)
 class WatchConsistency:
-    """Watch streams deliver every change once, in order, and nothing else."""
+    """The writes form a possible store, and watch streams deliver its changes once, in order, and nothing else."""
 
     info = CheckerInfo(
         name="watch-consistency",
         kinds=KINDS,
         polls_budget=True,
-        cost="O(n log n) per stream",
+        cost="O(n log n) per stream; search among writes without a revision",
         source="the watch guarantees of etcd",
     )
     verify = staticmethod(verify_watch)
@@ -128,36 +181,23 @@ class WatchConsistency:
     def check(self, history: History, budget: Budget) -> Verdict:
         analysis = _Analysis(history)
         analysis.run()
-        events, streams = sum(len(stream.seen) for stream in analysis.streams), len(analysis.streams)
-        counts = {"streams": streams, "events": events, "changes": len(analysis.known)}
+        streams = len(analysis.streams)
+        events = sum(len(stream.seen) for stream in analysis.streams)
+        counts = {"streams": streams, "events": events, "changes": sum(map(len, analysis.known.values()))}
         summary = (
             f"{format_count(streams, 'stream')} delivered {format_count(events, 'event')}; none was lost, repeated or"
-            " out of order."
+            " out of order, and one order of the writes explains them all."
         )
         undecided = analysis.describe_lag() or ("" if events else "no stream delivered an event.")
-        return verdict_of(self.info.name, [*analysis.anomalies.values()], counts, summary, undecided)
+        anomalies = [*analysis.anomalies.values()]
+        return verdict_of(self.info.name, anomalies, counts, summary, undecided, writes=analysis.execution)
 
 
-class _Change(msgspec.Struct, gc=False, eq=False):
-    """A change of a key.
+class _Sight(NamedTuple):
+    """A call that showed that the store had reached a revision."""
 
-    Attributes:
-        call: The call that revealed it: a write, or a call of `events`.
-        token: The token of `value`.
-        previous: For a known change, the token of the key's previous value, as a stream last reported it.
-    """
-
-    kind: str
-    key: str
-    value: Any
     revision: int
     call: Call
-    token: Token = None
-    previous: Token = msgspec.UNSET
-
-    def __str__(self) -> str:
-        what = f"the put of {format_value(self.value)} to" if self.kind == "put" else "the deletion of"
-        return f"{what} {format_plain(self.key)} at revision {self.revision}"
 
 
 @dataclass
@@ -173,7 +213,7 @@ class _Stream:
     watch: Call
     start: int
     batches: list[Call] = field(default_factory=list)
-    seen: dict[_Change, Call] = field(default_factory=dict)
+    seen: dict[Change, Call] = field(default_factory=dict)
     progress: list[int] = field(default_factory=list)
 
     @property
@@ -184,36 +224,58 @@ class _Stream:
         asked = self.watch.argument
         return bool(key == asked["key"] if "key" in asked else key.startswith(asked["prefix"]))
 
+    def find_batch(self, revision: int) -> Call:
+        """The call with which it reached a revision."""
+        return self.batches[bisect_left(self.progress, revision)]
+
+
+def _list_steps(call: Call) -> list[Any]:
+    """The steps of a write, such as ["put", key, value], with the answers to its deletes if it succeeded."""
+    if call.f == "txn":
+        return list(call.result if call.ok else call.argument)
+    if not isinstance(call.key, str):
+        raise HistoryError(f"the {call.f} of event {call.invoke} needs a string as its key.")
+    return [[call.f, call.key, call.argument if call.f == "put" else call.result]]
+
 
 class _Analysis:
-    """The passes over one history."""
+    """The passes over one history.
+
+    Attributes:
+        known: The changes in the answers to writes and in streams, by revision and key.
+        execution: The certificate, if there is no anomaly.
+    """
 
     def __init__(self, history: History) -> None:
         self.anomalies: dict[tuple[str, int], Anomaly] = {}
         self.streams: list[_Stream] = []
-        self.known: dict[tuple[int, str], _Change] = {}
+        self.known: defaultdict[int, dict[str, Change]] = defaultdict(dict)
+        self.execution: list[list[int]] = []
         self._history = history
         self._final = next((op.index for op in history.fault_events if op.f == FINAL_READS), NEVER)
         self._final_streams: dict[Any, _Stream | None] = {}
-        self._puts: dict[tuple[str, Token], Call] = {}
-        self._deletes: dict[str, int] = {}  # by key, the first invocation that may have deleted it
-        self._unplaced_deletes: dict[str, int] = {}  # the same, for deletes whose revision is unknown
-        self._revisions: dict[int, _Change] = {}  # by the invocation of a write, the change that gives its revision
-        self._owners: dict[int, tuple[Call, _Change]] = {}  # by revision, its write and one of its changes
-        self._ordered: defaultdict[str | None, list[_Change]] = defaultdict(list)  # by key; None has them all
-        self._previous: dict[Token, tuple[_Stream, _Change, Any]] = {}  # each claim about a previous value, once
+        self._writes: list[Write] = []
+        self._failed: list[Call] = []
+        self._owners: dict[int, Write] = {}  # by revision, the write that was acknowledged with it
+        self._sights: list[_Sight] = []  # after `_check_real_time`: by completion, each higher than all before
+        self._facts: dict[tuple[Change, Token], Fact] = {}  # what events tell of the state before them, once each
+        self._ordered: defaultdict[str | None, list[Change]] = defaultdict(list)  # by key; None has them all
+        self._watchers: dict[str, list[tuple[int, int, _Stream]]] = {}
 
     def run(self) -> None:
         self._read_calls()
         for stream in self.streams:
-            checkpoint()
             self._walk(stream)
-        for change in sorted(self.known.values(), key=_revision):
-            self._ordered[None].append(change)
-            self._ordered[change.key].append(change)
+        for revision in sorted(self.known):
+            for change in self.known[revision].values():
+                self._ordered[None].append(change)
+                self._ordered[change.key].append(change)
         for stream in self.streams:
+            checkpoint()
             self._check_complete(stream)
-        self._check_previous()
+        self._check_real_time()
+        if not self.anomalies:
+            self._search()
 
     def describe_lag(self) -> str:
         """Name a client that watched during the final reads of a run and did not catch up; "" if there is none."""
@@ -225,22 +287,41 @@ class _Analysis:
                     return f"the stream of {process_name(process)} had not reached {change} when the run ended."
         return ""
 
-    def _report(self, name: str, stream: _Stream | None, change: _Change, sentence: str, other: Call | None) -> None:
-        """Note an anomaly whose culprit is the call of `change`. Its process is the subject of the sentence."""
-        call, first = change.call, stream.watch if stream else change.call
+    def _report(
+        self,
+        name: str,
+        culprit: Call,
+        sentence: str,
+        *,
+        key: str | None,
+        revision: int,
+        others: Iterable[Call | None] = (),
+        stream: _Stream | None = None,
+    ) -> None:
+        """Note an anomaly, once for each stream or write. The culprit's process is the subject of the sentence."""
+        first = stream.watch if stream else culprit
         if (name, first.invoke) not in self.anomalies:
-            sentence = f"{process_name(call.process)} {sentence}."
-            anomaly = finding(name, "watch-consistency", [first, other], call, sentence, revision=change.revision)
-            key = None if change.kind == "bookmark" else change.key
+            sentence = f"{process_name(culprit.process)} {sentence}."
+            anomaly = finding(name, "watch-consistency", [first, *others], culprit, sentence, revision=revision)
             self.anomalies[name, first.invoke] = msgspec.structs.replace(anomaly, key=key)
+
+    def _report_change(
+        self, name: str, change: Change, sentence: str, others: Iterable[Call | None], stream: _Stream | None = None
+    ) -> None:
+        self._report(
+            name, change.call, sentence, key=change.key, revision=change.revision, others=others, stream=stream
+        )
 
     # ── which changes there were ─────────────────────────────────────────────────────────────────────────────────────
 
     def _read_calls(self) -> None:
         current: dict[Any, _Stream] = {}
         for call, revision in zip(calls_of(self._history), self._history.operations.log_index.tolist(), strict=True):
-            if call.f in ("put", "delete", "txn") and call.status != FAIL:
-                self._note_write(call, revision if call.ok else -1)
+            has_revision = call.ok and revision >= 0
+            if has_revision and call.f in ("put", "delete", "txn", "watch"):
+                self._sights.append(_Sight(revision, call))
+            if call.f in ("put", "delete", "txn"):
+                self._note_write(call, revision if has_revision else None)
             if call.f not in ("watch", "events"):
                 continue
             if call.indeterminate:  # the client may have dropped events
@@ -257,77 +338,99 @@ class _Analysis:
             if call.invoke > self._final:
                 self._final_streams[call.process] = current.get(call.process)
 
-    def _note_write(self, call: Call, revision: int) -> None:
-        """Note a write that did not fail; `revision` is -1 if it is unknown."""
-        if call.f == "txn":
-            steps = {step[1]: step for step in (call.result if call.ok else call.argument)}
-        elif isinstance(call.key, str):
-            steps = {call.key: [call.f, call.key, call.argument if call.f == "put" else call.result]}
-        else:
-            raise HistoryError(f"the {call.f} of event {call.invoke} needs a string as its key.")
-        for kind, key, *rest in steps.values():
-            value = rest[0] if kind == "put" else None
-            token = token_of(value)
+    def _note_write(self, call: Call, revision: int | None) -> None:
+        if call.status == FAIL:
+            self._failed.append(call)
+            return
+        steps: dict[str, Step] = {}
+        values = {}
+        for kind, key, *rest in _list_steps(call):
             if kind == "put":
-                if self._puts.setdefault((key, token), call) is not call:
-                    raise HistoryError(f"{format_value(value)} is put to {key} twice; the values of a key must differ.")
-            elif call.ok and rest == [False]:
+                steps[key] = Step(token_of(rest[0]))
+                values[key] = rest[0]
+            elif call.ok and rest and key not in steps:
+                steps[key] = Step(ABSENT, existed=rest[0])
+            else:  # no answer, or one about an earlier step of this transaction
+                steps[key] = Step(ABSENT)
+        write = Write(call, steps, revision)
+        self._writes.append(write)
+        if revision is None:
+            return
+
+        changes = [Change(key, values.get(key), step.state, revision, call) for key, step in steps.items()]
+        changes = [change for change in changes if steps[change.key].is_change]
+        if changes:
+            write.position = (revision, AT)
+            if self._owners.setdefault(revision, write) is not write:
+                self._report_divergence(changes[0], next(iter(self.known[revision].values())))
+            for change in changes:
+                self.known[revision].setdefault(change.key, change)
+        elif all(step.existed is False for step in steps.values()):
+            write.position = (revision, IDLE)
+            write.is_idle = True
+
+    def _learn(self, stream: _Stream, change: Change) -> Change:
+        """Compare an event with what is known of its revision, and return the known change."""
+        changes = self.known[change.revision]
+        known = changes.get(change.key)
+        if known is not None:
+            if known.state != change.state:
+                self._report_divergence(change, known, stream)
+            return known
+        owner = self._owners.get(change.revision)
+        if owner is not None and (change.state is not ABSENT or owner.steps.get(change.key) != Step(ABSENT)):
+            self._report_divergence(change, next(iter(changes.values())), stream)
+        changes[change.key] = change
+        return change
+
+    def _report_divergence(self, change: Change, other: Change, stream: _Stream | None = None) -> None:
+        sentence = f"saw {change}, but {process_name(other.call.process)} saw {other}"
+        self._report_change("divergent-event", change, sentence, [other.call], stream)
+
+    def _check_real_time(self) -> None:
+        """Give each write its floor, and check that its revision is not below it."""
+        by_completion = sorted(self._sights, key=attrgetter("call.response"))
+        self._sights = []
+        for sight in by_completion:
+            if not self._sights or sight.revision > self._sights[-1].revision:
+                self._sights.append(sight)
+        ends = [sight.call.response for sight in self._sights]
+        for write in with_checkpoints(self._writes):
+            earlier = bisect_left(ends, write.call.invoke)
+            if not earlier:
                 continue
-            else:
-                self._deletes.setdefault(key, call.invoke)
-                if revision < 0 or rest != [True]:
-                    self._unplaced_deletes.setdefault(key, call.invoke)
-                    continue
-            if revision >= 0:
-                self._learn(None, _Change(kind, key, value, revision, call, token), call)
+            write.floor = self._sights[earlier - 1].revision
+            if write.revision is None or write.revision > write.floor:
+                continue
+            if write.revision < write.floor or write.is_change:
+                self._report_going_back(write, write.revision, write.call, f"got revision {write.revision} for a write")
 
-    def _learn(self, stream: _Stream | None, change: _Change, writer: Call | None) -> None:
-        """Add a known change. A key changes once in a revision, and writes and revisions correspond one to one."""
-        other = self.known.setdefault((change.revision, change.key), change)
-        differs = other.kind != change.kind or other.token != change.token
-        if not differs and writer is not None:
-            owner, other = self._owners.setdefault(change.revision, (writer, change))
-            if owner is writer:
-                other = self._revisions.setdefault(writer.invoke, change)
-            differs = owner is not writer or other.revision != change.revision
-        if differs:
-            sentence = f"saw {change}, but {process_name(other.call.process)} saw {other}"
-            self._report("divergent-event", stream, change, sentence, other.call)
-
-    def _check_origin(self, stream: _Stream, change: _Change) -> None:
-        """Check that a write explains an event."""
-        key, end = change.key, change.call.response
-        writer = self._puts.get((key, change.token)) if change.kind == "put" else None
-        self._learn(stream, change, writer)
-        begun = self._deletes.get(key, NEVER) if change.kind == "delete" else writer.invoke if writer else NEVER
-        if begun > end:
-            self._report("invented-event", stream, change, f"got {change}, but no such write had happened", writer)
-        elif not writer and key not in self._unplaced_deletes and self.known[change.revision, key].call.f == "events":
-            sentence = f"got {change}, but every deletion of that key was acknowledged with another revision"
-            self._report("divergent-event", stream, change, sentence, None)
+    def _report_going_back(self, write: Write, revision: int, culprit: Call, did: str) -> None:
+        sight = self._sights[bisect_left(self._sights, write.floor, key=_revision)]
+        sentence = f"{did} that began after {process_name(sight.call.process)} had already seen revision {write.floor}"
+        others = [write.call, sight.call]
+        self._report("revision-goes-back", culprit, sentence, key=None, revision=revision, others=others)
 
     # ── what each stream delivered ───────────────────────────────────────────────────────────────────────────────────
 
     def _walk(self, stream: _Stream) -> None:
         """Check each response against the earlier ones. A response is a list of events, or a bookmark's revision."""
-        newest = bookmark = _Change("bookmark", "", None, -NEVER, stream.watch)
+        newest = _Sight(-NEVER, stream.watch)  # of the events
+        bookmark = newest
         wants = cache(stream.wants)
-        for call in stream.batches:
+        for call in with_checkpoints(stream.batches):
             for response in call.result:
                 if isinstance(response, int):
-                    mark, ahead = _Change("bookmark", "", None, response, call), max(newest, bookmark, key=_revision)
-                    if response < (least := max(ahead.revision, stream.start - 1)):
-                        sentence = f"got a bookmark at revision {response}, but its stream was already at {least}"
-                        self._report("bad-bookmark", stream, mark, sentence, ahead.call)
-                    bookmark = max(bookmark, mark, key=_revision)
+                    self._check_bookmark(stream, _Sight(response, call), max(newest, bookmark, key=_revision))
+                    bookmark = max(bookmark, _Sight(response, call), key=_revision)
                     continue
                 earlier = newest  # of the responses before this one
                 for event in response:
-                    kind, key, revision = event[0], event[1], event[3]
-                    value = event[2] if kind == "put" else None
-                    change = _Change(kind, key, value, revision, call, token_of(value))
-                    known, problem = self.known.setdefault((revision, key), change), None
-                    if revision < stream.start or not wants(key):
+                    change = _parse_event(event, call)
+                    revision = change.revision
+                    known = self._learn(stream, change)
+                    problem = None
+                    if revision < stream.start or not wants(change.key):
                         problem = "wrong-filter", "which it had not asked for", call
                     elif known in stream.seen:
                         problem = "repeated-event", "which it had got before", stream.seen[known]
@@ -338,20 +441,32 @@ class _Analysis:
                     elif revision == earlier.revision:
                         problem = "split-revision", "but a part of that revision came in another response", earlier.call
                     if problem:
-                        self._report(problem[0], stream, change, f"got {change}, {problem[1]}", problem[2])
+                        self._report_change(problem[0], change, f"got {change}, {problem[1]}", [problem[2]], stream)
                     stream.seen[known] = call
                     if revision > newest.revision:
-                        newest = change
-                    # Most events only repeat what an acknowledged write and another stream have said.
-                    is_same = known.kind == kind and known.token == change.token
-                    if not is_same or known.call.f == "events" or known.call.invoke > call.response:
-                        self._check_origin(stream, change)
-                    if len(event) > 4 and (previous := token_of(event[4])) != known.previous:
-                        known.previous = previous
-                        self._previous.setdefault((known, previous), (stream, change, event[4]))
+                        newest = _Sight(revision, call)
+                    if change.state is ABSENT and known is change:  # an acknowledged delete says so itself
+                        self._facts[known, PRESENT] = Fact(change.key, (revision, AT), PRESENT, change)
+                    if len(event) > 4 and (known, previous := token_of(event[4])) not in self._facts:
+                        self._facts[known, previous] = Fact(change.key, (revision, AT), previous, change, event[4])
             stream.progress.append(max(newest.revision, bookmark.revision))
+            self._sights.append(_Sight(stream.progress[-1], call))
 
-    def _missing(self, stream: _Stream, first: int, last: int) -> list[_Change]:
+    def _check_bookmark(self, stream: _Stream, bookmark: _Sight, ahead: _Sight) -> None:
+        least = max(ahead.revision, stream.start - 1)
+        if bookmark.revision < least:
+            sentence = f"got a bookmark at revision {bookmark.revision}, but its stream was already at {least}"
+            self._report(
+                "bad-bookmark",
+                bookmark.call,
+                sentence,
+                key=None,
+                revision=bookmark.revision,
+                others=[ahead.call],
+                stream=stream,
+            )
+
+    def _missing(self, stream: _Stream, first: int, last: int) -> list[Change]:
         """The known changes from revision `first` to `last` that a stream asked for and did not deliver."""
         changes = self._ordered[stream.watch.argument.get("key")]
         within = changes[bisect_left(changes, first, key=_revision) : bisect_right(changes, last, key=_revision)]
@@ -363,27 +478,177 @@ class _Analysis:
         missing = self._missing(stream, stream.start, stream.reached)
         gap = bisect_left(missing, resumed, key=_revision)
         for name, changes in (("resume-gap", missing[:gap]), ("lost-event", missing[gap:])):
-            if changes:
-                change, batch = changes[0], bisect_left(stream.progress, changes[0].revision)
-                sentence = f"watched from revision {stream.start} and reached {stream.progress[batch]} without {change}"
-                if len(changes) > 1:
-                    sentence += f". Its stream lacks {format_count(len(changes), 'change')} in all"
-                missed = msgspec.structs.replace(change, call=stream.batches[batch])
-                self._report(name, stream, missed, sentence, change.call)
-
-    def _check_previous(self) -> None:
-        revisions = {key: [*map(_revision, changes)] for key, changes in self._ordered.items()}
-        for stream, change, previous in self._previous.values():
-            place = bisect_left(revisions[change.key], change.revision)
-            before = self._ordered[change.key][place - 1] if place else None
-            if token_of(previous) == (before.token if before else None):
+            if not changes:
                 continue
-            # A write whose revision is unknown may have come between the two.
-            writer = self._puts.get((change.key, token_of(previous)))
-            placed = self._revisions.get(writer.invoke) if writer else None
-            known = self.known.get((placed.revision, change.key)) if placed else None
-            is_unplaced = writer is not None and not (known and known.token == token_of(previous))
-            if not is_unplaced and not (previous is None and change.key in self._unplaced_deletes):
-                truth = f"the change before it was {before}" if before else "the key did not exist"
-                sentence = f"got {change} with the previous value {format_value(previous)}, but {truth}"
-                self._report("wrong-previous", stream, change, sentence, before.call if before else None)
+            change = changes[0]
+            reached = stream.progress[bisect_left(stream.progress, change.revision)]
+            sentence = f"watched from revision {stream.start} and reached {reached} without {change}"
+            if len(changes) > 1:
+                sentence += f". Its stream lacks {format_count(len(changes), 'change')} in all"
+            missed = msgspec.structs.replace(change, call=stream.find_batch(change.revision))
+            self._report_change(name, missed, sentence, [change.call], stream)
+
+    def _find_watcher(self, key: str, revision: int) -> _Stream | None:
+        """A stream that would have delivered a change of this key at this revision."""
+        if key not in self._watchers:
+            streams = sorted((stream for stream in self.streams if stream.wants(key)), key=attrgetter("start"))
+            # With each start goes the stream that gets furthest among those that have started by then.
+            furthest = accumulate(streams, lambda best, stream: max(best, stream, key=attrgetter("reached")))
+            self._watchers[key] = [(one.start, best.reached, best) for one, best in zip(streams, furthest, strict=True)]
+        started = bisect_right(self._watchers[key], revision, key=itemgetter(0))
+        if not started:
+            return None
+        _, reached, stream = self._watchers[key][started - 1]
+        return stream if revision <= reached else None
+
+    # ── whether the writes form a store ──────────────────────────────────────────────────────────────────────────────
+
+    def _search(self) -> None:
+        store = Store(
+            writes=self._writes,
+            known=self.known,
+            facts=self._facts.values(),
+            is_watched=lambda key, revision: self._find_watcher(key, revision) is not None,
+            edges=[edge for stream in self.streams for edge in (stream.start - 1, stream.reached)],
+        )
+        dead_end = store.search()
+        if dead_end is None:
+            self.execution = store.list_execution()
+        elif isinstance(dead_end.goal, Fact):
+            self._report_fact(dead_end.goal, dead_end)
+        elif isinstance(dead_end.goal, Write):
+            self._report_write(dead_end.goal, dead_end)
+        else:
+            self._report_revision(dead_end.goal, dead_end, store)
+
+    def _report_revision(self, revision: int, dead_end: DeadEnd, store: Store) -> None:
+        """Say why no write can have got the revision of an event."""
+        changes = self.known[revision]
+        change = next(iter(changes.values()))
+        makers = [write for write in store.list_makers(change) if write.call.invoke < change.call.response]
+        if dead_end.rivals:
+            sentence = f"got {change}, but each write that can have made it is needed at another revision"
+            self._report_change("invented-event", change, sentence, _list_rivals(dead_end))
+            return
+        for write in makers:
+            key = store.find_misfit(write, revision)
+            if key is not None and key not in changes:
+                self._report_partial(write, key, change)
+                return
+            if key is not None:
+                other = changes[key]
+                sentence = f"saw {change} and {process_name(other.call.process)} saw {other}, but no write made both"
+                self._report_change("divergent-event", change, sentence, [other.call, write.call])
+                return
+            if write.floor >= revision:
+                self._report_going_back(write, revision, change.call, f"got {change}, from a write")
+                return
+
+        alike = [write.call for write in self._writes if _does(write.call, change)]
+        begun = [call for call in alike if call.invoke < change.call.response]
+        if begun:
+            sentence = f"got {change}, but the answer to every such write rules out that revision"
+            self._report_change("divergent-event", change, sentence, begun[-1:])
+            return
+        failed = [call for call in self._failed if _does(call, change)]
+        sentence = f"got {change}, but no such write had happened"
+        self._report_change("invented-event", change, sentence, (failed + alike)[:1])
+
+    def _report_partial(self, write: Write, key: str, change: Change, before: Call | None = None) -> None:
+        """Report that a transaction made `change`, but that a stream lacks what it did to `key`."""
+        stream = self._find_watcher(key, change.revision)
+        assert stream is not None
+        what = "deletion of" if write.steps[key].state is ABSENT else "put to"
+        sentence = (
+            f"never got the {what} {format_plain(key)} of {process_name(write.call.process)}'s transaction, although"
+            f" {change} shows that the transaction happened"
+        )
+        self._report(
+            "partial-transaction",
+            stream.find_batch(change.revision),
+            sentence,
+            key=key,
+            revision=change.revision,
+            others=[write.call, change.call, before],
+            stream=stream,
+        )
+
+    def _report_write(self, write: Write, dead_end: DeadEnd) -> None:
+        """Report an acknowledged write that has no place."""
+        sentence = "had a write acknowledged, but the streams and the other writes leave no revision for it"
+        key = next(iter(write.steps), None)
+        others = _list_rivals(dead_end)
+        self._report("missing-event", write.call, sentence, key=key, revision=write.floor, others=others)
+
+    def _report_fact(self, fact: Fact, dead_end: DeadEnd) -> None:
+        """Report a state of a key that no write can have left."""
+        assert dead_end.before is not None
+        source = fact.source
+        revision = fact.position[0]
+        before = dead_end.before.source
+        before_call = before.call if before else None
+        others = [before_call, *_list_rivals(dead_end)]
+        truth = _describe_version(dead_end.before)
+        key = format_plain(fact.key)
+        stream = None
+        if fact.state is PRESENT:
+            name = "resurrected-key"
+            did = f"got {source}" if isinstance(source, Change) else f"deleted {key} and was told that it existed"
+            sentence = f"{did}, but {truth}, and no put can have come in between"
+        elif isinstance(source, Change):
+            name = "wrong-previous"
+            sentence = f"got {source} with the previous value {format_value(fact.value)}, but {truth}"
+            hidden = self._find_hidden_write(fact)
+            stream = self._find_watcher(fact.key, dead_end.before.position[0] + 1)
+            if hidden and stream and stream.reached >= revision > dead_end.before.position[0] + 1:
+                name = "missing-event"
+                sentence += f". So the write of {process_name(hidden.process)} came in between, but it has no event"
+                others.append(hidden)
+            else:
+                stream = None
+        elif source.steps[fact.key].existed is None and fact.position[1] == AT:
+            self._report_partial(source, fact.key, next(iter(self.known[revision].values())), before_call)
+            return
+        else:
+            name = "vanished-key"
+            sentence = f"tried to delete {key} and found no such key, but {truth}, and no deletion can have followed"
+        self._report(name, source.call, sentence, key=fact.key, revision=revision, others=others, stream=stream)
+
+    def _find_hidden_write(self, fact: Fact) -> Call | None:
+        """A write without a revision that would explain a previous value, if only it had an event."""
+        shown = {change.state for change in self._ordered[fact.key]}
+        for write in self._writes:
+            step = write.steps.get(fact.key)
+            if step is None or step.state in shown or write.revision is not None:
+                continue
+            if write.floor < fact.position[0] - 1 and fact.allows(step.state):
+                return write.call
+        return None
+
+
+def _parse_event(event: list[Any], call: Call) -> Change:
+    if event[0] == "put":
+        return Change(event[1], event[2], token_of(event[2]), event[3], call)
+    return Change(event[1], None, ABSENT, event[3], call)
+
+
+def _does(call: Call, change: Change) -> bool:
+    """Whether a write asks for this change."""
+    for kind, key, *rest in _list_steps(call):
+        state = token_of(rest[0]) if kind == "put" else ABSENT
+        if key == change.key and state == change.state:
+            return True
+    return False
+
+
+def _list_rivals(dead_end: DeadEnd) -> list[Call]:
+    return [write.call for write in dead_end.rivals[-RIVALS_MAX:]]
+
+
+def _describe_version(version: Version) -> str:
+    if version.source is None:
+        return "the key had never been put"
+    if isinstance(version.source, Change):
+        return f"the change before it was {version.source}"
+    did = "deleted" if version.state is ABSENT else "put"
+    return f"{process_name(version.source.call.process)} had {did} it"

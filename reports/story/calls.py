@@ -14,7 +14,7 @@ from splitbrain.harness.history import Operations
 from splitbrain.harness.history.op import Version, process_name
 from splitbrain.harness.history.operations import NEVER
 from splitbrain.reports.rows import status_of
-from splitbrain.reports.story.delivery import describe_operation
+from splitbrain.reports.story.delivery import describe_operation, describe_revision
 from splitbrain.reports.text import inert, json_text, name_text, value_text
 
 VALUE_MAX: Final = 30
@@ -125,6 +125,8 @@ def sentence(call: Call, ending: str = "", name: str = "", keys: Collection[Any]
     """
     who = name or call.client
     key = "" if call.key is None else name_text(call.key, 24)
+    if call.status == "ok" and call.version and not ending:
+        ending = describe_revision(call.f, call.result, call.version[1])
     if did := describe_operation(call.f, call.argument, call.result, keys):
         is_plain = call.status == "ok" and call.f not in ("send", "txn")
         return f"{who} {did}{ending or ('.' if is_plain else _describe_answer(call))}"

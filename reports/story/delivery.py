@@ -48,6 +48,15 @@ def describe_operation(f: str, argument: Any, result: Any, keys: Collection[Any]
     return ""
 
 
+def describe_revision(f: str, result: Any, revision: int) -> str:
+    """End the sentence about a write that was acknowledged with a revision; "" for other operations."""
+    if f == "delete" and result is False:
+        return f", but finds no such key at revision {revision}."
+    if f in ("put", "delete") or (f == "txn" and shapes.fits(shapes.CHANGES, result)):
+        return f", and gets revision {revision}."
+    return ""
+
+
 def describe_step(step: list[Any]) -> str:
     """Say what one answered step did."""
     match step:

@@ -11,6 +11,8 @@ from splitbrain.harness.history.op import Op
 class System:
     """Three clients take turns. `session` yields their events, and None where another client may come between."""
 
+    OUTCOMES = ("ok",) * 6 + ("fail", "info")
+
     def __init__(self, seed, flaws):
         self.random, self.flaws, self.values = Random(seed), flaws, count(1)
         self.logs = {"a": [], "b": []}
@@ -21,7 +23,7 @@ class System:
 
     def outcome(self):
         """How an operation ends, and whether it takes effect."""
-        outcome = self.random.choice(["ok"] * 6 + ["fail", "info"])
+        outcome = self.random.choice(self.OUTCOMES)
         return outcome, (outcome == "ok" or (outcome == "info" and self.random.random() < 0.6)) != self.misbehaves()
 
     def spoiled(self, items):
@@ -31,14 +33,18 @@ class System:
         return items
 
     def events(self):
-        sessions, events = {process: self.session(process) for process in range(3)}, []
+        sessions = {client: self.session(client) for client in range(3)}
+        processes = [0, 1, 2]
+        events = []
         while sessions:
-            process = self.random.choice([*sessions])
-            op = next(sessions[process], False)
-            if op:
-                events.append(replace(op, index=len(events), process=process))
-            if op is False or (op and op.type == "info"):
-                del sessions[process]
+            client = self.random.choice([*sessions])
+            op = next(sessions[client], False)
+            if op is False:
+                del sessions[client]
+            elif op:
+                events.append(replace(op, index=len(events), process=processes[client]))
+                if op.type == "info":
+                    processes[client] += 4
         for op in self.ending():
             events.append(replace(op, index=len(events), process=3))
         return events
@@ -115,34 +121,55 @@ class Log(System):
 
 
 class Store(System):
+    """Values repeat, revisions are skipped, and some answers lack their revision or whether a key existed."""
+
+    OUTCOMES = ("ok",) * 5 + ("fail", "info", "info")
+
     def session(self, process):
         for _ in range(self.random.randint(1, 2)):
-            yield from self.write()
-            yield from self.watch() if process else self.write()
+            if process == 1 or (process == 2 and self.random.random() < 0.5):
+                yield from self.watch()
+            else:
+                yield from self.write()
+                yield from self.write()
 
     def write(self):
         random = self.random
-        keys = random.sample(["a", "ab", "b"], random.choice([1, 1, 2]))
-        steps = [["put", key, next(self.values)] if random.random() < 0.7 else ["delete", key] for key in keys]
+        keys = random.sample(["a", "ab", "b"], 2) if random.random() < 0.3 else [random.choice(["a", "a", "b"])]
+        steps = [["put", key, random.randint(1, 4)] if random.random() < 0.55 else ["delete", key] for key in keys]
         op = Op(f="txn", value=steps) if keys[1:] else Op(f=steps[0][0], key=keys[0], value=[*steps[0], None][2])
         yield op
         outcome, happens = self.outcome()
+        is_late = outcome == "info" and random.random() < 0.5
+        if is_late:
+            yield replace(op, type=outcome)
+            yield from [None] * random.randrange(6)
+        if self.misbehaves():
+            self.state[keys[0]] = random.choice([None, 1])
         answers = [step if step[2:] else [*step, self.state.get(step[1]) is not None] for step in steps]
         changes = [(kind, key, value if kind == "put" else None) for kind, key, value in answers if value]
-        self.revision += bool(changes) and not self.misbehaves()
+        if self.misbehaves():
+            self.revision = max(1, self.revision - random.randrange(2))
+        elif changes:
+            self.revision += random.choice([1, 1, 1, 2])
         for kind, key, value in changes if happens else ():
             self.changes.append([kind, key, value, self.revision, self.state.get(key)])
             self.state[key] = value
-        done = op.ok(random.choice([answers, steps]) if keys[1:] else answers[0][2], (0, self.revision))
+        version = (0, self.revision) if random.random() < 0.9 else None
+        done = op.ok(random.choice([answers, steps]) if keys[1:] else answers[0][2], version)
         yield None
-        yield done if outcome == "ok" else replace(op, type=outcome)
+        if not is_late:
+            yield done if outcome == "ok" else replace(op, type=outcome)
+
+    def ending(self):
+        return self.watch() if self.random.random() < 0.7 else ()
 
     def watch(self):
         random = self.random
         asked = random.choice([{"prefix": ""}, {"prefix": ""}, {"prefix": "a"}, {"key": "a"}])
         keys = ["a"] if "key" in asked else ["a", "ab"] if asked["prefix"] else ["a", "ab", "b"]
         if random.random() < 0.7:
-            asked["from"] = random.randint(1, self.revision + 2)
+            asked["from"] = random.choice([1, 2, random.randint(1, self.revision + 2)])
         yield (op := Op(f="watch", value=asked))
         position = asked.get("from", self.revision + 1)
         yield op.ok(version=(0, self.revision))

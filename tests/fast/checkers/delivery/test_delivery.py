@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.support.comparisons.delivery import MODELS, compare_anomalies
+from tests.support.comparisons.delivery import MODELS, compare_with_search
 from tests.support.torture import sample
 
 
 @pytest.mark.parametrize("model", MODELS)
 @sample(400)
-def test_the_checker_finds_the_anomalies_that_brute_force_finds(model, seeds):
-    compare_anomalies(model, seeds)
+def test_the_checker_accuses_exactly_the_histories_that_have_no_execution(model, seeds):
+    compare_with_search(model, seeds)

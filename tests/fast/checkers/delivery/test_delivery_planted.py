@@ -42,7 +42,7 @@ CASES = {
     "no stream at the end": (WATCH + PUTS + FIRST + END + REFUSED, 2, "p1 could not open a stream"),
     "silent": (WATCH + PUTS + operation("events", None, []), 2, "no stream delivered an event"),
     "a gap": (WATCH + PUTS + SECOND, 1, "p0 watches all keys from revision 2"),
-    "put twice": (WATCH + PUTS + PUTS + FIRST, 2, "1 is put to a twice"),
+    "a revision twice": (WATCH + PUTS + PUTS + FIRST, 1, "began after p0 had already seen revision 3"),
     "no key": (WATCH + operation("put", 1) + FIRST, 2, "needs a string as its key"),
     "no start": (operation("watch", {"key": "a"}) + FIRST, 2, 'needs "from" in its value, or a version'),
     "no watch": (FIRST + WATCH, 2, "has no open watch"),
