@@ -10,6 +10,10 @@ is due. These rules keep the search short:
   step come first (R3).
 - The steps on the shortest path to a state that enables the due step are tried first, so that few steps are used up
   before they are due.
+- Before a write overwrites a register, the open compare-and-sets that expect its value are tried. The write erases what
+  they did, and the value may not come back in time.
+- A search of a register that stays stuck restarts some way back, more or less eager to try such compare-and-sets
+  (Gomes, Selman and Kautz, AAAI 1998). One bad choice then costs little. It keeps its memory, so it still ends.
 - When it is stuck, the search compares how often each state is still needed and can still occur: see `visits`.
 - If no open step can lead to a state in which the due step is possible, the search returns at once to the choice that
   caused it.
@@ -46,6 +50,11 @@ PATIENCE: Final = 20
 """How far and how often a hasty search backtracks before it uses another indeterminate step."""
 EASY: Final = 20
 """The number of dead ends after which the search also counts visits to states."""
+RESTART: Final = 50
+RESTART_GROWTH: Final = 1.2
+"""The number of dead ends before the first restart at a limit, and the factor by which it grows with each."""
+EAGERNESS: Final = (100, 0, 6, 3, 12)
+"""Among how many of the open steps that are due soonest to look for a compare-and-set: at first, then by restart."""
 STATES: Final = 16
 ACTIONS: Final = 64
 """The look-ahead visits at most STATES states, and is skipped for objects with more than ACTIONS actions."""
@@ -61,10 +70,11 @@ class Dead:
 Ways = tuple[bool, tuple[int, ...]]
 """(whether the due step can be enabled, bit sets of actions by distance to that goal; useless actions come last)."""
 
-Choice = tuple[int, int, int, int, int, list[Mover] | None, list[Option] | None]
+Choice = tuple[int, int, int, int, int, list[Mover] | int, list[Option] | None]
 """A backtracking point: (number of placed steps, limit, state, mask, used, untried steps, untried indeterminate steps).
 
-The lists are None until the search returns here.
+The lists are made when the search returns here. Until then, the first is the step that was tried, or NOWHERE, and the
+second is None.
 """
 
 Postponed = tuple[int, list[Choice], int, list[tuple[int, int]]]
@@ -88,6 +98,9 @@ class _Search:
         floor: The search does not backtrack below this height while choices are postponed.
         seen: The postponed configurations, with the total of their `used` counts.
         successors, explored: For each state, the cached result of `_successors` and the actions that it covers.
+        overwrites: For each action, whether it sets a register whatever its value was.
+        restarts, restart_at: How often the search restarted at `furthest`, and the `dead_count` of the next restart.
+        eagerness: The current one of EAGERNESS.
     """
 
     def __init__(self, steps: Steps, hasty: bool) -> None:
@@ -108,11 +121,17 @@ class _Search:
         self.alike, self.skip_lookahead = steps.alike(), len(steps.observes) > ACTIONS
         self.visits = Visits(steps, self.at, self.indeterminate) if steps.moves is not None else None
         self.hard = 0
+        self.overwrites = [False] * len(steps.observes)
+        for action, (needed, _) in enumerate(steps.moves or ()):
+            self.overwrites[action] = needed < 0 and not steps.observes[action]
+        self.restarts = 0
+        self.restart_at = RESTART
+        self.eagerness = EAGERNESS[0]
 
     def run(self) -> Generator[int, None, bool | None]:
         """True: an order was found. False: there is none. None: gave up."""
         at, rows, placed, choices = self.at, self.steps.rows, self.placed, self.choices
-        limits, bits, actions, movers, observers = at.limits, at.bits, at.actions, at.movers, at.observers
+        limits, bits, observers = at.limits, at.bits, at.observers
         number, end, pause, state, mask, used = 0, len(limits), PAUSE, self.steps.initial, 0, 0
         lazy, stretch = rows.lazy, self.steps.stretch
         if end:
@@ -130,28 +149,23 @@ class _Search:
                 if lazy and stretch(limits[passed]) != stretch(limits[number]):
                     state = rows.closed(state)
                     row = rows[state]
-            step = NOWHERE
+            mover = None
             if number > self.furthest or not self._is_dead(number, state, mask, used):
-                if row[actions[number]] != NOWHERE:
-                    _, bit, action, step = movers[number][0]  # the step due
-                    choices.append((len(placed), number, state, mask, used, None, None))
-                else:
-                    ways = self._best_actions(number, state, mask, used)
-                    if ways is not None:
-                        choices.append((len(placed), number, state, mask, used, None, None))
-                        for _, bit, action, mover in movers[number]:
-                            if not mask & bit and ways >> action & 1 and row[action] != NOWHERE:
-                                step = mover
-                                break
-            if step == NOWHERE:
+                mover = self._choose(number, state, mask, used)
+            if mover is not None:
+                _, bit, action, step = mover
+                state = row[action]
+                mask |= bit
+            else:
                 if number > self.furthest or not self.failed:
                     self._note_failure(number)
+                elif self.dead_count > self.restart_at and choices and self.steps.moves is not None:
+                    number, state, mask, used = self._restart()
+                    continue
                 resumed = self._backtrack()
                 if resumed is None:
                     return None if self.hasty and self.indeterminate.actions else False
                 step, number, state, mask, used = resumed
-            else:
-                state, mask = row[action], mask | bit
             placed.append((step, limits[number]))
             pause -= 1
             if not pause:
@@ -160,6 +174,48 @@ class _Search:
                 pause = PAUSE
                 yield limits[max(self.furthest, number)]
         return True
+
+    def _choose(self, number: int, state: int, mask: int, used: int) -> Mover | None:
+        """Record a choice at a new configuration, and return the step to try first. None if the search is stuck."""
+        row = self.steps.rows[state]
+        movers = self.at.movers[number]
+        chosen = None
+        if row[self.at.actions[number]] != NOWHERE:
+            chosen = movers[0]  # the due step
+        else:
+            ways = self._best_actions(number, state, mask, used)
+            if ways is None:
+                return None
+            for mover in movers:
+                _, bit, action, _ = mover
+                if not mask & bit and ways >> action & 1 and row[action] != NOWHERE:
+                    chosen = mover
+                    break
+        overwrites = self.overwrites
+        if chosen is not None and overwrites[chosen[2]]:
+            for mover in movers[: self.eagerness]:
+                _, bit, action, _ = mover
+                if not mask & bit and not overwrites[action] and row[action] != NOWHERE:
+                    chosen = mover
+                    break
+        tried = NOWHERE if chosen is None else chosen[3]
+        self.choices.append((len(self.placed), number, state, mask, used, tried, None))
+        return chosen
+
+    def _restart(self) -> tuple[int, int, int, int]:
+        """Forget the latest choices, without calling them dead. Returns (limit, state, mask, used) of the oldest."""
+        self.restarts += 1
+        self.restart_at = self.dead_count + int(RESTART * RESTART_GROWTH**self.restarts)
+        self.eagerness = EAGERNESS[self.restarts % len(EAGERNESS)]
+        # A step stays open for about `width` limits. Go back one, two or three times as far.
+        target = self.furthest - self.at.width * (1 + self.restarts % 3)
+        choice = self.choices.pop()
+        while self.choices and choice[1] > target:
+            choice = self.choices.pop()
+        length, number, state, mask, used, _, _ = choice
+        del self.placed[length:]
+        self._start_backtracking()
+        return number, state, mask, used
 
     def _advance(self, number: int, row: Row, mask: int) -> tuple[int, int]:
         """Skip all limits whose step is placed, and place newly opened read-only steps that fit the state."""
@@ -194,9 +250,9 @@ class _Search:
             length, number, state, mask, used, movers, indeterminate = choices.pop()
             row = rows[state]
             if indeterminate is None:
-                if movers is None:
-                    movers = self._rank_movers(number, state, mask)
-                    del movers[-1:]  # tried already
+                if isinstance(movers, int):
+                    tried = movers
+                    movers = [mover for mover in self._rank_movers(number, state, mask) if mover[3] != tried]
                 if movers:
                     _, bit, action, step = movers.pop()
                     choices.append((length, number, state, mask, used, movers, None))
@@ -214,8 +270,17 @@ class _Search:
             self._mark_dead(number, state, mask, used)
 
     def _note_failure(self, number: int) -> None:
-        """Record a new furthest failure. A hasty search now starts to postpone indeterminate steps."""
-        self.furthest, self.failed, self.hard = number, True, self.dead_count + EASY
+        """Record a new furthest failure."""
+        self.furthest = number
+        self.failed = True
+        self.restarts = 0
+        self.restart_at = self.dead_count + RESTART
+        self.eagerness = EAGERNESS[0]
+        self._start_backtracking()
+
+    def _start_backtracking(self) -> None:
+        """Begin to count dead ends. A hasty search now starts to postpone indeterminate steps."""
+        self.hard = self.dead_count + EASY
         self.postponed.clear()
         self.seen.clear()
         self.waiting, self.patience = self.hasty and bool(self.indeterminate.actions), PATIENCE

@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.by_register import decide_register, smallest_witness
-from splitbrain.checkers.linearizability.depth_first import Dead, depth_first
+from splitbrain.checkers.linearizability.depth_first import Dead, _Search, depth_first
 from splitbrain.checkers.linearizability.frontier import Window, frontier
 from splitbrain.checkers.linearizability.refutation import Refutation
 from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, NOT, READ, Register, after
@@ -96,6 +96,33 @@ def test_a_search_that_counts_visits_agrees_with_the_frontier_on_longer_historie
             assert actual == expected or (isinstance(expected, list) and is_legal(register, actual)), seed
     assert broken > 5
     assert prunings.count(True) > 100
+
+
+def test_a_search_that_restarts_at_once_fails_where_the_frontier_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    restarts = []
+    restart = _Search._restart
+
+    def count_and_restart(search: _Search) -> tuple[int, int, int, int]:
+        restarts.append(search.furthest)
+        return restart(search)
+
+    monkeypatch.setattr("splitbrain.checkers.linearizability.depth_first.RESTART", 1)
+    monkeypatch.setattr(_Search, "_restart", count_and_restart)
+    broken = 0
+    for seed in range(8_000, 8_150):
+        random = Random(seed)
+        shape = Shape(40, random.randint(4, 9), random.randint(3, 5), 0.5, random.choice((0.0, 0.05)), 0.02, "drop", 0)
+        events = interleaved(random, [random_events(random, shape, 0)])
+        history = History(Header(splitbrain=1, model="cas-register", initial=0), events)
+        for register in registers(history, "cas-register"):
+            expected = run_to_end(frontier(register.steps))
+            broken += isinstance(expected, Dead)
+            actual = run_to_end(depth_first(register.steps))
+            assert actual == expected or (isinstance(expected, list) and is_legal(register, actual)), seed
+            hasty = run_to_end(depth_first(register.steps, hasty=True))
+            assert hasty is None or agree(register, isinstance(expected, list), hasty), seed
+    assert broken > 5
+    assert len(restarts) > 100
 
 
 def count_visits_from_the_start(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
