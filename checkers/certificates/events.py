@@ -8,8 +8,9 @@ Verifiers compare keys and values as JSON text, in which 1, 1.0 and true differ.
 
 import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, Final, TypeVar
+
+import msgspec
 
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History
@@ -22,8 +23,7 @@ json_of = canonical
 """Encodes a value as JSON; equal values give equal text."""
 
 
-@dataclass(slots=True, eq=False)
-class Operation:
+class Operation(msgspec.Struct, eq=False, gc=False):
     """A client's request and its answer.
 
     Attributes:

@@ -6,7 +6,9 @@ Both work on steps and a transition function. The caller defines what a step doe
 from bisect import insort
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
+
+import msgspec
 
 from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.certificates.events import NEVER, timeline
@@ -18,7 +20,7 @@ REPEATED: Final = 3_000
 """Limits on the configurations in `has_order`: in the exact pass, and in the pass where steps may repeat."""
 
 
-class Step(NamedTuple):
+class Step(msgspec.Struct, frozen=True, gc=False):
     """One operation: open from event `invoke` to event `response`. Steps with an equal `does` do the same."""
 
     invoke: int

@@ -19,7 +19,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
+
+import msgspec
 
 from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.certificates.events import NEVER, Operation, by_key, entries, group, json_of, operations
@@ -30,7 +32,7 @@ from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
 
-class Effect(NamedTuple):
+class Effect(msgspec.Struct, frozen=True, gc=False):
     """What an operation does to a register, as JSON.
 
     Attributes:
@@ -111,8 +113,12 @@ class Register:
     @cached_property
     def steps(self) -> Mapping[int, Step]:
         """Everything that happened or may have, by invocation."""
-        effects = ((operation, effect_of(operation, self.header)) for operation in self.ops)
-        return {op.invoke: Step(op.invoke, op.response, effect) for op, effect in effects if effect is not None}
+        steps = {}
+        for op in with_checkpoints(self.ops):
+            effect = effect_of(op, self.header)
+            if effect is not None:
+                steps[op.invoke] = Step(op.invoke, op.response, effect)
+        return steps
 
     @cached_property
     def writers(self) -> Mapping[bytes | None, list[Any]]:

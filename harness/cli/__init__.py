@@ -62,6 +62,9 @@ SUCCESSORS: Final = {
 """Words that are not commands, and the command that does what they suggest."""
 SIMULATING: Final = frozenset({"run", "hunt", "nightly", "replay", "shrink", "demo"})
 HELP: Final = ("-h", "--help", "help")
+OBJECTS_PER_COLLECTION: Final = 1_000_000
+"""How many new objects start the garbage collector during `check`. Python's default is 700."""
+
 USAGE: Final = """usage: splitbrain COMMAND [OPTIONS]
 
 Find out whether your database loses data when networks split or nodes die.
@@ -155,6 +158,10 @@ def _prepare_process(arguments: list[str]) -> None:
     set_order.hear_interrupts()
     if {"-h", "--help", "--help-all"} & set(arguments):
         gc.disable()  # the process only imports and prints, so searching for garbage wastes its time
+        atexit.register(gc.freeze)
+    elif arguments[:1] == ["check"]:
+        # A history becomes millions of objects that live until the end, and the collector would scan them often.
+        gc.set_threshold(OBJECTS_PER_COLLECTION)
         atexit.register(gc.freeze)
     elif arguments[:1] and arguments[0] in SIMULATING:
         set_order.fix()

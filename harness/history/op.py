@@ -41,13 +41,15 @@ LEADER_SEEN: Final = "leader"
 NOT_WELL: Final = "not-well"
 """The `f` of the event that says the system did not recover before the final reads. Its value is the reason."""
 
+_encode_sorted: Final = msgspec.json.Encoder(order="deterministic").encode
+
 
 def canonical(value: Any) -> bytes:
     """Encode a value as JSON with sorted keys, so that equal values give equal bytes."""
     try:
-        return msgspec.json.encode(value, order="deterministic")
+        return _encode_sorted(value)
     except TypeError:  # a client may use keys that aren't strings; a round trip converts them
-        return msgspec.json.encode(msgspec.json.decode(msgspec.json.encode(value)), order="deterministic")
+        return _encode_sorted(msgspec.json.decode(msgspec.json.encode(value)))
 
 
 class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
