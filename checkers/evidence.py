@@ -39,6 +39,7 @@ from splitbrain.harness.history.profile import learn_profile
 from splitbrain.harness.history.result import Claim, Gap
 from splitbrain.harness.history.returns import HARMLESS_READS, FinalAnswers, find_final_answers, find_lapsed
 from splitbrain.harness.history.servers import FILE, RUNNING, ServerExit, Servers
+from splitbrain.harness.history.upgrades import NodeUpgrade, find_upgrades
 from splitbrain.harness.plan import Plan
 
 SUCCESSES_MIN: Final = 20
@@ -91,6 +92,10 @@ class RecordedRun:
     @cached_property
     def faults(self) -> list[FaultWindow]:
         return faults_of(self.history, self.exits)
+
+    @cached_property
+    def upgrades(self) -> dict[str, NodeUpgrade]:
+        return find_upgrades(self.history.fault_events)
 
     @cached_property
     def final(self) -> Rows:
@@ -484,6 +489,42 @@ def _is_hop(before: int | None, node: int) -> bool:
     return before is not None and (before != node or node == 0)
 
 
+# ── every node was upgraded ──────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _need_every_node_upgraded(run: RecordedRun) -> Iterator[Gap]:
+    if not run.plan.upgrade_options:
+        return
+    untouched = []
+    for node in run.plan.node_names():
+        upgrade = run.upgrades.get(node)
+        if upgrade is None or upgrade.started_ns is None:
+            untouched.append(node)
+        elif upgrade.step == "refuted":
+            yield Gap(f"After its upgrade, {node} reported the version {upgrade.new}.", "Check what the image holds.")
+        elif upgrade.step != "confirmed":
+            yield Gap(f"{node} never answered after its upgrade.", "Look at its log.")
+    if untouched:
+        advice = "A scenario makes no upgrade." if run.is_scenario else "Raise --time-limit."
+        yield Gap(f"The upgrade never reached {', '.join(untouched)}.", advice)
+
+
+def _need_service_with_mixed_versions(run: RecordedRun) -> Iterator[Gap]:
+    starts_ns = [upgrade.started_ns for upgrade in run.upgrades.values() if upgrade.started_ns is not None]
+    if len(starts_ns) < 2:
+        return
+    operations = run.operations
+    mixed = (operations.invoke_ns > min(starts_ns)) & (operations.response_ns < max(starts_ns))
+    if not np.any(run.served & mixed):
+        yield Gap("No operation succeeded while the nodes ran different versions.", "Raise --time-limit.")
+
+
+def _describe_upgrade(run: RecordedRun) -> str:
+    if not run.plan.upgrade_options:
+        return ""
+    return "Every node was upgraded, and answered afterwards."
+
+
 # ── the cluster recovered ────────────────────────────────────────────────────────────────────────────────────────────
 
 
@@ -626,6 +667,7 @@ NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
     "leader": (_note_an_unchanged_leader,),
     "nodes": (_need_several_nodes,),
     "sessions": (_need_hops,),
+    "upgrade": (_need_every_node_upgraded, _need_service_with_mixed_versions),
     "recovery": (_need_the_whole_history, _need_final_reads, _need_a_healthy_cluster),
     "servers": (_need_watched_servers, _need_every_log),
 }
@@ -636,6 +678,7 @@ _DESCRIPTIONS: Final[Mapping[str, Callable[[RecordedRun], str]]] = {
     "leader": _describe_leaders,
     "nodes": _describe_nodes,
     "sessions": _describe_hops,
+    "upgrade": _describe_upgrade,
     "recovery": _describe_recovery,
     "servers": _describe_exits,
 }

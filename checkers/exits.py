@@ -8,7 +8,8 @@ cluster. Such an exit is only reported, and so is one that the system declares a
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import math
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from splitbrain.checkers.facts import with_facts
@@ -24,11 +25,13 @@ from splitbrain.harness.history.servers import (
     Servers,
     describe_program,
 )
+from splitbrain.harness.history.upgrades import NodeUpgrade
 from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
 
 GRACE_S: Final = 5.0
 """How long after the lifting a server that ran into temporary damage may take to exit."""
 GUARANTEE: Final = "stability"
+AFTER_UPGRADE: Final = "After the upgrade, "
 ANOMALIES_MAX: Final = 100
 QUOTE_MAX: Final = 270
 """The reason is at the end of a log. With a longer quote, the terminal report would cut it off."""
@@ -52,17 +55,25 @@ NOT_BACK: Final = AnomalyKind(
 INFO: Final = CheckerInfo(name="servers", guarantees=(GUARANTEE,), kinds=(EXITED, NOT_BACK))
 
 
-def check_servers(servers: Servers, faults: Sequence[FaultWindow]) -> Verdict | None:
+def check_servers(
+    servers: Servers, faults: Sequence[FaultWindow], upgrades: Iterable[NodeUpgrade] = ()
+) -> Verdict | None:
     """A violation for the servers that failed without an excuse; None if none did."""
+    upgraded_s = {each.node: each.stopping_ns / 1e9 for each in upgrades if each.stopping_ns is not None}
     anomalies = []
     for server_exit in servers.exits or ():
         if server_exit.code is not None and not find_excuse(server_exit, faults):
-            anomalies.append(Anomaly(EXITED.name, GUARANTEE, describe_exit(server_exit), server_exit.node))
+            sentence = describe_exit(server_exit)
+            if server_exit.started_s > upgraded_s.get(server_exit.node, math.inf):
+                sentence = f"{AFTER_UPGRADE}{sentence}"
+            anomalies.append(Anomaly(EXITED.name, GUARANTEE, sentence, server_exit.node))
     accused = {anomaly.key for anomaly in anomalies}
     for node, state in servers.states.items():
         if node in accused or may_stay_down(node, faults):
             continue
         if sentence := _describe_absence(node, state, servers):
+            if node in upgraded_s:
+                sentence = f"{AFTER_UPGRADE}{sentence}"
             anomalies.append(Anomaly(NOT_BACK.name, GUARANTEE, sentence, node))
     if not anomalies:
         return None

@@ -103,7 +103,7 @@ def judge_run(
         is_scenario=scripted,
         untested_promises=untested_promises,
     )
-    if servers is not None and (failed := check_servers(servers, run.faults)) is not None:
+    if servers is not None and (failed := check_servers(servers, run.faults, run.upgrades.values())) is not None:
         verdicts.append(failed)
     claims = weigh_claims(run)
     errors = find_commonest(run.errors)

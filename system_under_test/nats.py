@@ -170,6 +170,7 @@ class Nats(sb.KeyValue):
     summary = "a key-value bucket of NATS JetStream, on Raft"
     version = "2.10.27"
     image = "nats:{version}-alpine"  # the plain image lacks `find` and `sync`, which `prepare` runs
+    upgrades = sb.Upgrades(reach="next-minor")
     data = "/data"
     versions = {"2.10.27": sb.apt("nats-server", suite="trixie")}
     executables = ["nats-server"]

@@ -173,6 +173,7 @@ class ZooKeeper(sb.KeyValue):
     summary = "a coordination service on the protocol Zab"
     version = "3.8.0"
     image = "zookeeper:{version}"
+    upgrades = sb.Upgrades(reach="next-minor")
     data = "/data"
     versions = {"3.8.0": sb.apt("libzookeeper-java", "default-jre-headless")}
     executables = ["java", DEBIAN_JAR]

@@ -69,7 +69,7 @@ class Node:
         with self.lock:
             latest = max((entry.revision for entry in self.entries.values()), default=0)
             entry = Entry(value=value, revision=latest + 1)
-            self.log.write(json.dumps([key, entry.value, entry.revision]) + "\n")
+            self.log.write(self.format(key, entry) + "\n")
             self.log.flush()
             os.fsync(self.log.fileno())
             self.apply(key, entry)
@@ -77,6 +77,10 @@ class Node:
             if peer != self.name:
                 threading.Thread(target=self.send_copy, args=(peer, key, entry), daemon=True).start()
         return entry
+
+    def format(self, key, entry):
+        """The line of the log for a write."""
+        return json.dumps([key, entry.value, entry.revision])
 
     def send_copy(self, peer, key, entry):
         """Replicate a write. A peer that is down or cut off misses it."""
@@ -171,11 +175,11 @@ class Server(ThreadingHTTPServer):
     node: Node
 
 
-def main():
+def main(make_node=Node):
     """Recover from the log, and serve until killed."""
     name, port, peers, folder = sys.argv[1:]
     addresses = dict(peer.split("=") for peer in peers.split(","))
-    node = Node(name, addresses, folder)
+    node = make_node(name, addresses, folder)
     node.recover()
     if not os.environ.get("FIXED"):
         threading.Thread(target=node.keep_choosing_leader, daemon=True).start()

@@ -168,6 +168,13 @@ class SupervisedNode(ABC):
                     stopped.append(each)
             await self._start_programs(stopped)
 
+    def install_upgrade(self) -> None:
+        """Run the version or the command that the options `upgrade_…` name, from the next start on."""
+        if version := self._options.get("upgrade_to"):
+            self.system = self.system.at(version)
+        if command := self._options.get("upgrade_server"):
+            self._options = {**self._options, "server": command}
+
     async def kill(self, program: str = "") -> None:
         """Kill every process of the programs."""
         await self._end(program, "kill")
@@ -528,6 +535,9 @@ class SupervisedCluster(Cluster, Generic[NodeType]):
 
     async def notice_exits(self, node: str) -> None:
         await self.by_name[node].notice_exits()
+
+    def install_upgrade(self, node: str) -> None:
+        self.by_name[node].install_upgrade()
 
     def find_full_disk(self) -> str:
         return next(filter(None, (node.find_full_disk() for node in self.by_name.values())), "")

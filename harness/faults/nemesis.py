@@ -19,6 +19,7 @@ from splitbrain.harness.faults.partition import Partition
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.targets import NO_ROLES, VOTER, Scene, needs_leader, resolve_cuts
 from splitbrain.harness.history.circumstances import LEADER, OLD_LEADER, Situation
+from splitbrain.harness.history.fault_families import CLOCK, NETWORK
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -43,6 +44,9 @@ class FaultNemesis:
         situation: Asks the cluster who leads, and what it is doing.
         holder: Which node serves the client that holds a lock.
         head_start_s: How long each fault of an episode waits before it strikes.
+
+    Attributes:
+        turn: Held while a fault is injected or lifted. A rolling upgrade holds it while it replaces a node.
     """
 
     def __init__(
@@ -54,6 +58,7 @@ class FaultNemesis:
         holder: Holder = lambda: None,
         head_start_s: float = 0.0,
     ) -> None:
+        self.turn = asyncio.Lock()
         self._head_start_s = head_start_s
         self._plan, self._faults, self._cluster = plan, faults, cluster
         self._situation, self._holder = situation, holder
@@ -66,6 +71,14 @@ class FaultNemesis:
         """The current and the previous leader, as far as they are known."""
 
     async def invoke(self, op: Op) -> Op:
+        async with self.turn:
+            return await self._start_or_stop(op)
+
+    def find_occupied(self) -> frozenset[str]:
+        """The nodes whose programs, disks or membership a fault controls now. Nobody else may restart them."""
+        return _nodes_hit_by(runner for runner in self._runners.values() if runner.context.kind not in NETWORK | CLOCK)
+
+    async def _start_or_stop(self, op: Op) -> Op:
         index = op.value["planned"]
         starts = op.f.startswith("start-")
         if "missed" in op.value:

@@ -20,6 +20,7 @@ from typing import Any, Final, Literal, Protocol, runtime_checkable
 
 import msgspec
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.servers import ServerExit
 from splitbrain.harness.interfaces.product_protocol import Image, Members
@@ -366,6 +367,10 @@ class Cluster:
 
     async def notice_exits(self, node: str) -> None:
         """Return once `list_exits` has all exits of this node that have happened."""
+
+    def install_upgrade(self, node: str) -> None:
+        """Make a stopped node run the version that the options `upgrade_…` name, from its next start on."""
+        raise InfrastructureError(f"{node}: this environment cannot replace a server by another version.")
 
     def find_full_disk(self) -> str:
         """A sentence if the machine that holds the nodes' data has run out of space; "" if not, or nobody knows."""

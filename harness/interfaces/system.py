@@ -40,6 +40,7 @@ from splitbrain.harness.interfaces.product_protocol import (
     members_at,
 )
 from splitbrain.harness.interfaces.protocols import Client, Cluster, Option
+from splitbrain.harness.interfaces.upgrades import Upgrades
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.plan import Fields
 
@@ -100,6 +101,7 @@ class System:
         summary: One line for `splitbrain list systems`.
         version: The default on docker; users write `etcd@3.4` for another.
         versions: The versions that can be built without a container registry, and how.
+        upgrades: The rolling upgrades that its makers support. By default, those to any newer version.
         image: The official image; `{version}` is filled in. "" if there is none.
         data: Where a container has the node's volume. Use `Node.data`, which is right in every environment.
         may_hold_old_data: Whether new servers may find the data of earlier runs. Each run then uses keys of its own.
@@ -135,6 +137,7 @@ class System:
     summary: str = ""
     version: str = ""
     versions: Mapping[str, Recipe] = EMPTY
+    upgrades: Upgrades = Upgrades()
     image: str = ""
     data: str = "/data"
     may_hold_old_data: bool = False
@@ -343,6 +346,20 @@ class System:
         elif self.requested_version:
             self._check_versions(versions)
         return {name: value for name, value in known.items() if value}
+
+    async def find_version(self, cluster: Cluster, node: str) -> str | None:
+        """The version that one node reports; "" if it answers without one, None if it does not answer."""
+        if not self._overrides("status"):
+            return "" if await is_listening(*cluster.address(node)) else None
+        try:
+            async with asyncio.timeout(STATUS_S):
+                status: Status = await call(self.status, self.members_of(cluster)[node])
+        except Exception as error:  # a client library may raise anything when a node is down
+            system_files.report_mistake(error)
+            return None
+        if status.missing and not status.version:
+            return None  # it may still be starting
+        return status.version
 
     def members_of(self, cluster: Cluster) -> Members:
         """The nodes of a cluster, as this system sees them."""

@@ -23,6 +23,8 @@ Fields = Mapping[str, Any]
 """The fields of a plan that a user has set, by name."""
 FAULT_FIELDS: Final = ("nemesis", "target", "partition", "interval_s", "duration_s", "combine", "faults")
 """The fields with which a user chooses faults, instead of the default episodes."""
+UPGRADE_OPTIONS: Final = ("upgrade_to", "upgrade_server", "upgrade_image")
+"""The options that ask for a rolling upgrade."""
 
 
 class Thresholds(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -114,6 +116,11 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         """Whether the file calls of the servers are followed: to count them, or for a crash point."""
         triggers = [fault.after for fault in self.faults or () if fault.after is not None]
         return self.watch_files or any(trigger.is_file_call for trigger in triggers)
+
+    @property
+    def upgrade_options(self) -> tuple[str, ...]:
+        """The options with which it asks for a rolling upgrade; () if it asks for none."""
+        return tuple(name for name in UPGRADE_OPTIONS if self.options.get(name))
 
     def node_names(self) -> tuple[str, ...]:
         """n1, n2, ..."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from splitbrain.harness.interfaces.product_protocol import Members, Node, Patience, Start, Status
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.interfaces.system import Recipe, System
+from splitbrain.harness.interfaces.upgrades import Upgrades
 from splitbrain.harness.products.faults import fail_over_fault, product_fault
 from splitbrain.harness.products.http import JsonStream, open_http, request_json
 from splitbrain.harness.products.key_value import KeyValue, Refused
@@ -30,6 +31,7 @@ __all__ = [
     "Start",
     "Status",
     "System",
+    "Upgrades",
     "apt",
     "conda",
     "fail_over_fault",

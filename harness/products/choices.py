@@ -19,7 +19,7 @@ from splitbrain.harness.interfaces.arguments import flag
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.randomness.streams import Streams
 
-COMMANDS: Final = ("server", "client", "init_command", "ready_command", "leader_command")
+COMMANDS: Final = ("server", "upgrade_server", "client", "init_command", "ready_command", "leader_command")
 """The options that may hold choices."""
 ARROW: Final = "->"
 CHOICE_START: Final = re.compile(r"(?<!\$)\{choose:")

@@ -38,7 +38,7 @@ READY_COMMAND_S: Final = 10.0
 INIT_COMMAND_S: Final = 30.0
 INIT_LINES: Final = 5
 """How many lines of a failed init command are quoted."""
-COMMAND_OPTIONS: Final = ("server", "init_command", "ready_command", "leader_command")
+COMMAND_OPTIONS: Final = ("server", "upgrade_server", "init_command", "ready_command", "leader_command")
 STATUSES: Final = range(256)
 CANNOT_RUN: Final = (126, 127)
 """Exit statuses of a shell that cannot find or execute a program."""
@@ -94,6 +94,7 @@ class OwnServer(System):
     data = "/var/lib/splitbrain"
     options = (
         Option("server", "", "command that starts a node: fills in {node} {host} {port} {peers} {data}"),
+        Option("upgrade_server", "", "command of the next version, which replaces node after node during the run"),
         Option("server_files", "", "files and folders that the server needs, copied to each node (docker, ssh)"),
         Option("server_port", 0, "port of each server (0: 7000, or on compose the lowest exposed port)", most=65535),
         Option("init_command", "", "forms the cluster: runs once, when every port is open; placeholders as for n1"),
@@ -209,6 +210,11 @@ class OwnServer(System):
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
         return votes.most_common(1)[0][0] if votes else None, tasks[0].result()[1]
+
+    async def find_version(self, cluster: Cluster, node: str) -> str | None:
+        """Commands report no version, so this says only whether the node is ready."""
+        addresses = _addresses(self.members_of(cluster))
+        return None if await _why_not_ready(self.settings["ready_command"], node, addresses) else ""
 
     async def find_missing(self, cluster: Cluster) -> str:
         """The cluster is ready once every node is, and the leader command, if there is one, names a leader."""

@@ -70,6 +70,7 @@ from splitbrain.harness.runs.quiet import ask_node, wait_until_caught_up
 from splitbrain.harness.runs.scenario.language import Scenario
 from splitbrain.harness.runs.scenario.play import Playback, Player
 from splitbrain.harness.runs.server_watch import ServerWatch
+from splitbrain.harness.runs.upgrade import RollingUpgrade
 
 if TYPE_CHECKING:
     from splitbrain.workloads.protocol import Workload
@@ -136,6 +137,7 @@ class Controller:
         self.patience = self.system.patience
         self._recover_s = self.patience.recover_s
         self._is_cancelled = False
+        self._upgrade: RollingUpgrade | None = None
         self._is_real = not isinstance(self.environment, Traced)
 
     def execute(self) -> None:
@@ -226,6 +228,11 @@ class Controller:
                 await self._play(self._create_player(self.scenario, recorder, cluster, streams), interpreter, stop)
                 await self._finish(cluster, interpreter, recorder)
             else:
+                if self.plan.upgrade_options:
+                    self._upgrade = RollingUpgrade(
+                        self.plan, self.system, cluster, fault_nemesis, leaders.situation, recorder.record
+                    )
+                    await self._upgrade.begin()
                 triggers = self._watch_triggers(faults, leader, leaders, cluster, recorder, interpreter)
                 async with self._follow_leader(leaders, faults, recorder, interpreter):
                     await self._follow_workload(interpreter, faults, fault_nemesis, triggers, stop)
@@ -326,7 +333,8 @@ class Controller:
         """Run the main phase with the workload's operations and the plan's faults. Then heal."""
         plan = self.plan
         slack_s = plan.op_timeout_s + 120.0
-        async with self._main(2 * plan.time_limit_s + slack_s, stop), triggers as watch:
+        upgrade = nullcontext() if self._upgrade is None else self._upgrade.rolling(interpreter.announce, stop)
+        async with self._main(2 * plan.time_limit_s + slack_s, stop), triggers as watch, upgrade:
             steering = find_steering(self.observers)
             main = _main_phase(plan, self._work(faults), faults, self._script(faults), steering, is_real=self._is_real)
             await interpreter.run(main, stop=stop, impatient=self.workload.roles(plan).impatient)
@@ -400,6 +408,8 @@ class Controller:
         plan = self.plan
         await self._recover(cluster, recorder)
         await self._wait_until_quiet(cluster, recorder)
+        if self._upgrade is not None:
+            await self._upgrade.confirm_last()
         self._enter("final reads")
         recorder.record(Op(process=NEMESIS, type="info", f=FINAL_READS))
         final_index = len(recorder.events)
@@ -572,7 +582,8 @@ def _main_phase(
     if any(fault.episode for fault in faults):
         # The final heal must come at the same time whether operations are drawn or listed, or the run would not repeat.
         script = either(script, sleep(plan.time_limit_s))
-    return WithOvertime(time_limit(plan.time_limit_s, either(work, script)), drawn, awaits_injection=is_real)
+    limited = time_limit(plan.time_limit_s, either(work, script))
+    return WithOvertime(limited, drawn, awaits_injection=is_real, awaits_upgrade=bool(plan.upgrade_options))
 
 
 async def _describe_stopped_servers(cluster: Cluster) -> str:

@@ -38,6 +38,7 @@ from splitbrain.harness.interfaces.protocols import (
     Tunable,
 )
 from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.interfaces.upgrades import UPGRADE_TO
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.flags import FLAGS, THRESHOLDS
 from splitbrain.harness.plan.plan import Fields, build_plan
@@ -49,6 +50,7 @@ from splitbrain.harness.runs import promises, suites
 from splitbrain.harness.runs.default_faults import NEEDED, drop_unasked_kills, names_faults, with_default_faults
 from splitbrain.harness.runs.scenario.language import Scenario, read_stored_scenario
 from splitbrain.harness.runs.scenario.play import KINDS
+from splitbrain.harness.runs.upgrade import check_upgrade
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Checker
@@ -160,6 +162,7 @@ def resolve(
         kinds = drop_unasked_kills(test, filled.nemesis, plan)
         test = replace(test, plan=msgspec.structs.replace(filled, nemesis=kinds))
     _check_fit(test)
+    check_upgrade(test)
     try:
         _check_environment(test)
     except (PlanError, InfrastructureError) as error:
@@ -247,6 +250,8 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
     system_options = tuple(system.options)
     if isinstance(system, OwnServer) or CLIENT.name in plan.options:
         system_options = (*system_options, CLIENT)
+    if not isinstance(system, Simulated):
+        system_options = (*system_options, UPGRADE_TO)
     # A client program says only when it runs whether it has compare-and-set.
     lacks_cas = CLIENT not in system_options and "cas" not in system.operations
     if lacks_cas and any(option.name == "cas" for option in workload.options):

@@ -34,6 +34,7 @@ from splitbrain.reports.levels import levels_for, states_of
 from splitbrain.reports.rows import dependencies, has_times, rows_of
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.logs import Line
+from splitbrain.reports.story.nodes import describe_versions
 from splitbrain.reports.story.structure import Group, LogLine, Moment
 from splitbrain.reports.strength import list_blind_spots, list_shown
 from splitbrain.reports.summary import (
@@ -208,6 +209,9 @@ def _list_facts(content: Content) -> Iterator[tuple[str, str]]:
         yield "Faults", f"{named}{' of the leader' if leaders else ''}, {'all proven' if proven else 'some unproven'}"
     elif plan:
         yield "Faults", "none"
+    for row in content.story.nodes:
+        if row.versions:
+            yield f"Version of {row.node}", describe_versions(row)
 
 
 def _format_moments(moments: Sequence[Moment]) -> list[dict[str, Any]]:

@@ -26,12 +26,13 @@ from splitbrain.harness.history import Operations
 from splitbrain.harness.history.fault_families import CRASHING, PAUSING
 from splitbrain.harness.history.operations import OK
 from splitbrain.harness.history.result import FaultProof
+from splitbrain.harness.history.upgrades import NEW, OLD
 from splitbrain.reports.story.calls import Call, call_of, sentence, value_of
 from splitbrain.reports.story.examples import Example, written_value
 from splitbrain.reports.story.faults import begin_text, end_text
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.nodes import role_at, trouble_at
-from splitbrain.reports.story.relations import EXPLAINS, POSSIBLE, Relations, answer_ns
+from splitbrain.reports.story.relations import EXPLAINS, POSSIBLE, TOUCHES, Relations, answer_ns
 from splitbrain.reports.story.structure import Form, LogLine, Moment, NodeRow, Span
 from splitbrain.reports.text import counted, pause_text
 
@@ -124,7 +125,7 @@ class Narrator:
     # ── faults and servers ───────────────────────────────────────────────────────────────────────────────────────────
 
     def _context_lines(self) -> Iterator[Line]:
-        """Yield the faults, elections, deletions and restarts that relate to the operations."""
+        """Yield the faults, elections, deletions, upgrades and restarts that relate to the operations."""
         if any(call.start_ns is None for call in self.example.calls):
             return
         relations = self.relations
@@ -138,6 +139,12 @@ class Narrator:
         elif (rollback := relations.rollback) is not None:
             text = f"{rollback.node} rolls its log back."
             yield Line(rollback.time_ns, "deletion", text, EXPLAINS, (rollback.node,), log=rollback.log)
+        for row in relations.upgrades:
+            old, new = row.versions
+            text = f"{row.node} is upgraded from version {old.version} to {new.version}."
+            if (old.version, new.version) == (OLD, NEW):
+                text = f"{row.node} is upgraded, and starts the new version on its old files."
+            yield Line(new.start_ns, "upgrade", text, TOUCHES, (row.node,))
         if (restart := relations.restart) is not None:
             text = f"{restart.node} starts again."
             yield Line(restart.time_ns, "restart", text, POSSIBLE, (restart.node,), log=restart.log)

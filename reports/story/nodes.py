@@ -9,15 +9,17 @@ Limits: a node whose log names no election has only the leaderships that the har
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from types import MappingProxyType
 from typing import Final
 
 from msgspec.structs import replace
 
 from splitbrain.harness.history.fault_families import CRASHING, PAUSING
 from splitbrain.harness.history.result import FaultProof
+from splitbrain.harness.history.upgrades import UPGRADE, NodeUpgrade
 from splitbrain.reports.story.faults import sides_of
 from splitbrain.reports.story.logs import LogEvent
-from splitbrain.reports.story.structure import Mark, NodeRow, Span, State, Trouble
+from splitbrain.reports.story.structure import Mark, NodeRow, Span, State, Trouble, VersionSpan
 from splitbrain.reports.text import inert
 
 _STATE_AFTER: Final[dict[str, State]] = {
@@ -26,6 +28,7 @@ _STATE_AFTER: Final[dict[str, State]] = {
     "following": "follower",
     "up": "follower",
 }
+NO_UPGRADES: Final[Mapping[str, NodeUpgrade]] = MappingProxyType({})
 MARKS: Final = {"dropped": "deleted", "standing": "candidate", "up": "started", "error": "error"}
 
 
@@ -39,7 +42,11 @@ def condition_of(fault: FaultProof) -> str:
 
 
 def node_rows(
-    names: Iterable[str], events: Sequence[LogEvent], faults: Sequence[FaultProof], end_ns: int
+    names: Iterable[str],
+    events: Sequence[LogEvent],
+    faults: Sequence[FaultProof],
+    end_ns: int,
+    upgrades: Mapping[str, NodeUpgrade] = NO_UPGRADES,
 ) -> tuple[NodeRow, ...]:
     """A row for each node.
 
@@ -48,6 +55,7 @@ def node_rows(
         events: the log events, by time.
         faults: the faults of the run; only proven ones count.
         end_ns: the end of the run, from the start of the history.
+        upgrades: by node, if the run has a rolling upgrade.
     """
     rows = []
     for name in names:
@@ -57,6 +65,9 @@ def node_rows(
             for fault in faults
             if fault.proven and name in fault.nodes
         )
+        upgrade = upgrades.get(name)
+        if upgrade is not None and upgrade.stopping_ns is not None:
+            troubles += (Trouble("off", upgrade.stopping_ns, upgrade.started_ns, UPGRADE),)
         marks = tuple(
             Mark(MARKS[event.kind], event.time_ns, event.count, event.log) for event in own if event.kind in MARKS
         )
@@ -64,8 +75,19 @@ def node_rows(
         others = [event for event in events if event.node != name]
         has_log = any(event.kind == "elected" and event.log is not None for event in own)
         spans = _split_replaced(roles, others, has_log=has_log)
-        rows.append(NodeRow(name, tuple(spans), troubles, marks))
+        versions = () if upgrade is None else _find_versions(upgrade, end_ns)
+        rows.append(NodeRow(node=name, roles=tuple(spans), troubles=troubles, marks=marks, versions=versions))
     return tuple(rows)
+
+
+def describe_versions(row: NodeRow) -> str:
+    """Say which versions a node ran, as in "3.6.17, from 6.1 s 3.7.4"; "" if the run has no upgrade."""
+    parts = []
+    for span in row.versions:
+        since = f"from {span.start_ns / 1e9:.1f} s " if span.start_ns else ""
+        doubt = "" if span.is_proven else " (unproven)"
+        parts.append(f"{since}{span.version}{doubt}")
+    return ", ".join(parts)
 
 
 def with_fault_starts(row: NodeRow, starts_ns: Mapping[str, int]) -> NodeRow:
@@ -95,6 +117,17 @@ def trouble_at(row: NodeRow | None, time_ns: int) -> Trouble | None:
         if trouble.start_ns <= time_ns and (trouble.stop_ns is None or time_ns <= trouble.stop_ns):
             return trouble
     return None
+
+
+def _find_versions(upgrade: NodeUpgrade, end_ns: int) -> tuple[VersionSpan, ...]:
+    old = VersionSpan(version=inert(upgrade.old, 60), start_ns=0, stop_ns=upgrade.started_ns or end_ns, is_proven=True)
+    if upgrade.started_ns is None:
+        return (old,)
+    has_answered = upgrade.step != "started"
+    new = VersionSpan(
+        version=inert(upgrade.new, 60), start_ns=upgrade.started_ns, stop_ns=end_ns, is_proven=has_answered
+    )
+    return old, new
 
 
 def _with_restarts(node: str, events: Sequence[LogEvent], troubles: Sequence[Trouble]) -> Sequence[LogEvent]:

@@ -11,6 +11,8 @@ Being close in time is not enough. An event is related in one of these ways:
                     ended the leadership before such an election
                     kept the node that lacks the change away from it, or last restarted a node that had it
 
+    an upgrade      came between the operations; if none did, it was the last one before them
+
 Of a slow recovery, only its fault and the election after that are selected.
 If experiments have repeated the failure with some of the faults, exactly those are selected.
 """
@@ -114,9 +116,17 @@ class Relations:
     def restart(self) -> LogEvent | None:
         """A start of the last operation's node between the operations, if no fault made it."""
         stopped = [fault for fault in self.faults if fault.kind in CRASHING and self.last.node in fault.nodes]
-        if any(fault.start_ns <= self.end_ns for fault in stopped):
+        if any(fault.start_ns <= self.end_ns for fault in stopped) or self.upgrades:
             return None
         return next((event for event in self._between("up") if event.node == self.last.node), None)
+
+    @cached_property
+    def upgrades(self) -> list[NodeRow]:
+        """The nodes whose upgrade is related, by time. The second of their `versions` is the new one."""
+        rows = [row for row in self.nodes.values() if row.versions[1:] and row.versions[1].start_ns <= self.end_ns]
+        rows.sort(key=lambda row: row.versions[1].start_ns)
+        since_ns = min(answer_ns(call) for call in self.example.calls)
+        return [row for row in rows if row.versions[1].start_ns >= since_ns] or rows[-1:]
 
     def _between(self, kind: str) -> list[LogEvent]:
         """The events of a kind after the origin, and before the end."""

@@ -19,7 +19,7 @@ import msgspec
 
 from splitbrain.reports.text import json_text
 
-Form = Literal["fault", "lifted", "election", "step-down", "deletion", "restart", "operation"]
+Form = Literal["fault", "lifted", "election", "step-down", "deletion", "restart", "upgrade", "operation"]
 State = Literal["leader", "replaced", "follower"]
 
 
@@ -128,7 +128,7 @@ class Trouble(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         condition: "cut off", "paused", "off" (killed, or without power), or the kind of any other fault.
-        start_ns, stop_ns: stop is None when the fault was never lifted; fault: its id.
+        start_ns, stop_ns: stop is None when the fault was never lifted; fault: its id, or "upgrade".
     """
 
     condition: str
@@ -151,12 +151,28 @@ class Mark(msgspec.Struct, frozen=True, omit_defaults=True):
     log: LogLine | None = None
 
 
+class VersionSpan(msgspec.Struct, frozen=True):
+    """An interval in which a node ran one version, in a run with a rolling upgrade.
+
+    Attributes:
+        version: as the node reported it; if it reports none, its image, or "old" and "new".
+        start_ns, stop_ns: stop is the end of the run for the last span.
+        is_proven: false if the node was started as this version, but never answered as it.
+    """
+
+    version: str
+    start_ns: int
+    stop_ns: int
+    is_proven: bool
+
+
 class NodeRow(msgspec.Struct, frozen=True, omit_defaults=True):
     """One node over the whole run.
 
     Attributes:
         node: its name; roles: without overlap, empty when nothing is known; troubles: may overlap; marks: by time.
         place: its position in the story's picture, from 1; 0 if the story does not involve it.
+        versions: by time; empty unless the run has a rolling upgrade.
     """
 
     node: str
@@ -164,6 +180,7 @@ class NodeRow(msgspec.Struct, frozen=True, omit_defaults=True):
     troubles: tuple[Trouble, ...] = ()
     marks: tuple[Mark, ...] = ()
     place: int = 0
+    versions: tuple[VersionSpan, ...] = ()
 
 
 class Why(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -11,6 +11,7 @@ import msgspec
 
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import Result
+from splitbrain.harness.history.upgrades import find_upgrades
 from splitbrain.harness.history.verdict import AnomalyKind, Verdict
 from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.plan import Setting
@@ -130,7 +131,8 @@ def _build_node_rows(result: Result, known: Known) -> tuple[NodeRow, ...]:
     else:
         named = {node for fault in result.faults for node in fault.nodes} | {event.node for event in known.events}
         names = sorted(named)
-    return node_rows(names, known.events, result.faults, result.duration_ns)
+    upgrades = {} if known.history is None else find_upgrades(known.history.fault_events)
+    return node_rows(names, known.events, result.faults, result.duration_ns, upgrades)
 
 
 def _second_explanation(result: Result, example: Example) -> str:

@@ -30,6 +30,7 @@ from splitbrain.harness.history.verdict import flat
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.reports.levels import weakest_broken
 from splitbrain.reports.story import Story
+from splitbrain.reports.story.nodes import describe_versions
 from splitbrain.reports.story.picture import ASCII, UNICODE, draw, draw_run
 from splitbrain.reports.strength import list_blind_spots, list_shown
 from splitbrain.reports.summary import (
@@ -125,7 +126,7 @@ class _Block:
     def lines(self, *, with_commands: bool) -> list[Text]:
         """Lay out the block. If it is too long, drop rows of the picture; if there is room, add blank lines."""
         head, story, picture = self.head(), self.moments(), self.picture()
-        tail = [*self.groups(), *self.why(), *self.tried(), *self.notes()]
+        tail = [*self.groups(), *self.why(), *self.tried(), *self.versions(), *self.notes()]
         if with_commands:
             commands = list(self.commands(recheck=True))
             tail += commands if len(head + story + tail + commands) <= LINES_MAX else self.commands(recheck=False)
@@ -284,6 +285,11 @@ class _Block:
         for index, sentence in enumerate(self.story.tried):
             lines += self._wrap_labelled("" if index else "tried", sentence, most=2)
         return lines
+
+    def versions(self) -> list[Text]:
+        """Say which versions each node ran, if the run has a rolling upgrade."""
+        parts = [f"{row.node}: {describe_versions(row)}." for row in self.story.nodes if row.versions]
+        return self._wrap_labelled("version", " ".join(parts), most=4) if parts else []
 
     def notes(self) -> Iterator[Text]:
         """List the caveats of the verdict, and the definition that each violation was judged by."""

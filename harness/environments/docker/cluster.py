@@ -33,7 +33,12 @@ class DockerCluster(SupervisedCluster[DockerNode]):
         super().__init__(nodes, members, net=faults[0], faulty_port=0)
         self.net, self.processes, self.clocks, self.disks = faults
         self.image = image
+        self.upgrade_image = image
         self._read_logs = read_logs
+
+    def install_upgrade(self, node: str) -> None:
+        super().install_upgrade(node)
+        self.by_name[node].use_image(self.upgrade_image.name)
 
     def log_tail(self, node: str) -> str:
         return self.by_name[node].log_tail()

@@ -28,6 +28,7 @@ from splitbrain.harness.environments.docker.provision import Provision
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.interfaces.product_protocol import Image
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster, capabilities
 from splitbrain.harness.interfaces.system import System
 
@@ -85,11 +86,31 @@ class DockerEnvironment(Environment):
                 images = Images(client, self.base_image, threads.is_leaving, self.tell)
                 node = await threads.run(build_node_image, client, self.base_image, threads.is_leaving, self.tell)
                 image = await threads.run(images.of_product, system, str(own.get("image", "")))
+                upgrade_image = await threads.run(_find_upgrade_image, images, system, own, image)
                 provision = Provision(client, threads, run_id, is_traced=CRASH_POINTS in self.needs)
                 async with _with_cleanup(provision.down):
                     cluster = await provision.up(system, nodes, options, own, image, node)
                     cluster.faulty_port = faulty_port
+                    cluster.upgrade_image = upgrade_image
                     yield cluster
+
+
+def _find_upgrade_image(images: Images, system: System, options: Mapping[str, Any], first: Image) -> Image:
+    """The image that a rolling upgrade installs; `first` if the options ask for no other.
+
+    Raises:
+        InfrastructureError: It is unavailable, or the upgrade would change nothing.
+    """
+    version = str(options.get("upgrade_to", ""))
+    chosen = str(options.get("upgrade_image", ""))
+    if not version and not chosen:
+        return first
+    if not chosen and options.get("image") in ("official", "recipe"):
+        chosen = options["image"]
+    second = images.of_product(system.at(version) if version else system, chosen)
+    if second.digest == first.digest and not options.get("upgrade_server"):
+        raise InfrastructureError(f"{first.name} and {second.name} are the same image, so there is nothing to upgrade.")
+    return second
 
 
 @asynccontextmanager

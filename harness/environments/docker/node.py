@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import tarfile
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -125,6 +125,10 @@ class DockerNode(SupervisedNode):
         """Held while an exec starts: the engine cannot resume a container that was paused at that moment."""
 
     # ── for faults and logs ──────────────────────────────────────────────────────────────────────────────────────────
+
+    def use_image(self, image: str) -> None:
+        """Make all later containers of this node from another image."""
+        self._context = replace(self._context, image=image)
 
     async def limit(self, program: str, **limits: int) -> None:
         """Set resource limits for a program's current container and all later ones."""

@@ -9,7 +9,7 @@
 A run without one of its kinds would be untested. In the simulation faults keep their times, so there is no overtime.
 
 On real nodes an injection can take seconds. The clients also work until one that is under way has ended, or the fault
-would meet idle servers.
+would meet idle servers. Likewise, they work until a rolling upgrade is over.
 
 Limits: overtime is at most as long as the main phase itself.
 """
@@ -22,6 +22,7 @@ from splitbrain.harness.generator import Context, Generator
 from splitbrain.harness.generator.lift import Next
 from splitbrain.harness.generator.timing import TimeLimit
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.history.upgrades import UPGRADE_OVER
 
 
 class WithOvertime(msgspec.Struct, frozen=True):
@@ -32,6 +33,7 @@ class WithOvertime(msgspec.Struct, frozen=True):
         missing: Kinds that were neither started within the time limit nor lifted in overtime.
         awaits_injection: Whether an injection that is under way is a reason for overtime.
         is_injecting: Whether there is such an injection.
+        awaits_upgrade: Whether a rolling upgrade is still under way.
         late: Whether overtime has begun.
     """
 
@@ -39,10 +41,11 @@ class WithOvertime(msgspec.Struct, frozen=True):
     missing: frozenset[str]
     awaits_injection: bool = False
     is_injecting: bool = False
+    awaits_upgrade: bool = False
     late: bool = False
 
     def op(self, ctx: Context) -> Next:
-        needs_time = bool(self.missing) or self.is_injecting
+        needs_time = bool(self.missing) or self.is_injecting or self.awaits_upgrade
         if self.late and not needs_time:
             return None
         step = self.limited.op(ctx)
@@ -56,6 +59,8 @@ class WithOvertime(msgspec.Struct, frozen=True):
 
     def update(self, ctx: Context, event: Op) -> Generator:
         """Remove a kind from `missing` when it starts in regular time, or is lifted in overtime."""
+        if self.awaits_upgrade and event.f == UPGRADE_OVER:
+            return msgspec.structs.replace(self, awaits_upgrade=False)
         missing = self.missing
         if missing and event.process == NEMESIS and (event.type == "invoke") != self.late:
             missing = missing - {event.f.removeprefix("stop-" if self.late else "start-")}

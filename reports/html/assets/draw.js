@@ -1,7 +1,7 @@
 // Draws the timeline on one canvas: overview, axis, nodes, operations. A frame costs the same for any number of operations:
 // it draws the operations in the window if they are few, and precomputed cells otherwise.
 
-const OVERVIEW = 34, AXIS = 22, FAULTS = 16, NODE = 24, NODE_TALL = 46, LATENCY = 96, RATE = 56, SPACE = 10;
+const OVERVIEW = 34, AXIS = 22, FAULTS = 16, NODE = 24, NODE_TALL = 46, VERSION = 15, LATENCY = 96, RATE = 56, SPACE = 10;
 const LANES_TALL = 280, LANE_MIN = 7, LANE_MAX = 22, DIRECT = 10000, LABELS = 400, MESSAGES = 250;
 const MONO = "11px ui-monospace, 'SF Mono', Menlo, Consolas, 'DejaVu Sans Mono', monospace";
 const SANS = "11px ui-sans-serif, system-ui, 'Segoe UI', Roboto, 'Noto Sans', 'Liberation Sans', sans-serif";
@@ -48,6 +48,7 @@ function layOut(state) {
   place("axis", AXIS);
   place("faults", model.faults.length ? FAULTS : 0);
   state.nodeTall = state.messages ? NODE_TALL : NODE; // room for arrows
+  if (model.nodes.some((node) => node.versions)) state.nodeTall = NODE + VERSION;
   place("nodes", model.nodes.length ? model.nodes.length * state.nodeTall + SPACE : 0);
   state.lanesTall = Math.min(LANES_TALL, Math.max(2, lanes.length) * state.laneHeight);
   place("lanes", state.lanesTall + SPACE);
@@ -209,9 +210,9 @@ function drawBands(state, ctx) {
   }
 }
 
-/** Draws one node: its roles, its faults and its log events. */
+/** Draws one node: its roles, its faults and its log events, and below them its versions if it was to be upgraded. */
 function drawNode(state, ctx, node, top) {
-  const { palette, gutter, plot, view, model, nodeTall } = state, middle = top + nodeTall / 2, bar = 14;
+  const { palette, gutter, plot, view, model, nodeTall } = state, middle = top + (node.versions ? NODE : nodeTall) / 2, bar = 14;
   const span = (from, to) => [Math.max(gutter - 4, state.x(from / 1000)), Math.min(gutter + plot + 4, to === null || to === undefined ? Infinity : state.x(to / 1000))];
   writeName(state, ctx, node.node, middle, palette.soft);
   ctx.fillStyle = palette.line;
@@ -252,6 +253,17 @@ function drawNode(state, ctx, node, top) {
       ctx.strokeRect(left + 0.5, middle - bar / 2 + 0.5, right - left - 1, bar - 1);
       ctx.setLineDash([]);
       write(ctx, condition, Math.max(left, gutter) + 5, middle + 0.5, right - Math.max(left, gutter) - 8, palette.soft);
+    }
+    for (const { version, start_ns, stop_ns, is_proven } of node.versions ?? []) {
+      const [left, right] = span(start_ns, stop_ns);
+      if (right <= left) continue;
+      const isNew = start_ns > 0;
+      const y = top + NODE - 2;
+      ctx.fillStyle = isNew ? palette.accent : palette["line-strong"];
+      ctx.fillRect(left, y, right - left, VERSION - 1);
+      const from = Math.max(left, gutter);
+      const text = is_proven ? `version ${version}` : `version ${version}, unproven`;
+      write(ctx, text, from + 5, y + VERSION / 2, right - from - 8, isNew ? palette.surface : palette.ink);
     }
     for (const mark of node.marks ?? []) {
       const moment = mark.time_ns / 1000;

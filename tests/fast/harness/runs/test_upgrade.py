@@ -1,0 +1,292 @@
+"""Rolling upgrades: which are refused, how nodes are replaced, and what a run must show."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from splitbrain.checkers.evidence import RecordedRun, weigh_claims
+from splitbrain.checkers.exits import check_servers
+from splitbrain.harness.base.errors import PlanError, SetupError
+from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.history.op import NEMESIS
+from splitbrain.harness.history.servers import ServerExit, Servers
+from splitbrain.harness.history.upgrades import UPGRADE, find_upgrades, make_upgrade_event
+from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.interfaces.upgrades import Upgrades
+from splitbrain.harness.plan import Plan
+from splitbrain.harness.products.own_server import OwnServer
+from splitbrain.harness.runs.command import repeat_command
+from splitbrain.harness.runs.resolve import resolve
+from splitbrain.harness.runs.upgrade import RollingUpgrade
+from splitbrain.reports.story import Known, tell
+from splitbrain.reports.story.nodes import describe_versions
+from tests.support import idle_time
+from tests.support.made_histories import Story
+from tests.support.made_runs import result_of, stale_anomaly
+
+NODES = ("n1", "n2", "n3")
+PLAN = Plan(system="store", nodes=3, nemesis=(), time_limit_s=30, options={"upgrade_to": "1.1", "image": ""})
+
+
+# ── what is refused ──────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+@pytest.mark.parametrize(
+    ("reach", "old", "new", "objection"),
+    [
+        ("any", "1.9", "1.10", ""),
+        ("any", "1.10", "1.9", "downgrade"),
+        ("any", "1.2", "1.2", "is the same"),
+        ("any", "17", "17.5", "may be the same"),
+        ("same-major", "17.2", "17.5", ""),
+        ("same-major", "17", "18", "one major version"),
+        ("same-minor", "10.11.6-MariaDB", "10.11.9", ""),
+        ("same-minor", "10.6.1", "10.11.9", "one release series"),
+        ("next-minor", "3.4.1", "3.5.0", ""),
+        ("next-minor", "3.4.1", "3.6.0", "one minor version"),
+        ("next-minor", "3.4.1", "4.0.0", "one minor version"),
+        ("next-minor", "3.6.10", "3.7.4", "only from 3.6.11"),
+        ("next-minor", "3.6.11", "3.7.4", ""),
+        ("next-minor", "3.7.0", "3.7.4", ""),
+    ],
+)
+def test_an_upgrade_goes_only_as_far_as_the_makers_allow(reach, old, new, objection):
+    found = Upgrades(reach=reach, needs={"3.7": "3.6.11"}).find_objection(old, new)
+    assert objection in found
+    assert bool(found) == bool(objection)
+
+
+@pytest.mark.parametrize(
+    ("fields", "words"),
+    [
+        ({"system": "etcd@3.4", "options": {"upgrade_to": "3.6"}}, "from 3.4.23 to 3.6.17"),
+        ({"system": "etcd@3.6", "on": "local", "options": {"upgrade_to": "3.7"}}, "needs --on docker"),
+        ({"system": "etcd@3.6", "on": "running", "options": {"upgrade_to": "3.7"}}, "that splitbrain has started"),
+        ({"options": {"server": "a {data}", "client": "c", "upgrade_to": "2"}}, "--upgrade-server"),
+        ({"options": {"server": "a {data}", "client": "c", "upgrade_server": "b {prot}"}}, "Did you mean {port}"),
+    ],
+)
+def test_an_upgrade_that_cannot_be_made_is_refused(fields, words):
+    with pytest.raises(PlanError) as refusal:
+        resolve({**fields, "nemesis": []})
+    assert words in str(refusal.value)
+
+
+def test_the_command_that_repeats_a_run_names_the_upgrade():
+    plan = resolve({"system": "etcd@3.6", "nemesis": [], "options": {"upgrade_to": "3.7"}}).plan
+    assert "--upgrade-to 3.7" in repeat_command(plan)
+    assert resolve(plan).plan == plan
+
+
+# ── how nodes are replaced ───────────────────────────────────────────────────────────────────────────────────────────
+
+
+class Nodes(Cluster):
+    """Nodes that need three seconds to answer after a start. `installs` is what an upgrade gives them."""
+
+    nodes = NODES
+
+    def __init__(self, installs="1.1.0", exit_code=None):
+        self.installs = installs
+        self.exit_code = exit_code
+        self.versions = dict.fromkeys(NODES, "1.0.0")
+        self.up_s = dict.fromkeys(NODES, 0.0)
+        self.exits = []
+        self.most_down = 0
+        self.processes = self
+
+    def is_up(self, node):
+        return self.up_s[node] <= asyncio.get_running_loop().time()
+
+    async def stop(self, node):
+        self.up_s[node] = float("inf")
+        self.most_down = max(self.most_down, sum(not self.is_up(each) for each in NODES))
+        await asyncio.sleep(1)
+
+    def install_upgrade(self, node):
+        self.versions[node] = self.installs
+
+    async def start(self, node):
+        now_s = asyncio.get_running_loop().time()
+        if self.exit_code is None:
+            self.up_s[node] = now_s + 3
+        else:
+            ending = ServerExit(node=node, code=self.exit_code, last_lines="no", started_s=now_s, noticed_s=now_s)
+            self.exits.append(ending)
+
+    def list_exits(self):
+        return self.exits
+
+
+class Store(System):
+    name = "store"
+    version = "1.0.0"
+    image = "store:{version}"
+
+    async def find_version(self, cluster, node):
+        return cluster.versions[node] if cluster.is_up(node) else None
+
+
+class Commands(OwnServer):
+    async def find_version(self, cluster, node):
+        return "" if cluster.is_up(node) else None
+
+
+class LeapingLoop(idle_time.IdleTimeLoop):
+    """Does not really wait."""
+
+    def __init__(self):
+        super().__init__()
+        self._timing.select = self._leap
+
+    def _leap(self, timeout):
+        self._timing.idle_s += idle_time.TURN_S + (timeout or 0.0)
+        return []
+
+
+def roll(cluster, *, system=None, plan=PLAN, occupied=(), main_s=60.0):
+    """Upgrade a cluster that n1 leads. Returns the upgrades by node, and whether the main phase was released."""
+    events = []
+    announced = []
+
+    def record(op):
+        events.append(replace(op, time=idle_time.now_ns()))
+
+    async def situation():
+        return Situation("n1")
+
+    async def run():
+        nemesis = SimpleNamespace(turn=asyncio.Lock(), find_occupied=lambda: occupied)
+        upgrade = RollingUpgrade(plan, system or Store(), cluster, nemesis, situation, record)
+        await upgrade.begin()
+        async with upgrade.rolling(announced.append, asyncio.Event()):
+            await asyncio.sleep(main_s)
+        await asyncio.sleep(5)
+        await upgrade.confirm_last()
+
+    with asyncio.Runner(loop_factory=LeapingLoop) as runner:
+        runner.run(run())
+    return find_upgrades(events), bool(announced)
+
+
+def list_steps(upgrades):
+    return [upgrades[node].step for node in NODES]
+
+
+def test_one_node_is_down_at_a_time_and_the_leader_comes_last():
+    cluster = Nodes()
+    upgrades, is_over = roll(cluster, plan=replace(PLAN, time_limit_s=1))
+    assert sorted(NODES, key=lambda node: upgrades[node].started_ns) == ["n2", "n3", "n1"]
+    assert {(each.old, each.new, each.step) for each in upgrades.values()} == {("1.0.0", "1.1.0", "confirmed")}
+    assert cluster.most_down == 1
+    assert is_over
+
+
+def test_a_node_that_a_fault_occupies_is_not_touched():
+    upgrades, is_over = roll(Nodes(), occupied=("n2",))
+    assert list_steps(upgrades) == ["before", "before", "confirmed"]
+    assert not is_over
+
+
+def test_a_main_phase_that_ends_during_a_replacement_leaves_the_node_running():
+    upgrades, _ = roll(Nodes(), main_s=6.5)
+    assert list_steps(upgrades) == ["before", "confirmed", "before"]
+
+
+@pytest.mark.parametrize("installs", ["1.0.0", "1.10.0"])
+def test_a_node_that_reports_another_version_ends_the_upgrade(installs):
+    upgrades, is_over = roll(Nodes(installs))
+    assert list_steps(upgrades) == ["before", "refuted", "before"]
+    assert is_over
+
+
+def test_a_new_version_that_exits_ends_the_upgrade():
+    upgrades, is_over = roll(Nodes(exit_code=1))
+    assert list_steps(upgrades) == ["before", "started", "before"]
+    assert is_over
+
+
+def test_a_second_command_that_the_shell_cannot_find_is_no_finding():
+    cluster = Nodes(exit_code=127)
+    with pytest.raises(SetupError, match="cannot be run on n2"):
+        roll(cluster, system=Commands(), plan=replace(PLAN, options={"upgrade_server": "typo"}))
+    assert check_servers(Servers(exits=tuple(cluster.exits), states={}, events=None), []) is None
+
+
+def test_the_version_that_really_runs_decides_whether_the_upgrade_is_supported():
+    cluster = Nodes()
+    cluster.versions["n3"] = "2.0.0"
+    with pytest.raises(SetupError, match="downgrade"):
+        roll(cluster)
+
+
+# ── what a run must show ─────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def make_history(last_steps, *, serves=True):
+    """A write, then an upgrade whose nodes get as far as `last_steps`, and a read that misses the write."""
+    story = Story()
+
+    def add(node, step, version=""):
+        story.event(NEMESIS, "info", UPGRADE, make_upgrade_event(node, step, version).value)
+
+    for node in NODES:
+        add(node, "before", "1.0")
+    story.write(1, 7, node="n1")
+    for node, step in zip(NODES, last_steps, strict=False):
+        story.wait(1)
+        add(node, "stopping")
+        add(node, "started", "1.1")
+        if step != "started":
+            add(node, step, "1.1" if step == "confirmed" else "1.0")
+        if serves and node == "n1":
+            story.write(2, 1, key="other")
+    story.read(1, None, node="n1")
+    return story.history()
+
+
+def describe_claim(history):
+    claim = next(each for each in weigh_claims(RecordedRun(history, PLAN, None)) if each.name == "upgrade")
+    assert not any(gap.is_tolerated for gap in claim.gaps)
+    return claim.shown or " ".join(gap.detail for gap in claim.gaps)
+
+
+@pytest.mark.parametrize(
+    ("last_steps", "sentence"),
+    [
+        (("confirmed",) * 3, "Every node was upgraded, and answered afterwards."),
+        (("confirmed",) * 2, "The upgrade never reached n3."),
+        (("confirmed", "confirmed", "started"), "n3 never answered after its upgrade."),
+        (("confirmed", "confirmed", "refuted"), "After its upgrade, n3 reported the version 1.0."),
+    ],
+)
+def test_a_run_must_show_that_every_node_ran_the_new_version(last_steps, sentence):
+    assert describe_claim(make_history(last_steps)) == sentence
+
+
+def test_a_run_without_the_events_of_its_upgrade_shows_none():
+    story = Story()
+    story.write(1, 7)
+    assert describe_claim(story.history()) == "The upgrade never reached n1, n2, n3."
+
+
+def test_a_run_must_serve_while_the_versions_are_mixed():
+    assert "different versions" in describe_claim(make_history(("confirmed",) * 3, serves=False))
+
+
+@pytest.mark.parametrize(("started_s", "is_new"), [(0.5, False), (1.5, True)])
+def test_an_exit_says_whether_it_was_the_new_version(started_s, is_new):
+    ending = ServerExit(node="n1", code=1, last_lines="bad file", started_s=started_s, noticed_s=2)
+    upgrades = find_upgrades(make_history(("started",)).events).values()
+    verdict = check_servers(Servers(exits=(ending,), states={}, events=None), [], upgrades)
+    assert verdict.anomalies[0].sentence.startswith("After the upgrade, n1") == is_new
+
+
+def test_the_story_has_the_versions_and_the_upgrade_between_its_operations():
+    history = make_history(("started",), serves=False)
+    story = tell(result_of(history, [stale_anomaly(history, key="k")], faults=()), Known(history))
+    assert [describe_versions(row) for row in story.nodes[:2]] == ["1.0, from 1.0 s 1.1 (unproven)", "1.0"]
+    assert "n1 is upgraded from version 1.0 to 1.1." in [moment.text for moment in story.moments]
