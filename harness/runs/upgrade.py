@@ -199,7 +199,7 @@ class RollingUpgrade:
 
     async def _replace(self, node: str) -> None:
         processes = self._cluster.processes
-        assert processes is not None and isinstance(processes, StopsProcesses)
+        assert isinstance(processes, StopsProcesses)
         self._record(make_upgrade_event(node, "stopping"))
         await processes.stop(node)
         self._cluster.install_upgrade(node)

@@ -124,7 +124,23 @@ def promise_what_no_checker_judges(copy):
     copy.test = replace(copy.test, plan=plan)
 
 
+def ask_for_an_upgrade(copy):
+    plan = structs.replace(copy.test.plan, options=copy.test.plan.options | {"upgrade_to": "2"})
+    copy.test = replace(copy.test, plan=plan)
+
+
+def upgrade_all_nodes_at_once(copy):
+    ask_for_an_upgrade(copy)
+    marker = copy.events[copy.marker]
+    for node in copy.test.plan.node_names():
+        for step in ("confirmed", "started"):
+            copy.events.insert(copy.marker, {**marker, "f": "upgrade", "value": {"node": node, "step": step}})
+    copy.remove(lambda _: False)
+
+
 DAMAGES = {
+    "_need_every_node_upgraded": ask_for_an_upgrade,
+    "_need_service_with_mixed_versions": upgrade_all_nodes_at_once,
     "_note_untested_promises": promise_what_no_checker_judges,
     "_need_every_kind_of_operation": lambda copy: refuse(a for a in copy.answers(final=False) if a["f"] == "read"),
     "_need_enough_successes": lambda copy: refuse(copy.answers()[19:]),
@@ -153,7 +169,7 @@ def test_the_undamaged_run_shows_every_claim(valid, tmp_path):
     result = judge(copy.test, copy.run.path)
     assert (result.outcome, result.gaps) == ("valid", [])
     assert result.claims == valid.result.claims
-    assert {claim.name for claim in result.claims if claim.shown} == NEEDS.keys() - {"plan"}
+    assert {claim.name for claim in result.claims if claim.shown} == NEEDS.keys() - {"plan", "upgrade"}
 
 
 @pytest.mark.parametrize(

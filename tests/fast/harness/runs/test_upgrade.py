@@ -13,7 +13,7 @@ from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.history.op import NEMESIS
 from splitbrain.harness.history.servers import ServerExit, Servers
 from splitbrain.harness.history.upgrades import UPGRADE, find_upgrades, make_upgrade_event
-from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.harness.interfaces.protocols import Cluster, StopsProcesses
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.interfaces.upgrades import Upgrades
 from splitbrain.harness.plan import Plan
@@ -84,7 +84,7 @@ def test_the_command_that_repeats_a_run_names_the_upgrade():
 # ── how nodes are replaced ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-class Nodes(Cluster):
+class Nodes(Cluster, StopsProcesses):
     """Nodes that need three seconds to answer after a start. `installs` is what an upgrade gives them."""
 
     nodes = NODES
