@@ -81,13 +81,13 @@ def node_rows(
 
 
 def describe_versions(row: NodeRow) -> str:
-    """Say which versions a node ran, as in "3.6.17, from 6.1 s 3.7.4"; "" if the run has no upgrade."""
-    parts = []
-    for span in row.versions:
-        since = f"from {span.start_ns / 1e9:.1f} s " if span.start_ns else ""
-        doubt = "" if span.is_proven else " (unproven)"
-        parts.append(f"{since}{span.version}{doubt}")
-    return ", ".join(parts)
+    """Say which versions a node ran in a run with an upgrade, as in "3.6.17 until 6.1 s, then 3.7.4"."""
+    old = row.versions[0]
+    if len(row.versions) == 1:
+        return f"{old.version} throughout"
+    new = row.versions[1]
+    doubt = "" if new.is_proven else " (unproven)"
+    return f"{old.version} until {new.start_ns / 1e9:.1f} s, then {new.version}{doubt}"
 
 
 def with_fault_starts(row: NodeRow, starts_ns: Mapping[str, int]) -> NodeRow:

@@ -288,5 +288,8 @@ def test_an_exit_says_whether_it_was_the_new_version(started_s, is_new):
 def test_the_story_has_the_versions_and_the_upgrade_between_its_operations():
     history = make_history(("started",), serves=False)
     story = tell(result_of(history, [stale_anomaly(history, key="k")], faults=()), Known(history))
-    assert [describe_versions(row) for row in story.nodes[:2]] == ["1.0, from 1.0 s 1.1 (unproven)", "1.0"]
+    assert [describe_versions(row) for row in story.nodes[:2]] == [
+        "1.0 until 1.0 s, then 1.1 (unproven)",
+        "1.0 throughout",
+    ]
     assert "n1 is upgraded from version 1.0 to 1.1." in [moment.text for moment in story.moments]
