@@ -272,6 +272,7 @@ class Mysql(SemiSynchronous):
     summary = "a relational database, with one primary and semi-synchronous replicas"
     version = "8.4"
     image = "mysql:{version}"
+    upgrades = sb.Upgrades(reach="same-minor")
     executables = ["mysqld"]
     promises = list_promises(fail_over="mysql-fail-over")
 
@@ -309,6 +310,7 @@ class Mariadb(SemiSynchronous):
     summary = "a fork of MySQL, with one primary and semi-synchronous replicas"
     version = "10.11"
     image = "mariadb:{version}"
+    upgrades = sb.Upgrades(reach="same-minor")
     versions = family.MARIADB_VERSIONS
     executables = ["mariadbd", "mariadb-install-db"]
     promises = list_promises(fail_over="mariadb-fail-over")
