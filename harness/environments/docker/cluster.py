@@ -20,7 +20,7 @@ from splitbrain.harness.interfaces.protocols import Clocks, Disks, Net, Processe
 
 
 class DockerCluster(SupervisedCluster[DockerNode]):
-    """Containers, which this machine reaches directly at their own addresses."""
+    """Containers, which this machine reaches directly or through tunnels (`access.py`)."""
 
     def __init__(
         self,

@@ -134,6 +134,7 @@ def make_node(
                 init=True,
                 network_mode=network,
                 pids_limit=PROCESSES_MAX,
+                sysctls={"net.ipv4.conf.all.route_localnet": "1"},  # for `loopback.py`; read-only once it runs
                 binds=[f"{folder}:{node_image.DATA_FOLDER}:rslave" if folder else f"{name}:{node_image.DATA_FOLDER}"],
             ),
             networking_config={"EndpointsConfig": {network: {"Aliases": [node]}}},

@@ -21,6 +21,7 @@ from splitbrain.harness.environments.docker.clocks import DockerClocks
 from splitbrain.harness.environments.docker.disks import DockerDisks
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
+from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.processes import DockerProcesses
 from splitbrain.harness.environments.docker.product_images import Images
@@ -55,6 +56,10 @@ class DockerEnvironment(Environment):
         """Raise InfrastructureError if no engine answers."""
         with connect(PREFLIGHT_S):
             pass
+
+    def enter_namespace(self) -> None:
+        """Get a loopback for tunnels, if there is none."""
+        enter_namespace_with_loopback()
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
         return refused(own_options(options, self.name))

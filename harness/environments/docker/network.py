@@ -62,10 +62,14 @@ class IptablesNet(CountsPackets):
         control: Runs commands on the nodes.
         ports: TCP ports on which the product listens; a link that is cut is probed there, too.
         by_netem: Whether the sending node's kernel makes links slow, instead of the queue.
+
+    Attributes:
+        renumbered: By node and usual number of a port, the number that it has on that node.
     """
 
     def __init__(self, control: Control, ports: Sequence[int] = (), *, by_netem: bool = False) -> None:
         self._control, self._ports, self._by_netem = control, tuple(ports), by_netem
+        self.renumbered: dict[tuple[str, int], int] = {}
         self._addresses: dict[str, tuple[str, ...]] = {}
         self._faults = Faults()
         self._shapes: dict[Cut, LinkShape] = {}
@@ -87,7 +91,8 @@ class IptablesNet(CountsPackets):
         await self._enforce(replace(self._faults, reset=frozenset(cuts)))
 
     async def cut_port(self, cuts: Iterable[Cut], port: int, *, reset: bool = False) -> None:
-        await self._enforce(replace(self._faults, ports=frozenset((cut, port, reset) for cut in cuts)))
+        ports = frozenset((cut, self._find_port(cut[1], port), reset) for cut in cuts)
+        await self._enforce(replace(self._faults, ports=ports))
 
     def shapes(self) -> frozenset[str]:
         return SHAPES
@@ -110,7 +115,8 @@ class IptablesNet(CountsPackets):
             if result.status == 0:
                 await self._control.run(destination, ["rm", "--force", f"{HEARD_FOLDER}/{probe}"], repeatable=True)
                 return True
-        answers = await self._connect(source, [(address, port) for address in addresses for port in self._ports])
+        ports = [self._find_port(destination, port) for port in self._ports]
+        answers = await self._connect(source, [(address, port) for address in addresses for port in ports])
         return "open" in answers
 
     async def round_trip_ms(self, source: str, destination: str, count: int) -> list[float | None]:
@@ -135,8 +141,11 @@ class IptablesNet(CountsPackets):
     async def connects(self, source: str, destination: str, port: int) -> Literal["open", "refused", "silent"]:
         """Try TCP connections from inside the source to every address of the destination."""
         addresses = (await self._find_addresses())[destination]
-        answers = await self._connect(source, [(address, port) for address in addresses])
+        answers = await self._connect(source, [(address, self._find_port(destination, port)) for address in addresses])
         return "open" if "open" in answers else "refused" if "refused" in answers else "silent"
+
+    def _find_port(self, node: str, port: int) -> int:
+        return self.renumbered.get((node, port), port)
 
     async def _connect(self, source: str, targets: Sequence[tuple[str, int]]) -> list[str]:
         if not targets:

@@ -24,6 +24,7 @@ from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.engine import FAILURES, plain
 from splitbrain.harness.environments.docker.host import Host
 from splitbrain.harness.environments.docker.kept_log import KeptLog
+from splitbrain.harness.environments.docker.loopback import Endpoint
 from splitbrain.harness.environments.docker.node_image import DATA_FOLDER, FILE_CALLS, TRACER_STATE
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.volume import DATA, Volume
@@ -99,14 +100,14 @@ class DockerNode(SupervisedNode):
 
     watch_s = 1.0
 
-    def __init__(self, context: RunContext, made: NodeContainer, volume: Volume | None) -> None:
+    def __init__(self, context: RunContext, made: NodeContainer, volume: Volume | None, endpoint: Endpoint) -> None:
         product = context.product
         super().__init__(
             product,
             context.options,
             name=made.node,
-            host=made.address,
-            ports=product.ports,
+            host=endpoint.host,
+            ports=endpoint.ports,
             data=product.data,
             files=FILES,
         )

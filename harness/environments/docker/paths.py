@@ -14,7 +14,7 @@ import shlex
 import socket
 import subprocess
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Executor
 from functools import partial
 from typing import Any, Final
@@ -96,9 +96,8 @@ def execute(
         arguments, stdin, timeout_s: As for `Remote.run`.
     """
     try:
-        exec_id = client.api.exec_create(container, list(arguments), stdin=True)["Id"]
-        attached = client.api.exec_start(exec_id, socket=True)
-        output = _communicate(attached, stdin, timeout_s)
+        with start_exec(client, container, arguments, timeout_s) as (exec_id, connection):
+            output = _communicate(connection, stdin)
         status = client.api.exec_inspect(exec_id)["ExitCode"]
     except (*FAILURES, OSError) as error:
         reason = "" if isinstance(error, TimeoutError) else plain(error)
@@ -106,19 +105,31 @@ def execute(
     return Completed(status, _decode(output[1]), _decode(output[2]))
 
 
-def _communicate(attached: Any, stdin: bytes, timeout_s: float) -> dict[int, bytearray]:
-    """Send all input, and read stdout (key 1) and stderr (key 2) to their end."""
-    connection: socket.socket = getattr(attached, "_sock", attached)
-    output = {1: bytearray(), 2: bytearray()}
-    sending = threading.Thread(target=_send, args=(connection, stdin), daemon=True)
+@contextlib.contextmanager
+def start_exec(
+    client: DockerClient, container: str, arguments: Sequence[str], timeout_s: float
+) -> Iterator[tuple[str, Any]]:
+    """Start a command in a container. Yields the exec's id, and the socket or SSH channel of its input and output."""
+    exec_id = client.api.exec_create(container, list(arguments), stdin=True)["Id"]
+    attached = client.api.exec_start(exec_id, socket=True)
+    connection = getattr(attached, "_sock", attached)
     try:
         connection.settimeout(timeout_s)
-        sending.start()  # concurrently: the command may fill its output buffer before it has read all input
-        for stream, data in frames_iter(attached, tty=False):  # type: ignore[no-untyped-call]  # the SDK has no types
-            output[stream] += data[: max(0, OUTPUT_BYTES_MAX - len(output[stream]))]
+        yield exec_id, connection
     finally:
+        if hasattr(attached, "_response"):  # it owns the socket, and would complain if that were closed first
+            attached._response.close()
         attached.close()
-        connection.close()  # the SDK still references the response that owns this socket
+        connection.close()
+
+
+def _communicate(connection: socket.socket, stdin: bytes) -> dict[int, bytearray]:
+    """Send all input, and read stdout (key 1) and stderr (key 2) to their end."""
+    output = {1: bytearray(), 2: bytearray()}
+    # Concurrently: the command may fill its output buffer before it has read all input.
+    threading.Thread(target=_send, args=(connection, stdin), daemon=True).start()
+    for stream, data in frames_iter(connection, tty=False):  # type: ignore[no-untyped-call]  # the SDK has no types
+        output[stream] += data[: max(0, OUTPUT_BYTES_MAX - len(output[stream]))]
     return output
 
 

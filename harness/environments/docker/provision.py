@@ -11,6 +11,7 @@ from typing import IO, Any, Final
 from docker import DockerClient
 
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.environments.docker.access import Access
 from splitbrain.harness.environments.docker.clocks import DockerClocks
 from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.containers import (
@@ -25,6 +26,7 @@ from splitbrain.harness.environments.docker.control import Control, Remote
 from splitbrain.harness.environments.docker.disks import DockerDisks
 from splitbrain.harness.environments.docker.engine import FAILURES, plain
 from splitbrain.harness.environments.docker.host import Host
+from splitbrain.harness.environments.docker.loopback import Endpoint
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.node import DockerNode, RunContext
 from splitbrain.harness.environments.docker.node_image import CAPTURE, FILE_CALLS, LOG_FOLDER, TRACER_STATE
@@ -40,8 +42,6 @@ from splitbrain.harness.environments.traced_files import TracedFiles
 from splitbrain.harness.interfaces.product_protocol import Image
 from splitbrain.harness.interfaces.system import System
 
-SSH_PORT: Final = 22
-"""Inside the containers, which only this machine reaches."""
 START_CAPTURE: Final = 'setsid "$@" </dev/null >/dev/null 2>&1 &'
 
 
@@ -54,6 +54,8 @@ class Provision:
         self._control: Control | None = None
         self._containers: dict[str, str] = {}
         self._nodes: dict[str, DockerNode] = {}
+        self._access = Access(client, threads)
+        self._endpoints: dict[str, Endpoint] = {}
         self._disks = ExitStack()
         self._supervision = AsyncExitStack()
 
@@ -77,13 +79,14 @@ class Provision:
         """
         disks = await self._make_disks(nodes) if own.get("disk") == "loop" else {}
         containers = await self._create_nodes(nodes, node_image, disks)
+        self._endpoints = await self._access.open(containers, product.ports)
         self._control = control = self._connect(containers, str(own.get("control", "ssh")))
         test = RunContext(
             self._client, self._threads, self._run_id, control, product, image.name, options, self._is_traced
         )
-        self._nodes = {
-            container.node: DockerNode(test, container, disks.get(container.node)) for container in containers
-        }
+        for container in containers:
+            name = container.node
+            self._nodes[name] = DockerNode(test, container, disks.get(name), self._endpoints[name])
         clocks = DockerClocks(control)
         if own.get("clocks") == "all":
             await clocks.include_monotonic_clocks()
@@ -91,6 +94,8 @@ class Provision:
             start = ["sh", "-c", START_CAPTURE, "capture", *CAPTURE]
             await control.everywhere(nodes, lambda node: control.check(node, start))
         net = IptablesNet(control, tuple(product.ports.values()), by_netem=own.get("links") == "netem")
+        for name, endpoint in self._endpoints.items():
+            net.renumbered |= {(name, product.ports[port]): number for port, number in endpoint.ports.items()}
         faults = net, DockerProcesses(self._nodes), clocks, DockerDisks(control, self._nodes, disks, self._threads)
         members = await self._supervision.enter_async_context(start_nodes(list(self._nodes.values())))
         cluster = DockerCluster(self._nodes, members, image, faults, self._read_logs)
@@ -98,13 +103,27 @@ class Provision:
             cluster.files = TracedFiles(self._ask_tracer)
         return cluster
 
+    async def try_node(self, node_image: str) -> bool:
+        """Make one node without a product, and log in to it as a run does. Returns whether that took a tunnel."""
+        containers = await self._create_nodes(["n1"], node_image, {})
+        self._endpoints = await self._access.open(containers, {})
+        self._control = self._connect(containers, "ssh")
+        await self._control.check("n1", ["true"], repeatable=True)
+        return bool(self._access.tunnels)
+
     async def down(self) -> None:
-        """Close connections, wait for running calls, and remove everything that carries the run's label."""
+        """Close connections, wait for running calls, and remove everything that carries the run's label.
+
+        Raises:
+            InfrastructureError: Something is left, or a tunnel has failed, so that clients could not reach a node.
+        """
         await self._supervision.aclose()
         if self._control is not None:
             self._control.close()
         await self._threads.run(release, self._run_id)
         await self._threads.settled()
+        failed_tunnel = self._access.find_failure()
+        await self._threads.run(self._access.close)
         for node in self._nodes.values():
             node.close()
         try:
@@ -115,6 +134,8 @@ class Provision:
             ) from error
         finally:
             await self._threads.run(self._disks.close)
+        if failed_tunnel:
+            raise InfrastructureError(failed_tunnel)
 
     async def _make_disks(self, nodes: Sequence[str]) -> dict[str, Volume]:
         """A disk for each node, mounted on this machine."""
@@ -143,7 +164,8 @@ class Provision:
         return Control({container.node: connect(container) for container in containers}, addresses, self._why_ended)
 
     def _by_ssh(self, node: NodeContainer) -> Remote:
-        login = ssh.RunKey((node.address, SSH_PORT), "root", self._key, node.host_key)
+        endpoint = self._endpoints[node.node]
+        login = ssh.RunKey((endpoint.host, endpoint.ssh_port), "root", self._key, node.host_key)
         return ssh.Connection(node.node, login, threads=self._threads.pool)
 
     def _by_exec(self, node: NodeContainer) -> Remote:

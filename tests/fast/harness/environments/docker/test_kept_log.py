@@ -11,6 +11,7 @@ import pytest
 
 from splitbrain.harness.environments.docker import node
 from splitbrain.harness.environments.docker.kept_log import DROPPED, KeptLog
+from splitbrain.harness.environments.docker.loopback import Endpoint
 from splitbrain.harness.products import Start, System
 
 
@@ -25,7 +26,7 @@ def node_whose_servers_wrote(*logs: list[bytes]) -> node.DockerNode:
         client=SimpleNamespace(api=api), threads=threads, control=None, run_id="", product=product, options={}, image=""
     )
     made: Any = SimpleNamespace(node="n1", address="10.0.0.1")
-    return node.DockerNode(test, made, None)
+    return node.DockerNode(test, made, None, Endpoint(host=made.address, ports={}, ssh_port=22))
 
 
 def test_the_log_of_the_last_server_is_kept_however_much_earlier_ones_wrote(

@@ -1,0 +1,125 @@
+"""How this machine reaches the nodes of a run: directly if it has a route to them, else through tunnels.
+
+There is no route with Docker Desktop, Colima, a rootless or remote engine, or in a container that has the engine's
+socket. `loopback.py` explains the addresses that the nodes then have, and `tunnel.py` how clients reach them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import socket
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from typing import Final
+
+from docker import DockerClient
+from docker.utils.socket import frames_iter
+
+from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.environments.docker import loopback
+from splitbrain.harness.environments.docker.containers import NodeContainer
+from splitbrain.harness.environments.docker.engine import FAILURES, TIMEOUT_S, plain
+from splitbrain.harness.environments.docker.loopback import SHARED_HOST, Endpoint
+from splitbrain.harness.environments.docker.node_image import PYTHON
+from splitbrain.harness.environments.docker.paths import execute, start_exec
+from splitbrain.harness.environments.docker.threads import Threads
+from splitbrain.harness.environments.docker.tunnel import Forwarding, Tunnel, open_tunnel
+
+SSH_PORT: Final = 22
+CONNECT_S: Final = 1.5
+"""Enough for a second SYN. The kernel answers it, so a busy machine takes no longer."""
+GREET_S: Final = 10.0
+GREETER: Final = """
+import os, select, socket, sys
+greeting = os.read(0, 100)
+with socket.create_server(("", 0)) as listener:
+    os.write(1, b"%d" % listener.getsockname()[1])
+    if listener in select.select([listener, sys.stdin], [], [])[0]:
+        listener.accept()[0].sendall(greeting)
+"""
+"""Prints a port, and sends its input to the first who connects there."""
+
+
+def has_route(client: DockerClient, container: str, address: str) -> bool:
+    """Whether a connection to `address` arrives at this container of our image. Blocks.
+
+    Another engine, or the office's network, may use the same address. So the container must prove that it is the one.
+
+    Raises:
+        InfrastructureError: Nothing can be run in the container.
+    """
+    greeting = secrets.token_hex(8).encode()
+    try:
+        with start_exec(client, container, [*PYTHON, "-c", GREETER], TIMEOUT_S) as (_, greeter):
+            greeter.sendall(greeting)
+            _, port = next(frames_iter(greeter, tty=False))  # type: ignore[no-untyped-call]  # the SDK has no types
+            return _read_greeting(address, int(port)) == greeting
+    except (*FAILURES, OSError, StopIteration, ValueError) as error:
+        raise InfrastructureError(
+            f"The engine runs no command in the container at {address}: {plain(error)}."
+        ) from error
+
+
+def _read_greeting(address: str, port: int) -> bytes:
+    try:
+        with socket.create_connection((address, port), timeout=CONNECT_S) as connection:
+            connection.settimeout(GREET_S)
+            return connection.recv(100)
+    except OSError:
+        return b""
+
+
+class Access:
+    """The way to the nodes of one run.
+
+    Attributes:
+        tunnels: By node; empty if there is a route.
+    """
+
+    def __init__(self, client: DockerClient, threads: Threads) -> None:
+        self.tunnels: dict[str, Tunnel] = {}
+        self._client = client
+        self._threads = threads
+        self._opened = ExitStack()
+
+    async def open(self, containers: Sequence[NodeContainer], ports: Mapping[str, int]) -> dict[str, Endpoint]:
+        """Make the nodes reachable, and return where each one is. `ports` has the product's usual ones."""
+        first = containers[0]
+        if await self._threads.run(has_route, self._client, first.container, first.address):
+            return {each.node: Endpoint(host=each.address, ports=ports, ssh_port=SSH_PORT) for each in containers}
+        addresses = {each.node: each.address for each in containers}
+        endpoints = {}
+        for node, host in loopback.choose_hosts(list(addresses)).items():
+            numbers = {port: loopback.reserve_port(self._opened, host, port) for port in set(ports.values())}
+            endpoints[node] = Endpoint(
+                host=host,
+                ports={name: numbers[port] for name, port in ports.items()},
+                ssh_port=loopback.reserve_port(self._opened, host),
+            )
+        await asyncio.gather(*(self._threads.run(self._tunnel_to, each, endpoints, addresses) for each in containers))
+        return endpoints
+
+    def find_failure(self) -> str:
+        """Why a tunnel has ended early; "" if none has."""
+        return next((tunnel.failure for tunnel in self.tunnels.values() if tunnel.failure), "")
+
+    def close(self) -> None:
+        """Close the tunnels. Call it once the threads have settled."""
+        self._opened.close()
+
+    def _tunnel_to(self, made: NodeContainer, endpoints: Mapping[str, Endpoint], addresses: Mapping[str, str]) -> None:
+        node = made.node
+        command = loopback.format_set_up(node, endpoints)
+        rules = loopback.format_rules(node, endpoints, addresses)
+        done = execute(self._client, node, made.container, command, rules, TIMEOUT_S)
+        if done.status != 0:
+            raise InfrastructureError(f"{node}: its address cannot be translated: {' '.join(done.errors.split())}")
+        endpoint = endpoints[node]
+        forwarding = Forwarding(
+            host=endpoint.host,
+            ports={SSH_PORT: endpoint.ssh_port} | {port: port for port in endpoint.ports.values()},
+            has_others=endpoint.host != SHARED_HOST,
+        )
+        tunnel = open_tunnel(self._client, node, made.container, endpoint.host, forwarding)
+        self.tunnels[node] = self._opened.enter_context(tunnel)

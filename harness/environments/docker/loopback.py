@@ -1,0 +1,172 @@
+"""Gives nodes loopback addresses that mean the same on this machine and on every node.
+
+Many drivers learn addresses from the servers, so a node needs one address for clients and peers alike. Without root,
+this machine can offer only its loopback. So there each node gets an address such as 127.8.15.2, where a tunnel listens
+(`tunnel.py`), and the nodes translate those addresses for each other:
+
+    on n1                            on the run's network            on n2
+    127.8.15.1 → 127.8.15.2          172.18.0.2 → 172.18.0.3         127.8.15.1 → 127.8.15.2
+
+The rules of network faults see the addresses in the middle, so they are the same with and without tunnels.
+
+A port keeps its number unless this machine cannot listen there. Where loopback has only 127.0.0.1, all nodes share
+that, and every port gets a new number.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import secrets
+import socket
+import struct
+import sys
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from typing import Final
+
+from splitbrain.harness.base import commands
+from splitbrain.harness.base.errors import InfrastructureError
+
+SHARED_HOST: Final = "127.0.0.1"
+SPARE_PORTS: Final = range(20_000, 32_000)
+"""Below those that kernels give to outgoing connections, one of which could else take the port of a dead server."""
+TRIES: Final = 100
+GET_FLAGS: Final = 0x8913
+SET_FLAGS: Final = 0x8914
+INTERFACE_FLAGS: Final = struct.Struct("16sH22x")
+"""The `ifreq` of netdevice(7)."""
+IS_UP: Final = 1
+UNSHARE: Final = ("unshare", "--user", "--map-current-user", "--keep-caps", "--net")
+SET_UP: Final = """
+set -e
+ip link set lo mtu "$(cat /sys/class/net/eth0/mtu)"
+iptables-restore --noflush --wait 5
+if [ "$#" -gt 0 ]; then
+    ip address add "$1/24" dev lo
+    printf '%s\\n' "$2" >/etc/hosts
+fi
+"""
+"""Takes the rules on stdin. TCP chooses the size of its packets for lo, but they leave through eth0."""
+
+
+@dataclass(frozen=True)
+class Endpoint:
+    """Where this machine and the other nodes reach a node.
+
+    Attributes:
+        host: Its address.
+        ports: The ports of its programs by name.
+        ssh_port: The port at which this machine reaches its sshd.
+    """
+
+    host: str
+    ports: Mapping[str, int]
+    ssh_port: int
+
+
+def choose_hosts(nodes: Sequence[str]) -> dict[str, str]:
+    """A loopback address for each node; raises InfrastructureError if loopback is down and must stay so."""
+    _bring_loopback_up()
+    subnet = f"127.{1 + secrets.randbelow(254)}.{secrets.randbelow(256)}"
+    if not _can_listen(f"{subnet}.1", 0):
+        return dict.fromkeys(nodes, SHARED_HOST)
+    return {node: f"{subnet}.{number}" for number, node in enumerate(nodes, 1)}
+
+
+def reserve_port(reservations: ExitStack, host: str, wanted: int | None = None) -> int:
+    """Return a port at which this machine can listen, if possible the `wanted` one.
+
+    The TCP port must stay closed while its server is down. So the UDP port of the same number is held until
+    `reservations` closes, which keeps other runs away.
+
+    Raises:
+        InfrastructureError: No port is free.
+    """
+    candidates = [secrets.choice(SPARE_PORTS) for _ in range(TRIES)]
+    if wanted is not None and host != SHARED_HOST:
+        candidates.insert(0, wanted)
+    for port in candidates:
+        if not _can_listen(host, port):
+            continue
+        holder = reservations.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
+        try:
+            holder.bind((host, port))
+        except OSError:
+            continue
+        return port
+    raise InfrastructureError(f"{host} has no free port for a tunnel to the containers.")
+
+
+def _can_listen(host: str, port: int) -> bool:
+    with socket.socket() as trial:
+        try:
+            trial.bind((host, port))
+        except OSError:
+            return False
+    return True
+
+
+# ── on the nodes ─────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def format_set_up(node: str, endpoints: Mapping[str, Endpoint]) -> list[str]:
+    """The command that prepares a node. Its input is `format_rules`."""
+    command = ["sh", "-c", SET_UP, "set-up"]
+    host = endpoints[node].host
+    if host == SHARED_HOST:
+        return command
+    names = ["127.0.0.1 localhost", *(f"{endpoint.host} {name}" for name, endpoint in endpoints.items())]
+    return [*command, host, "\n".join(names)]
+
+
+def format_rules(node: str, endpoints: Mapping[str, Endpoint], addresses: Mapping[str, str]) -> bytes:
+    """The input of iptables-restore with which a node translates `endpoints` to the containers' `addresses`."""
+    rules = ["*nat", f"-A POSTROUTING -s 127.0.0.0/8 ! -o lo -j SNAT --to-source {addresses[node]}"]
+    for peer, endpoint in endpoints.items():
+        if peer == node:
+            continue
+        matches = [f"-d {endpoint.host}"]
+        if endpoint.host == SHARED_HOST:
+            ports = sorted(set(endpoint.ports.values()))
+            matches = [
+                f"-d {SHARED_HOST} -p {protocol} --dport {port}" for port in ports for protocol in ("tcp", "udp")
+            ]
+        rules += [f"-A OUTPUT {match} -j DNAT --to-destination {addresses[peer]}" for match in matches]
+        rules.append(f"-A PREROUTING -s {addresses[peer]} -j DNAT --to-destination {endpoints[node].host}")
+        rules.append(f"-A INPUT -s {addresses[peer]} -j SNAT --to-source {endpoint.host}")
+    # A packet that connection tracking cannot place is not translated. It would be answered with a reset.
+    rules += ["COMMIT", "*filter", "-A INPUT -m conntrack --ctstate INVALID -j DROP", "COMMIT", ""]
+    return "\n".join(rules).encode()
+
+
+# ── a loopback that is down, as after `unshare --net` ────────────────────────────────────────────────────────────────
+
+
+def enter_namespace_with_loopback() -> None:
+    """If loopback is down and only root could change that, execute this program again where it may."""
+    try:
+        _bring_loopback_up()
+    except InfrastructureError:
+        is_offline = [name for _, name in socket.if_nameindex() if _read_flags(name) & IS_UP] == []
+        if is_offline and commands.found("unshare") and commands.run([*UNSHARE, "true"]).returncode == 0:
+            os.execvp(UNSHARE[0], [*UNSHARE, sys.executable, *sys.orig_argv[1:]])  # noqa: S606 (this program)
+
+
+def _bring_loopback_up() -> None:
+    if sys.platform != "linux" or _read_flags("lo") & IS_UP:
+        return
+    with socket.socket() as any_socket:
+        try:
+            fcntl.ioctl(any_socket, SET_FLAGS, INTERFACE_FLAGS.pack(b"lo", _read_flags("lo") | IS_UP))
+        except PermissionError as error:
+            raise InfrastructureError(
+                "There is no route to the containers, and loopback is down. Run `ip link set lo up` as root."
+            ) from error
+
+
+def _read_flags(interface: str) -> int:
+    with socket.socket() as any_socket:
+        answer = fcntl.ioctl(any_socket, GET_FLAGS, INTERFACE_FLAGS.pack(interface.encode(), 0))
+    return int(INTERFACE_FLAGS.unpack(answer)[1])

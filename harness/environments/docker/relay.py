@@ -1,0 +1,240 @@
+"""Carries many TCP connections over one stream of bytes. As a program, it is a node's end of a tunnel (`tunnel.py`).
+
+    python3 relay.py 127.8.15.2        # frames on stdin and stdout; connects to the ports of this address
+
+A frame is a `HEADER` and a payload. Both ends pass on what happens to their half of a connection: data, its end, a
+reset, or a reader that falls behind. The node also says which ports are open, whenever that changes.
+
+The node gets this file as text, so it imports only the standard library.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ipaddress
+import json
+import socket
+import struct
+import sys
+from collections.abc import Callable, Iterator
+from enum import IntEnum
+from typing import Any, Final
+
+HEADER: Final = struct.Struct("!BQI")
+"""A frame's kind, the number of its connection, and the length of its payload."""
+POLL_S: Final = 0.02
+RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
+"""The value of SO_LINGER with which closing a socket resets its connection."""
+
+# From sock_diag(7). Reading /proc/net/tcp instead would walk the connections of the whole machine.
+NETLINK_SOCK_DIAG: Final = 4
+SOCK_DIAG_BY_FAMILY: Final = 20
+DUMP_REQUEST: Final = 0x301
+NLMSG_ERROR: Final = 2
+NLMSG_DONE: Final = 3
+LISTENING: Final = 1 << 10
+NETLINK_HEADER: Final = struct.Struct("=IHHII")
+DIAG_REQUEST: Final = struct.Struct("=BBxxI48x")
+DIAG_ANSWER: Final = struct.Struct("!4xH2x16s")
+"""The port and the address of one socket."""
+
+
+class Kind(IntEnum):
+    """What a frame says."""
+
+    HELLO = 0  # to the node, first: what the node sent earlier could be lost in the buffer of an HTTP library
+    PORTS = 1  # from the node: its open ports, as a JSON list
+    OPEN = 2  # to the node: connect to this port, in decimal digits
+    DATA = 3
+    END = 4  # no more data in this direction
+    RESET = 5
+    PAUSE = 6
+    RESUME = 7
+
+
+class Relay:
+    """One end of a tunnel.
+
+    Args:
+        write: Sends bytes to the other end.
+
+    Attributes:
+        halves: The open connections by their numbers.
+    """
+
+    def __init__(self, write: Callable[[bytes], object]) -> None:
+        self._write = write
+        self._connecting: set[asyncio.Task[None]] = set()
+        self.halves: dict[int, Half] = {}
+
+    def send(self, kind: Kind, number: int = 0, payload: bytes = b"") -> None:
+        """Send a frame about the connection with this number."""
+        self._write(HEADER.pack(kind, number, len(payload)) + payload)
+
+    def add(self, number: int, **target: Any) -> None:
+        """Begin to relay a connection. `target` has arguments of `create_connection`: `sock`, or `host` and `port`."""
+        half = Half(self, number)
+        self.halves[number] = half
+        task = asyncio.create_task(half.connect(target))
+        self._connecting.add(task)
+        task.add_done_callback(self._connecting.discard)
+
+    async def receive(self, frames: asyncio.StreamReader) -> tuple[Kind, int, bytes]:
+        """Hand frames to their connections until one is for the caller; return its kind, number and payload.
+
+        Raises:
+            EOFError: The other end is gone.
+        """
+        while True:
+            kind, number, length = HEADER.unpack(await frames.readexactly(HEADER.size))
+            payload = await frames.readexactly(length)
+            if kind in (Kind.HELLO, Kind.PORTS, Kind.OPEN):
+                return Kind(kind), number, payload
+            if number in self.halves:  # else both ends have closed it at once
+                self.halves[number].apply(Kind(kind), payload)
+
+    async def reset_all(self) -> None:
+        """Reset every connection at this end."""
+        await asyncio.gather(*self._connecting)
+        for half in list(self.halves.values()):
+            half.apply(Kind.RESET, b"")
+        await asyncio.sleep(0)  # a transport closes its socket in the next round
+
+
+class Half(asyncio.Protocol):
+    """The half of a connection that is at this end: to a client, or to a server."""
+
+    def __init__(self, relay: Relay, number: int) -> None:
+        self._relay = relay
+        self._number = number
+        self._transport: asyncio.Transport | None = None
+        self._early: list[tuple[Kind, bytes]] = []
+        self._open_directions = 2
+
+    async def connect(self, target: dict[str, Any]) -> None:
+        """Connect, and catch up with the frames that have arrived meanwhile."""
+        try:
+            transport, _ = await asyncio.get_running_loop().create_connection(lambda: self, **target)
+        except OSError as error:
+            self.connection_lost(error)
+            return
+        self._transport = transport
+        if self._early:
+            self._relay.send(Kind.RESUME, self._number)
+        for kind, payload in self._early:
+            self.apply(kind, payload)
+        self._early = []
+
+    def apply(self, kind: Kind, payload: bytes) -> None:
+        """Do to this half what has happened to the other."""
+        if self._transport is None:
+            if not self._early:
+                self._relay.send(Kind.PAUSE, self._number)  # a paused server may not accept for a long time
+            self._early.append((kind, payload))
+        elif kind is Kind.RESET:
+            self._relay.halves.pop(self._number, None)
+            with contextlib.suppress(OSError):  # it is closed already
+                self._transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
+            self._transport.abort()
+        elif self._transport.is_closing():
+            return
+        elif kind is Kind.DATA:
+            self._transport.write(payload)
+        elif kind is Kind.END:
+            with contextlib.suppress(OSError):  # it has been reset, which reading will show
+                self._transport.write_eof()
+            self._end_direction()
+        elif kind is Kind.PAUSE:
+            self._transport.pause_reading()
+        elif kind is Kind.RESUME:
+            self._transport.resume_reading()
+
+    def data_received(self, data: bytes) -> None:
+        self._relay.send(Kind.DATA, self._number, data)
+
+    def eof_received(self) -> bool:
+        self._relay.send(Kind.END, self._number)
+        self._end_direction()
+        return True  # the other direction stays open
+
+    def pause_writing(self) -> None:
+        self._relay.send(Kind.PAUSE, self._number)
+
+    def resume_writing(self) -> None:
+        self._relay.send(Kind.RESUME, self._number)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        if self._relay.halves.pop(self._number, None) is not None and exc is not None:
+            self._relay.send(Kind.RESET, self._number)
+
+    def _end_direction(self) -> None:
+        self._open_directions -= 1
+        if self._open_directions == 0 and self._transport is not None:
+            self._transport.close()
+
+
+# ── on the node ──────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def find_open_ports(host: str) -> list[int]:
+    """The TCP ports that accept connections at this IPv4 address."""
+    ports = set()
+    for family, size in ((socket.AF_INET, 4), (socket.AF_INET6, 16)):
+        for port, packed in _list_listeners(family):
+            address = ipaddress.ip_address(packed[:size])
+            address = getattr(address, "ipv4_mapped", None) or address
+            if address.is_unspecified or str(address) == host:
+                ports.add(port)
+    return sorted(ports)
+
+
+def _list_listeners(family: int) -> Iterator[tuple[int, bytes]]:
+    """Ask the kernel for the port and the packed address of each listening socket."""
+    request = DIAG_REQUEST.pack(family, socket.IPPROTO_TCP, LISTENING)
+    header = NETLINK_HEADER.pack(NETLINK_HEADER.size + len(request), SOCK_DIAG_BY_FAMILY, DUMP_REQUEST, 0, 0)
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG) as kernel:
+        kernel.send(header + request)
+        while True:
+            messages = kernel.recv(1 << 16)
+            while messages:
+                length, kind, *_ = NETLINK_HEADER.unpack_from(messages)
+                if kind == NLMSG_ERROR:
+                    raise OSError("the engine's kernel does not list sockets; load its module tcp_diag")
+                if kind == NLMSG_DONE:
+                    return
+                yield DIAG_ANSWER.unpack_from(messages, NETLINK_HEADER.size)
+                messages = messages[length:]
+
+
+async def _report_ports(relay: Relay, host: str) -> None:
+    reported = None
+    while True:
+        ports = find_open_ports(host)
+        if ports != reported:
+            relay.send(Kind.PORTS, payload=json.dumps(ports).encode())
+            reported = ports
+        await asyncio.sleep(POLL_S)
+
+
+async def _connect_on_request(relay: Relay, frames: asyncio.StreamReader, host: str) -> None:
+    while True:
+        _, number, port = await relay.receive(frames)
+        relay.add(number, host=host, port=int(port))
+
+
+async def serve(host: str) -> None:
+    """Be a node's end of a tunnel on stdin and stdout; raises EOFError when stdin ends."""
+    loop = asyncio.get_running_loop()
+    frames = asyncio.StreamReader()
+    await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(frames), sys.stdin)
+    # Writing never blocks. Otherwise each end could wait for the other to read.
+    output, _ = await loop.connect_write_pipe(asyncio.Protocol, sys.stdout)
+    relay = Relay(output.write)
+    await relay.receive(frames)
+    await asyncio.gather(_report_ports(relay, host), _connect_on_request(relay, frames, host))
+
+
+if __name__ == "__main__":
+    with contextlib.suppress(EOFError):
+        asyncio.run(serve(sys.argv[1]))
