@@ -9,8 +9,8 @@ The verdict is then "unknown", with the last progress that the checker reported.
 The process serves one call after another until it is killed or its parent ends, so that thousands of small runs start
 only one.
 
-Limits: the checker and the history are copied, so what the checker changes in them is lost. Memory is limited by
-RLIMIT_DATA, which only Linux respects.
+Limits: the checker and the history are copied, so what the checker changes in them is lost. Only Linux
+refuses the allocation that exceeds the memory. Elsewhere the excess is noticed afterwards, so it may be large.
 """
 
 from __future__ import annotations
@@ -20,8 +20,10 @@ import importlib.util
 import os
 import pickle
 import resource
+import signal
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 from importlib.machinery import ModuleSpec
@@ -43,6 +45,7 @@ from splitbrain.harness.history.verdict import Verdict
 
 START_S: Final = 30.0
 """The process may take this long to start and to import the checker, however little is left of the budget."""
+WATCH_S: Final = 0.01
 _STATUS: Final = Path("/proc/self/status")
 
 T = TypeVar("T")
@@ -122,7 +125,10 @@ def call_isolated(function: Callable[[Budget], T], budget: Budget, times: float)
     except BaseException:
         process.kill()
         raise
-    _idle.append(process)
+    if budget.mebibytes and not _can_refuse_allocations():
+        process.kill()  # its peak would be added to the limit of the next call
+    else:
+        _idle.append(process)
     return result
 
 
@@ -232,25 +238,59 @@ def _run_task(task: bytes, connection: Connection) -> tuple[str, Any]:
         started_ns=max(0, clock.monotonic_ns() - int(spent_s * 1e9)),
         listener=lambda progress: connection.send(("progress", progress)),
     )
-    _limit_memory(mebibytes)
     try:
-        return "result", function(budget)
+        with _limit_memory(mebibytes):
+            return "result", function(budget)
     except MemoryError:
         return "error", f"it needed more than its {mebibytes:,} MiB" if mebibytes else "it ran out of memory"
     finally:
-        _limit_memory(0)
         sys.stdout.flush()  # this process ends by being killed
 
 
-def _limit_memory(mebibytes: int) -> None:
-    """Limit this process to its current memory plus `mebibytes`; 0 lifts the limit."""
-    _, hard = resource.getrlimit(resource.RLIMIT_DATA)
-    resource.setrlimit(resource.RLIMIT_DATA, (_data_bytes() + mebibytes * 1024 * 1024 if mebibytes else hard, hard))
+def _limit_memory(mebibytes: int) -> AbstractContextManager[None]:
+    """Raise MemoryError in a block that makes this process grow by more than `mebibytes`; 0 means no limit."""
+    if not mebibytes:
+        return nullcontext()
+    if _can_refuse_allocations():
+        return _refuse_allocations(mebibytes << 20)
+    return _watch_peak(mebibytes << 20)
 
 
-def _data_bytes() -> int:
-    """Private writable memory of this process; 0 if the system does not report it."""
-    if not _STATUS.exists():
-        return 0
+def _can_refuse_allocations() -> bool:
+    return sys.platform == "linux" and _STATUS.exists()
+
+
+@contextmanager
+def _refuse_allocations(growth_bytes: int) -> Iterator[None]:
     [line] = [line for line in _STATUS.read_text().splitlines() if line.startswith("VmData:")]
-    return int(line.split()[1]) * 1024
+    data_bytes = int(line.split()[1]) * 1024
+    before = resource.getrlimit(resource.RLIMIT_DATA)
+    resource.setrlimit(resource.RLIMIT_DATA, (data_bytes + growth_bytes, before[1]))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_DATA, before)
+
+
+@contextmanager
+def _watch_peak(growth_bytes: int) -> Iterator[None]:
+    """Look at the peak of resident memory after every WATCH_S of processor time."""
+    start_bytes = _read_peak_bytes()
+
+    def look(_number: int, _frame: object) -> None:
+        nonlocal start_bytes
+        if _read_peak_bytes() > start_bytes + growth_bytes:
+            start_bytes = _read_peak_bytes()  # a peak never falls, and the checker must still report what it has proven
+            raise MemoryError
+
+    signal.signal(signal.SIGPROF, look)
+    signal.setitimer(signal.ITIMER_PROF, WATCH_S, WATCH_S)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_PROF, 0)
+
+
+def _read_peak_bytes() -> int:
+    unit_bytes = 1 if os.uname().sysname == "Darwin" else 1024
+    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * unit_bytes

@@ -45,9 +45,11 @@ def main(argv: Sequence[str]) -> int:
     if given.environment and given.on not in (None, given.environment):
         parser.error(f"name one environment, not {given.environment} and {given.on}")
     name = given.environment or given.on
+    from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
     from splitbrain.harness.environments.doctor import examine
     from splitbrain.reports.terminal.doctor import print_details, print_overview
 
+    enter_namespace_with_loopback()  # as a run does
     diagnoses = examine(name, arguments.given_options(given))
     if given.json:
         arguments.print_json(diagnoses)

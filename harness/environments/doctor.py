@@ -3,17 +3,16 @@
 >>> examine_simulation()[0].available
 True
 
-The checks do not start, pull or change anything.
+The checks pull and build nothing. On Docker they start short-lived containers, to connect to one as a run does, and to
+try the engine's kernel.
 
-Limits: whether a container may filter packets shows only when a cluster is provisioned. Testing packet queues needs
-root.
+Limits: that needs our image for nodes, which the first run builds. Testing packet queues on `local` needs root.
 """
 
 from __future__ import annotations
 
-import os
+import asyncio
 import shutil
-import socket
 import sys
 from collections.abc import Iterator, Mapping
 from pkgutil import resolve_name
@@ -119,7 +118,7 @@ def examine_docker(_options: Mapping[str, Any] = NOTHING) -> list[Diagnosis]:
             return [
                 *_check_engine(client),
                 _check_base_image(client, DockerEnvironment(None).base_image),
-                _check_netem(),
+                _check_netem(client),
                 *_check_faults(DockerEnvironment(None), {"disk": "loop"}),
             ]
     except InfrastructureError as error:
@@ -145,26 +144,46 @@ def _missing_engine(environment: str, error: InfrastructureError) -> Diagnosis:
 
 
 def _check_engine(client: DockerClient) -> Iterator[Diagnosis]:
+    from splitbrain.harness.environments.docker.engine import find_machine
+
     version = client.version()
     versions = f"Docker {version.get('Version', 'unknown')}, API {version.get('ApiVersion', 'unknown')}"
+    if (machine := find_machine()) is not None:
+        versions += f", Linux {machine.kernel} on {machine.architecture}"
     yield Diagnosis("docker", "engine", True, versions)
-    own = sys.platform == "linux" and "Docker Desktop" not in str(version.get("Platform", {}).get("Name", ""))
-    host = os.environ.get("DOCKER_HOST", "")
-    away = bool(host) and not host.startswith("unix://") and client.info().get("Name") != socket.gethostname()
-    here = own and not away
-    elsewhere = "on another machine" if away else "in a virtual machine of their own"
-    yield Diagnosis(
-        "docker",
-        "way to containers",
-        here,
-        "clients can reach them on this machine" if here else f"containers are {elsewhere}",
-        "" if here else "run splitbrain on the Linux machine that runs the engine, or use --on sim",
-    )
+    yield _check_way(client)
 
 
-def _check_netem() -> Diagnosis:
+def _check_way(client: DockerClient) -> Diagnosis:
+    """Start a node and connect to it."""
+    from splitbrain.harness.environments.docker.environment import try_connection
+    from splitbrain.harness.environments.docker.trials import find_node_image
+
+    name = "way to containers"
+    image = find_node_image(client)
+    if image is None:
+        return _not_tried(name)
+    try:
+        is_tunnelled = asyncio.run(try_connection(client, image))
+    except InfrastructureError as error:
+        what, _, remedy = str(error).partition(". ")
+        return Diagnosis("docker", name, False, what, remedy or "use another engine, or --on sim")
+    if is_tunnelled:
+        return Diagnosis("docker", name, True, "connected to one through the engine's API, since there is no route")
+    return Diagnosis("docker", name, True, "connected to one directly")
+
+
+def _not_tried(capability: str) -> Diagnosis:
+    remedy = "ask again after a run, which builds the image for that"
+    return Diagnosis("docker", capability, False, "not tried yet", remedy, "extra")
+
+
+def _check_netem(client: DockerClient) -> Diagnosis:
     from splitbrain.harness.environments.docker.availability import refused
+    from splitbrain.harness.environments.docker.trials import find_node_image
 
+    if find_node_image(client) is None:
+        return _not_tried("--links netem")
     problem, _, remedy = (refused({"links": "netem"}) or "").removeprefix("--links netem: ").partition("; ")
     return Diagnosis("docker", "--links netem", not problem, problem or "the kernel can shape links", remedy, "extra")
 

@@ -57,6 +57,8 @@ class Guard:
                     patch.setattr(f"splitbrain.harness.environments.{module}.no_queue", lambda: None)
                 # It asks the engine about its machine. Here no engine answers.
                 patch.setattr("splitbrain.harness.environments.docker.engine._ask_machine", lambda _host: None)
+                # Messages do not depend on whether the tests run on Ubuntu.
+                patch.setattr("splitbrain.harness.environments.local.namespaces.APPARMOR_FILE", Path("/nonexistent"))
                 # It tries strace in the same way.
                 patch.setattr("splitbrain.harness.environments.local.environment.why_no_tracing", lambda: "")
                 return (yield)

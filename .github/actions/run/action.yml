@@ -18,6 +18,14 @@ runs:
     - name: Install splitbrain
       shell: bash
       run: bash "$GITHUB_ACTION_PATH/../install.sh"
+    - name: Allow user namespaces
+      # Ubuntu 24.04 restricts them, and partitions on `local` need them. A runner of your own outlives the job, so it is left alone.
+      shell: bash
+      run: |
+        setting=kernel.apparmor_restrict_unprivileged_userns
+        if [ "${RUNNER_ENVIRONMENT:-}" = github-hosted ] && [ "$(sysctl -n "$setting" 2>/dev/null)" = 1 ]; then
+          sudo -n sysctl -w "$setting=0" || echo "::warning title=splitbrain::User namespaces stay restricted; see splitbrain doctor local"
+        fi
     - name: Run
       shell: bash
       env:

@@ -22,15 +22,18 @@ from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.compose.exits import LAG_S, ExitWatch
 from splitbrain.harness.environments.compose.guard import STOP_S
+from splitbrain.harness.environments.docker.access import has_route
 from splitbrain.harness.environments.docker.containers import run_labels
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.engine import FAILURES, plain
 from splitbrain.harness.environments.docker.host import Host, why_not
+from splitbrain.harness.environments.docker.loopback import SHARED_HOST, choose_hosts, reserve_port
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.node_image import CHAIN, HEARD_FOLDER, PROBE_PORT
 from splitbrain.harness.environments.docker.paths import ThreadedRemote, enter, execute
 from splitbrain.harness.environments.docker.rules import Faults
 from splitbrain.harness.environments.docker.threads import Threads
+from splitbrain.harness.environments.docker.tunnel import Forwarding, Tunnel, open_tunnel
 from splitbrain.harness.history.servers import KILLED, ServerExit
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
 from splitbrain.harness.interfaces.protocols import Cluster, Net, Processes, ProcessState
@@ -50,6 +53,8 @@ class UserContainer:
         node: Its name in the run.
         container: Its id.
         address: Its IP address, which may change with a restart.
+        forwarding: Where its ports are on this machine; None if there is a route to it.
+        failure: Why a tunnel to it has ended early; "" if none has.
         attached_s: When the run began to use it, in Unix time by the engine's clock.
     """
 
@@ -60,6 +65,27 @@ class UserContainer:
         self._pid = 0
         self.attached_s = datetime.fromisoformat(client.api.info()["SystemTime"]).timestamp()
         self._stdin: Any = None
+        self.forwarding: Forwarding | None = None
+        self.failure = ""
+        self._tunnel = contextlib.ExitStack()
+
+    @property
+    def host(self) -> str:
+        """The address at which this machine reaches it."""
+        return self.address if self.forwarding is None else self.forwarding.host
+
+    def has_route(self) -> bool:
+        """Whether this machine reaches the container's own address."""
+        return has_route(self._client, self._helper, self.address)
+
+    def open_tunnel(self) -> None:
+        """Open a tunnel through the current helper, if there is no route. It ends with that helper."""
+        if self.forwarding is not None:
+            opening = open_tunnel(self._client, self.node, self._helper, self.address, self.forwarding)
+            self._tunnel.callback(self._note_failure, self._tunnel.enter_context(opening))
+
+    def _note_failure(self, tunnel: Tunnel) -> None:
+        self.failure = self.failure or tunnel.failure
 
     def inspect(self) -> dict[str, Any]:
         """Return the output of `docker inspect`."""
@@ -108,6 +134,7 @@ class UserContainer:
         done = self.execute(["sh", "-c", READY], b"", HELPER_START_S)
         if done.status != 0:
             raise InfrastructureError(f"{self.node}: its helper did not start: {done.errors}")
+        self.open_tunnel()
         self._started_at = details["State"]["StartedAt"]
         return True
 
@@ -123,6 +150,7 @@ class UserContainer:
 
     def end_helper(self) -> None:
         """Close the helper's stdin, so that it removes its rules and exits."""
+        self._tunnel.close()
         if self._stdin is None:
             return
         getattr(self._stdin, "_sock", self._stdin).close()
@@ -158,7 +186,8 @@ class HelperNet(IptablesNet):
         for number, (container, is_new) in enumerate(zip(containers, are_new, strict=True), 1):
             # A restarted container may get the address of a stopped one, whose rules must not hit it.
             if is_new:
-                self._members[container.node].host = self._control.addresses[container.node] = container.address
+                self._members[container.node].host = container.host
+                self._control.addresses[container.node] = container.address
             elif container.address in new_addresses:
                 self._control.addresses[container.node] = UNUSED_ADDRESS.format(number)
         self._addresses = {}
@@ -252,11 +281,25 @@ class ComposeCluster(Cluster):
         self.offline = processes.stopped
         self.net: Net | None = self.helpers
         self.processes: Processes | None = processes
-        self._client, self._containers, self._port = client, containers, ports["client"]
+        self._client = client
+        self._containers = containers
+
+    async def make_reachable(self, reservations: contextlib.ExitStack) -> None:
+        """Open tunnels if there is no route. The servers keep their own addresses, and know nothing of ours."""
+        containers = self._containers
+        if await self.threads.run(containers[self.nodes[0]].has_route):
+            return
+        for node, host in choose_hosts(self.nodes).items():
+            member = self.members[node]
+            numbers = {port: reserve_port(reservations, host, port) for port in set(member.ports.values())}
+            member.host = host
+            member.ports = {name: numbers[port] for name, port in member.ports.items()}
+            self.aliases = {**self.aliases, node: [*self.aliases[node], containers[node].address]}
+            containers[node].forwarding = Forwarding(host=host, ports=numbers, has_others=host != SHARED_HOST)
+        await asyncio.gather(*(self.threads.run(container.open_tunnel) for container in containers.values()))
 
     def address(self, node: str) -> tuple[str, int]:
-        """The container's own address, which this machine reaches."""
-        return self._containers[node].address, self._port
+        return self._containers[node].host, self.members[node].ports["client"]
 
     def list_exits(self) -> list[ServerExit]:
         return self.watch.exits

@@ -6,7 +6,7 @@
 
 The same containers run afterwards, without cuts, also if the harness is killed (`guard.py`, `helper.sh`).
 
-Limits: this machine must reach the containers' addresses, which needs a local Linux engine.
+Limits: without a route to the containers, clients use tunnels, and cannot follow an address that a server names.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ import asyncio
 import os
 import shlex
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
 from docker import DockerClient
 
-from splitbrain.harness.base.errors import UsageError
+from splitbrain.harness.base.errors import InfrastructureError, UsageError
 from splitbrain.harness.environments.compose.containers import (
     ComposeCluster,
     HelperNet,
@@ -32,6 +32,7 @@ from splitbrain.harness.environments.compose.guard import end_guard, start_guard
 from splitbrain.harness.environments.docker.containers import RUN_LABEL
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
+from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import Cluster, Option, capabilities
 from splitbrain.harness.interfaces.system import System
@@ -52,6 +53,10 @@ class ComposeEnvironment(Environment):
 
     def __init__(self, base_image: str | None) -> None:
         self.base_image = base_image or os.environ.get("SPLITBRAIN_BASE_IMAGE") or None
+
+    def enter_namespace(self) -> None:
+        """Get a loopback for tunnels, if there is none."""
+        enter_namespace_with_loopback()
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
         """Refuse services that do not run, that belong to several projects, or that another run is testing."""
@@ -88,7 +93,7 @@ class ComposeEnvironment(Environment):
         Raises:
             InfrastructureError: No engine, or a container that cannot be used or restored.
         """
-        with connect() as client:
+        with connect() as client, ExitStack() as reservations:
             image = await asyncio.to_thread(build_node_image, client, self.base_image, lambda: False, self.tell)
             entries = dict(zip(nodes, find_containers(client, options), strict=True))
             self.tell(", ".join(f"{node} is {entry['Names'][0].lstrip('/')}" for node, entry in entries.items()), "")
@@ -100,6 +105,7 @@ class ComposeEnvironment(Environment):
             guard = start_guard([entry["Id"] for entry in entries.values()])
             try:
                 await cluster.helpers.refresh()
+                await cluster.make_reachable(reservations)
                 yield cluster
             finally:
                 await cluster.stop_watching()
@@ -107,6 +113,9 @@ class ComposeEnvironment(Environment):
                 await asyncio.gather(*(asyncio.to_thread(container.end_helper) for container in containers.values()))
                 cluster.threads.close()
                 await asyncio.to_thread(end_guard, guard)
+            for container in containers.values():
+                if container.failure:
+                    raise InfrastructureError(container.failure)
 
 
 def find_containers(client: DockerClient, options: Mapping[str, Any]) -> list[dict[str, Any]]:

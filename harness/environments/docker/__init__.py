@@ -1,6 +1,6 @@
 """The `docker` environment. Each node has a container of ours, and one for each program of the product.
 
-- `environment`, `availability`: the entry point, its options, and what this machine supports
+- `environment`, `availability`, `trials`: the entry point, its options, and what the engine's machine supports
 - `engine`, `threads`: the connection to the engine
 - `images`, `product_images`, `node_image/`: finding and building images
 - `provision`, `containers`, `node`, `cluster`, `kept_log`: the containers of a run

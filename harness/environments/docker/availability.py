@@ -3,9 +3,7 @@
     lacking({"disk": "image"})["power"]        "each node needs its own disk; use --disk loop"
 
 Each reason has the form "problem; remedy". `splitbrain run` uses it to refuse a plan, and `splitbrain doctor` prints
-it. The checks look at the current user, the available devices, and the kernel's support for packet queues.
-
-Limits: whether the engine runs on this machine shows only when a cluster is provisioned.
+it. The checks look at the current user, the available devices, and the engine's processor and kernel.
 """
 
 from __future__ import annotations
@@ -23,6 +21,7 @@ from splitbrain.harness.environments.docker import node_image
 from splitbrain.harness.environments.docker.engine import find_machine
 from splitbrain.harness.environments.docker.host import IN_CONTAINER, why_not
 from splitbrain.harness.environments.docker.netem import no_netem
+from splitbrain.harness.environments.docker.trials import fails_on_engine
 from splitbrain.harness.environments.docker.volume import why_no_loop_device
 from splitbrain.harness.interfaces.protocols import Option
 
@@ -52,6 +51,7 @@ ON_QUEUE: Final = (
 CLOCKS: Final = ("clock", "clock-drift", "clock-strobe", "clock-freeze")
 QUEUE_TRIAL: Final = "import sys; sys.path.insert(0, sys.argv[1]); import link_queue; link_queue.bind(7)"
 """Tries to bind a packet queue. Runs in a temporary network namespace."""
+NO_QUEUE: Final = "does not queue packets; load its module nfnetlink_queue"
 
 
 def lacking(options: Mapping[str, Any]) -> dict[str, str]:
@@ -64,7 +64,7 @@ def lacking(options: Mapping[str, Any]) -> dict[str, str]:
         reasons |= dict.fromkeys(
             CLOCKS, f"clock faults need x86-64, and the engine's machine is {machine.architecture}"
         )
-    if (reason := no_queue()) is not None:
+    if (reason := _no_queue_on_engine()) is not None:
         reasons |= dict.fromkeys(ON_QUEUE if options.get("links") != "netem" else ("clog", "swizzle"), reason)
     if "disk-slow" not in reasons and not _can_throttle_disks():
         reasons["disk-slow"] = "this kernel has no control group that throttles disks; boot one with blkio or io"
@@ -97,12 +97,24 @@ def no_loop(options: Mapping[str, Any]) -> str | None:
 
 @cache
 def no_queue() -> str | None:
-    """Why the kernel cannot queue packets; None if it can, or if testing it would need root."""
+    """Why this machine's kernel cannot queue packets; None if it can, or if testing it would need root."""
     if os.geteuid() != 0 or shutil.which("unshare") is None:
         return None
     command = ["unshare", "--net", sys.executable, "-I", "-S", "-c", QUEUE_TRIAL, str(node_image.FOLDER)]
     result = subprocess.run(command, capture_output=True, timeout=20, env=IN_CONTAINER, check=False)  # noqa: S603 (no shell)
-    return None if result.returncode == 0 else "this kernel does not queue packets; load its module nfnetlink_queue"
+    return None if result.returncode == 0 else f"this kernel {NO_QUEUE}"
+
+
+def _no_queue_on_engine() -> str | None:
+    if find_machine() is None or why_not() is None:
+        return no_queue()  # much faster than a container
+    return _try_queue_in_container()
+
+
+@cache
+def _try_queue_in_container() -> str | None:
+    trial = [*node_image.PYTHON, "-c", QUEUE_TRIAL, str(Path(node_image.ENTRYPOINT).parent)]
+    return f"the engine's kernel {NO_QUEUE}" if fails_on_engine(trial) else None
 
 
 def _can_throttle_disks() -> bool:

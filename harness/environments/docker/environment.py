@@ -11,9 +11,12 @@ from __future__ import annotations
 
 import asyncio
 import os
+import secrets
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, closing
 from typing import Any, Final
+
+from docker import DockerClient
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.availability import OPTIONS, lacking, refused
@@ -116,6 +119,18 @@ def _find_upgrade_image(images: Images, system: System, options: Mapping[str, An
     if second.digest == first.digest and not options.get("upgrade_server"):
         raise InfrastructureError(f"{first.name} and {second.name} are the same image, so there is nothing to upgrade.")
     return second
+
+
+async def try_connection(client: DockerClient, node_image: str) -> bool:
+    """Start a node without a product, log in to it, and remove it. Returns whether that took a tunnel.
+
+    Raises:
+        InfrastructureError: The node did not start, or cannot be reached.
+    """
+    with closing(Threads()) as threads:
+        provision = Provision(client, threads, f"doctor-{secrets.token_hex(4)}")
+        async with _with_cleanup(provision.down):
+            return await provision.try_node(node_image)
 
 
 @asynccontextmanager

@@ -17,14 +17,11 @@ whether they worked. Clogs always use the packet queue.
 
 from __future__ import annotations
 
-import os
-import shutil
-import subprocess
 from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import Final
 
-from splitbrain.harness.environments.docker.host import IN_CONTAINER
+from splitbrain.harness.environments.docker.trials import fails_on_engine
 from splitbrain.harness.interfaces.protocols import LinkShape
 
 DEVICE: Final = "eth0"
@@ -35,7 +32,6 @@ BATCH: Final = ("tc", "-batch", "-")
 WIDE: Final = "10gbit"
 LIMIT: Final = 10_000
 TRIALS: Final = ("root handle 1: htb default 1", "parent 1: netem delay 1ms")
-TRIAL_S: Final = 20
 
 
 def batch(shapes: Mapping[str, LinkShape], device: str = DEVICE) -> bytes:
@@ -68,11 +64,7 @@ def words(shape: LinkShape) -> list[str]:
 
 @cache
 def no_netem() -> str | None:
-    """Try netem in a temporary namespace. Returns the problem and its remedy, or None if it works."""
-    if os.geteuid() != 0 or shutil.which("unshare") is None or shutil.which("tc") is None:
-        return "checking for netem needs root, unshare and tc; use --links queue"
-    command = ["unshare", "--net", "sh", "-c", " && ".join(f"tc qdisc add dev lo {trial}" for trial in TRIALS)]
-    result = subprocess.run(command, capture_output=True, timeout=TRIAL_S, env=IN_CONTAINER, check=False)  # noqa: S603 (a fixed command)
-    return (
-        None if result.returncode == 0 else "this kernel has no netem; load its module sch_netem, or use --links queue"
-    )
+    """Try netem on the engine's kernel. Returns the problem and its remedy; None if it works or cannot be tried."""
+    if fails_on_engine(["sh", "-c", " && ".join(f"tc qdisc add dev lo {trial}" for trial in TRIALS)]):
+        return "the engine's kernel has no netem; load its module sch_netem, or use --links queue"
+    return None

@@ -37,6 +37,9 @@ CHAINS: Final = {"filter": "INPUT", "raw": "PREROUTING"}
 PROGRAMS: Final = ("ip", "iptables", "iptables-restore", "bash")
 LISTENER: Final = NODE_FOLDER / "probe_listener.py"
 UNSHARE: Final = ("unshare", "--user", "--map-root-user", "--net", "--mount")
+APPARMOR_SETTING: Final = "kernel.apparmor_restrict_unprivileged_userns"
+"""Ubuntu 24.04 turns it on. A user can then make a user namespace, but has no privileges in it."""
+APPARMOR_FILE: Final = Path("/proc/sys", *APPARMOR_SETTING.split("."))
 KILL_ALL: Final = 'for name do kill -KILL $(ip netns pids "$name"); done'
 """Kills what runs in network namespaces. `splitbrain cleanup` cannot see those that belong to a user namespace."""
 PREPARE: Final = 'mount -t tmpfs none /run && mkdir /run/netns && ip link set lo up && exec "$@"'
@@ -45,10 +48,19 @@ PREPARE: Final = 'mount -t tmpfs none /run && mkdir /run/netns && ip link set lo
 
 def missing() -> str:
     """Why network namespaces are unavailable; "" if they are available."""
+    if os.geteuid() != 0 and _is_restricted_by_apparmor():
+        return f"AppArmor restricts user namespaces; allow them with `sudo sysctl -w {APPARMOR_SETTING}=0`"
     if os.geteuid() != 0:
         return "only root can make network namespaces; run as root"
     absent = [program for program in PROGRAMS if commands.found(program) is None]
     return f"there is no {absent[0]!r} on this machine; install iproute2 and iptables" if absent else ""
+
+
+def _is_restricted_by_apparmor() -> bool:
+    try:
+        return APPARMOR_FILE.read_text().strip() == "1"
+    except OSError:
+        return False
 
 
 def can_enter_user_namespace() -> bool:

@@ -2,6 +2,7 @@
 
 import importlib.util
 import os
+import resource
 import sys
 import threading
 import time
@@ -11,6 +12,7 @@ import numpy as np
 import pytest
 
 from splitbrain import Model
+from splitbrain.checkers import separate_process
 from splitbrain.checkers.compose import check_all, checked
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE
 from splitbrain.checkers.facts import with_facts
@@ -23,6 +25,12 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
 HISTORY = History(Header(model="register"), (Op(0, None, 0, "invoke", "read"),))
+WITHOUT_LINUX = """
+import pathlib, resource
+del resource.setrlimit
+exists = pathlib.Path.exists
+pathlib.Path.exists = lambda path: not str(path).startswith("/proc") and exists(path)
+"""
 
 
 @dataclass(frozen=True)
@@ -42,6 +50,10 @@ class FakeChecker:
             raise ValueError("a bug")
         if self.how == "grow":
             np.ones(2_000_000_000, dtype=np.int8)
+        if self.how == "creep":
+            # After an exec, Linux starts the peak at that of the parent.
+            blocks = range(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024 + 300)
+            _kept = [np.ones(1 << 20, dtype=np.int8) for _ in blocks]
         anomaly = Anomaly("lost", "durability", "one was lost", ops=(0,), culprit=0)
         return Verdict(self.info.name, "invalid", f"{len(history.events)} events", (anomaly,))
 
@@ -70,6 +82,15 @@ def test_a_checker_that_needs_too_much_memory_is_unknown():
     verdict = isolated("grow", mebibytes=200)
     assert verdict.answer == "unknown"
     assert verdict.reason == "it needed more than its 200 MiB; 1 of 2 keys decided."
+
+
+def test_memory_is_limited_without_what_only_linux_has(tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text(WITHOUT_LINUX)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setattr(separate_process, "_STATUS", tmp_path / "none")
+    separate_process.end_idle_processes()
+    assert isolated("creep", mebibytes=50).reason == "it needed more than its 50 MiB; 1 of 2 keys decided."
+    assert isolated("answer", mebibytes=50).answer == "invalid"
 
 
 def test_a_checker_whose_process_dies_is_unknown():

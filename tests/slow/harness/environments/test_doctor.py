@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import docker.errors
 import pytest
 
+from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments import doctor
 from splitbrain.harness.environments.docker.availability import refused
 from splitbrain.harness.environments.docker.engine import Machine
@@ -32,12 +34,14 @@ def lacking_with_loop() -> dict[str, str]:
 class FakeEngine:
     """An engine with some images."""
 
-    def __init__(self, *present: str, platform: str = "Docker Engine - Community") -> None:
-        self.images, self._present, self._platform = self, present, platform
+    def __init__(self, *present: str, way: str = "direct") -> None:
+        self.images = self
+        self._present = present
+        self.way = way
         self.machine = Machine(architecture="x86_64", kernel="6.1", is_here=True)
 
     def version(self) -> dict[str, Any]:
-        return {"Version": "28.2.2", "ApiVersion": "1.50", "Platform": {"Name": self._platform}}
+        return {"Version": "28.2.2", "ApiVersion": "1.50"}
 
     def get(self, image: str) -> SimpleNamespace:
         if " " in image:
@@ -52,6 +56,16 @@ def examine(monkeypatch: pytest.MonkeyPatch, engine: FakeEngine) -> dict[str, do
     def connect(timeout_s: float) -> Iterator[FakeEngine]:
         yield engine
 
+    async def try_connection(_client: object, _image: str) -> bool:
+        if engine.way == "broken":
+            raise InfrastructureError("n1: the tunnel to it has failed: no python3.")
+        return engine.way == "tunnel"
+
+    node_image = None if engine.way == "no image" else "sha256:2"
+    monkeypatch.setattr("splitbrain.harness.environments.docker.trials.find_node_image", lambda _client: node_image)
+    monkeypatch.setattr("splitbrain.harness.environments.docker.environment.try_connection", try_connection)
+    monkeypatch.setattr("splitbrain.harness.environments.docker.availability.no_netem", lambda: "no netem; load it")
+    monkeypatch.setattr("splitbrain.harness.environments.docker.availability._try_queue_in_container", lambda: None)
     monkeypatch.setattr("splitbrain.harness.environments.docker.engine.connect", connect)
     monkeypatch.setattr("splitbrain.harness.environments.docker.engine._ask_machine", lambda _host: engine.machine)
     return {finding.capability: finding for finding in doctor.examine_docker()}
@@ -75,6 +89,7 @@ def test_each_environment_lists_every_fault_with_a_remedy_for_the_unavailable_on
 ) -> None:
     monkeypatch.setattr("splitbrain.harness.environments.local.namespaces.os.geteuid", lambda: 1000)
     monkeypatch.setattr("splitbrain.harness.environments.local.namespaces.can_enter_user_namespace", lambda: False)
+    monkeypatch.setattr("splitbrain.harness.environments.local.namespaces._is_restricted_by_apparmor", lambda: False)
     for environment in ("sim", "local", "ssh"):
         findings = {finding.capability: finding for finding in doctor.examine(environment)}
         assert findings.keys() >= general_faults().keys()
@@ -109,7 +124,7 @@ def test_a_good_machine_can_do_all_that_the_environment_offers(monkeypatch: pyte
     monkeypatch.delenv("SPLITBRAIN_BASE_IMAGE", raising=False)
     monkeypatch.setattr("sys.platform", "linux")
     findings = examine(monkeypatch, FakeEngine(MADE_BASE))
-    assert findings["engine"].detail == "Docker 28.2.2, API 1.50"
+    assert findings["engine"].detail == "Docker 28.2.2, API 1.50, Linux 6.1 on x86_64"
     assert findings["base image"].detail == f"{MADE_BASE} is on this machine"
     lacking = lacking_with_loop()
     assert findings.keys() >= general_faults().keys()
@@ -121,7 +136,7 @@ def test_a_good_machine_can_do_all_that_the_environment_offers(monkeypatch: pyte
 
 def test_every_missing_capability_has_a_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("SPLITBRAIN_BASE_IMAGE", raising=False)
-    findings = examine(monkeypatch, FakeEngine(platform="Docker Desktop 4.30"))
+    findings = examine(monkeypatch, FakeEngine(way="no image"))
     lacking = [capability for capability, finding in findings.items() if not finding.available]
     faults = [kind for kind in general_faults() if kind in lacking_with_loop()]
     assert lacking == ["way to containers", "base image", *refused_switches(), *faults]
@@ -148,9 +163,46 @@ def test_an_unavailable_fault_has_a_reason_and_a_remedy(kind: str, monkeypatch: 
     engine = FakeEngine(MADE_BASE)
     engine.machine = Machine(architecture="riscv64", kernel="6.1", is_here=True)
     monkeypatch.setattr(
-        "splitbrain.harness.environments.docker.availability.no_queue", lambda: "the kernel cannot; change it"
+        "splitbrain.harness.environments.docker.availability._no_queue_on_engine",
+        lambda: "the kernel cannot; change it",
     )
     finding = examine(monkeypatch, engine)[kind]
     assert not finding.available
     assert {"power": "root", "disk-full": "root", "clock-drift": "x86-64", "packet": "kernel"}[kind] in finding.detail
     assert finding.remedy
+
+
+@pytest.mark.parametrize(
+    ("way", "is_obstacle", "words"),
+    [
+        ("direct", False, "directly"),
+        ("tunnel", False, "through the engine's API"),
+        ("broken", True, "no python3"),
+        ("no image", False, "not tried"),
+    ],
+)
+def test_the_way_to_containers_is_what_a_connection_has_shown(
+    way: str, is_obstacle: bool, words: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    finding = examine(monkeypatch, FakeEngine(MADE_BASE, way=way))["way to containers"]
+    assert finding.available == (way in ("direct", "tunnel"))
+    assert finding.is_obstacle == is_obstacle
+    assert words in finding.detail
+
+
+def test_root_of_another_machine_than_the_engines_breaks_no_disks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("os.geteuid", lambda: 0)
+    engine = FakeEngine(MADE_BASE)
+    engine.machine = Machine(architecture="x86_64", kernel="6.1", is_here=False)
+    assert examine(monkeypatch, engine)["power"].detail == "the harness is not root on the engine's machine"
+
+
+def test_ubuntus_restriction_of_user_namespaces_is_named_with_its_remedy(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    (tmp_path / "setting").write_text("1\n")
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+    monkeypatch.setattr("splitbrain.harness.environments.local.namespaces.APPARMOR_FILE", tmp_path / "setting")
+    monkeypatch.setattr("splitbrain.harness.environments.local.namespaces.can_enter_user_namespace", lambda: False)
+    [partition] = [finding for finding in doctor.examine("local") if finding.capability == "partition"]
+    assert "sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0" in partition.remedy
