@@ -355,6 +355,7 @@ class Postgres(PostgresClients):
             environment={"PGPASSWORD": cluster.password},  # for a standby's connections to the primary
             user="postgres",  # the server refuses to run as root
             shared_memory_mib=SHARED_MEMORY_MIB,
+            stop_signal="SIGINT",  # after SIGTERM, it would wait until all clients have left
         )
 
     async def find_other_primary(self, node: sb.Node, cluster: sb.Members) -> sb.Node | None:

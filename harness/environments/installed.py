@@ -22,6 +22,7 @@ def build_command(system: System, node: Node, start: Start, words: Sequence[str]
         user=start.user,
         folder=start.working_directory or node.files,
         search_path=search_path_of(system),
+        stop_signal=start.stop_signal,
     )
 
 

@@ -2,7 +2,7 @@
 
     python3 server.py start NAME        run a program in the background, appending its output to its log
     python3 server.py kill NAME         SIGKILL; without a name, to all programs and commands
-    python3 server.py stop NAME         SIGTERM, and SIGKILL to what has not ended five seconds later
+    python3 server.py stop NAME         its stop signal, and SIGKILL to what has not ended five seconds later
     python3 server.py pause NAME        SIGSTOP
     python3 server.py resume NAME       SIGCONT
     python3 server.py state NAME        print running, paused or stopped
@@ -74,6 +74,7 @@ class Command(NamedTuple):
         user: A name, "uid" or "uid:gid"; "" for the keeper's own user.
         folder: The working directory.
         search_path: Folders to search before PATH; they may be globs.
+        stop_signal: The name of the signal that asks it to shut down.
     """
 
     words: Sequence[str]
@@ -81,6 +82,7 @@ class Command(NamedTuple):
     user: str
     folder: str
     search_path: Sequence[str]
+    stop_signal: str = "SIGTERM"
 
     def to_json(self) -> bytes:
         return json.dumps(self._asdict()).encode()
@@ -289,7 +291,7 @@ def keep(command: Command, started: Callable[[], object]) -> int:
     except (OSError, subprocess.SubprocessError) as error:
         os.write(1, f"{command.words[0]} cannot be started: {error}\n".encode())
         return CANNOT_START
-    signal.signal(signal.SIGTERM, lambda *_: _terminate_group(first.pid))
+    signal.signal(signal.SIGTERM, lambda *_: _signal_group(first.pid, signal.Signals[command.stop_signal]))
     started()
     code = 0
     while True:
@@ -307,9 +309,9 @@ def keep(command: Command, started: Callable[[], object]) -> int:
                 strike(os.getpid(), signal.SIGKILL)
 
 
-def _terminate_group(leader: int) -> None:
+def _signal_group(leader: int, number: signal.Signals) -> None:
     with contextlib.suppress(ProcessLookupError):
-        os.killpg(leader, signal.SIGTERM)
+        os.killpg(leader, number)
 
 
 def keep_with(parent: int, command: Command) -> int:

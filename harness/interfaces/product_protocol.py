@@ -15,6 +15,9 @@ from typing import Final, Protocol
 from splitbrain.harness.base.errors import InfrastructureError
 
 CONNECT_S: Final = 2.0
+OFFICIAL: Final = "official"
+RECIPE: Final = "recipe"
+"""The values of `--image` that say where the product's image comes from, instead of naming one."""
 RUN_S_MIN: Final = 30.0
 
 
@@ -34,6 +37,7 @@ class Start:
         working_directory: "" means the image's own, and `Node.files` where there is no image.
         ready_port: The name of a port that must accept connections before the node's next program starts.
         restarts: Whether the program is expected to exit by itself. The harness then starts it again.
+        stop_signal: The name of the signal that asks the program to shut down. The image's own is ignored.
     """
 
     command: Sequence[str]
@@ -45,6 +49,7 @@ class Start:
     working_directory: str = ""
     ready_port: str = ""
     restarts: bool = False
+    stop_signal: str = "SIGTERM"
 
 
 @dataclass(frozen=True)
@@ -98,10 +103,12 @@ class Image:
     Attributes:
         name: The name with its tag, such as "redis:7.0".
         digest: The hash of its content.
+        fall_back: Why it was built from a recipe although the product has an official image; "" if it was not.
     """
 
     name: str
     digest: str
+    fall_back: str = ""
 
 
 class Node(Protocol):

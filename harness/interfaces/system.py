@@ -103,7 +103,7 @@ class System:
         versions: The versions that can be built without a container registry, and how.
         upgrades: The rolling upgrades that its makers support. By default, those to any newer version.
         image: The official image; `{version}` is filled in. "" if there is none.
-        data: Where a container has the node's volume. Use `Node.data`, which is right in every environment.
+        data: Where a container has the node's volume, unless its image has a volume in there. So use `Node.data`.
         may_hold_old_data: Whether new servers may find the data of earlier runs. Each run then uses keys of its own.
         ports: Port numbers by name. "client" is required; "peer" is what the fault `port` cuts if there is one.
         programs: The names of the programs that each node runs, in the order in which they start.
@@ -232,14 +232,30 @@ class System:
         return self.ports[name or ("peer" if "peer" in self.ports else "client")]
 
     def at(self, version: str) -> Self:
-        """Return a copy for another version: the newest known one with this prefix, or else exactly this one."""
+        """Return a copy for another version: the newest known one with this prefix, or else exactly this one.
+
+        Raises:
+            PlanError: There is no such version, or the name does not say which one runs: "latest", or "7" for 7.0.
+        """
         if not self.versions and not self.image:
             raise PlanError(f"The system {self.name!r} has no versions to choose from.")
+        if version not in self.versions:
+            version = re.sub(r"^v(?=\d)", "", version)
         known = [name for name in self.versions if _begins_with(name, version)]
-        if not version or not (known or self.image):
-            raise PlanError(f"There is no {self.name} {version!r}. Known: {', '.join(self.versions)}.")
+        newest = max(known, key=_version_key, default=version)
+        if version not in (*self.versions, self.version):
+            is_number = version[:1].isdecimal()
+            # A registry's tag "7" follows the newest 7.x. The newest that we know may be years older.
+            spans_series = "." not in version and bool(known) and bool(self.image)
+            if version and (spans_series or not (is_number or known)):
+                example = max(known or self.versions or [self.version], key=_version_key)
+                raise PlanError(
+                    f"{self.name}@{version} does not say which release to test: name one, such as {self.name}@{example}."
+                )
+            if not version or not (known or self.image):
+                raise PlanError(f"There is no {self.name} {version!r}. Known: {', '.join(self.versions)}.")
         chosen = copy.copy(self)
-        chosen.version = max(known, key=_version_key, default=version)
+        chosen.version = newest
         chosen.requested_version = version
         return chosen
 
@@ -331,7 +347,7 @@ class System:
         """The version that the servers report, and the image that they run; what is unknown is left out.
 
         Raises:
-            SetupError: The user asked for one version, and another is installed.
+            SetupError: The user asked for one version, and another runs.
         """
         if cluster.members is None:
             return {}  # the simulation runs our own code
@@ -341,9 +357,10 @@ class System:
         if cluster.image is not None:
             known["image"] = cluster.image.name
             known["digest"] = cluster.image.digest
+            known["fall_back"] = cluster.image.fall_back
         elif not versions:
             return {}
-        elif self.requested_version:
+        if self.requested_version:
             self._check_versions(versions)
         return {name: value for name, value in known.items() if value}
 
@@ -423,13 +440,16 @@ class System:
         return Situation(leader, frozenset(replaced))
 
     def _check_versions(self, reported: Sequence[str]) -> None:
-        """Without an image, whatever is installed runs. The run must not carry the name of another version."""
+        """What is installed, or in the user's image, may be any version. The run must not carry the name of another."""
+        wanted = re.match(r"\d+(?:\.\d+)*", self.requested_version)  # "17" of the tag "17-alpine"
+        if wanted is None:
+            return
         for text in reported:
             numbers = re.findall(r"\d+(?:\.\d+)*", text)
-            if not any(_begins_with(number, self.requested_version) for number in numbers):
+            if not any(_begins_with(number, wanted[0]) for number in numbers):
                 raise SetupError(
                     f"The servers are {self.name} {text}, not {self.requested_version}: leave out"
-                    f" @{self.requested_version}, install that version, or use --on docker."
+                    f" @{self.requested_version}, or provide that version."
                 )
 
 

@@ -17,6 +17,7 @@ from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.options import own_options
+from splitbrain.harness.interfaces.product_protocol import OFFICIAL, RECIPE
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.products.choices import forget_values
 from splitbrain.harness.runs.promises import is_promised_by
@@ -162,7 +163,7 @@ def configuration_of(plan: Plan) -> Configuration:
         if name in defaults and value != defaults[name] and name != PLANTED
     }
     image = _name_image(str(own_options(plan.options, plan.on).get("image", "")))
-    if image and image != _name_image(find_system(plan.system).image):
+    if image not in ("", OFFICIAL, RECIPE) and image != _name_image(find_system(plan.system).image):
         settings["image"] = image
     for name in DISTINGUISHING:
         if (value := getattr(plan, name)) != getattr(Plan(), name):

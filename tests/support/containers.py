@@ -84,5 +84,5 @@ def made_by(run_id: str) -> list[str]:
 def made_for(run_id: str, *nodes: str) -> list[str]:
     """The resources that a run with these nodes creates."""
     containers = [f"container splitbrain-{run_id}-{node}{part}" for node in nodes for part in ("", "-server")]
-    volumes = [f"volume splitbrain-{run_id}-{node}" for node in nodes]
+    volumes = [f"volume splitbrain-{run_id}-{node}{part}" for node in nodes for part in ("", "-tools")]
     return [*containers, f"network splitbrain-{run_id}", *volumes]

@@ -4,6 +4,7 @@
     container  splitbrain-<run>-n1            ours: owns the node's network, processes and volume; packet filter, SSH
     container  splitbrain-<run>-n1-server     one for each of its programs: joins both namespaces, mounts the volume
     volume     splitbrain-<run>-n1
+    volume     splitbrain-<run>-n1-tools      what our container lends to the programs: a shell, libfaketime
 
 Removal goes by label, so it also finds resources that were created just before a failure.
 """
@@ -15,7 +16,7 @@ import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Executor
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import IO, Any, Final
 
 import docker.errors
@@ -27,6 +28,7 @@ from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker import node_image
 from splitbrain.harness.environments.docker.engine import plain
+from splitbrain.harness.environments.docker.host import PROGRAMS
 from splitbrain.harness.environments.docker.owner import this_process
 from splitbrain.harness.interfaces.product_protocol import Start
 
@@ -40,6 +42,7 @@ ARCHIVE_BYTES_MAX: Final = 1 << 30
 MEBIBYTE: Final = 1 << 20
 CAPABILITIES: Final = ("NET_ADMIN", "SYS_PTRACE")
 """NET_ADMIN is for the packet filter, SYS_PTRACE for injecting clock and fsync faults into the server."""
+SPARE_DATA_FOLDER: Final = "/splitbrain-data"
 LOGS: Final = {"max-size": "64m", "max-file": "1"}
 
 
@@ -118,6 +121,8 @@ def make_node(
     try:
         if not folder:
             api.create_volume(name, labels=run_labels(run_id))
+        tools = name_tools_volume(run_id, node)
+        api.create_volume(tools, labels=run_labels(run_id))
         created = api.create_container(
             image,
             entrypoint=[node_image.ENTRYPOINT],
@@ -135,7 +140,10 @@ def make_node(
                 network_mode=network,
                 pids_limit=PROCESSES_MAX,
                 sysctls={"net.ipv4.conf.all.route_localnet": "1"},  # for `loopback.py`; read-only once it runs
-                binds=[f"{folder}:{node_image.DATA_FOLDER}:rslave" if folder else f"{name}:{node_image.DATA_FOLDER}"],
+                binds=[
+                    f"{folder}:{node_image.DATA_FOLDER}:rslave" if folder else f"{name}:{node_image.DATA_FOLDER}",
+                    f"{tools}:{node_image.TOOLS_FOLDER}",  # the engine fills it from the image
+                ],
             ),
             networking_config={"EndpointsConfig": {network: {"Aliases": [node]}}},
         )
@@ -162,18 +170,25 @@ def make_server(
         folder: Where the files go in the container.
     """
     api, node = client.api, server.node
+    environment = dict(server.start.environment)
+    path = environment.get("PATH") or _find_path(client, server.image)
+    environment["PATH"] = f"{path}:{node_image.TOOLS_FOLDER}/bin"
+    binds = [_format_mount(source, target) for target, source in server.mounts.items()]
+    binds.append(f"{name_tools_volume(run_id, node.node)}:{node_image.TOOLS_FOLDER}:ro,nocopy")
     created = api.create_container(
         server.image,
         entrypoint=list(server.command),
         name=f"splitbrain-{run_id}-{node.node}-{server.program}" if server.program else None,
         labels=run_labels(run_id),
-        environment=dict(server.start.environment),
+        environment=environment,
         working_dir=server.start.working_directory or None,
         user=server.start.user or "0",  # the image's own user could not write to the data folder
+        stop_signal=server.start.stop_signal,
+        healthcheck={"Test": ["NONE"]},  # the image's own would send requests that the history does not have
         host_config=api.create_host_config(
             network_mode=f"container:{node.container}",
             pid_mode=f"container:{node.container}",
-            binds=[_format_mount(source, target) for target, source in server.mounts.items()],
+            binds=binds,
             shm_size=server.start.shared_memory_mib * MEBIBYTE,
             log_config=LogConfig(type="json-file", config=LOGS),
             **server.limits,
@@ -182,6 +197,35 @@ def make_server(
     if files:
         api.put_archive(created["Id"], "/", pack_files(files, f"{folder.strip('/')}/"))
     return str(created["Id"])
+
+
+def name_tools_volume(run_id: str, node: str) -> str:
+    """The name of the volume that holds a node's TOOLS_FOLDER."""
+    return f"splitbrain-{run_id}-{node}-tools"
+
+
+def choose_data_folder(client: DockerClient, images: Sequence[str], wanted: str) -> str:
+    """Where the programs get their node's volume: at `wanted`, unless one of the images has a claim on a part of it.
+
+    For a volume or a working directory of the image, the engine would make a folder in there, which looks like data.
+    It would also hide that folder behind a new, empty volume at every restart.
+    """
+    for image in images:
+        settings = client.api.inspect_image(image).get("Config") or {}
+        claimed = [*(settings.get("Volumes") or ()), settings.get("WorkingDir") or "/"]
+        if any(PurePosixPath(wanted) in PurePosixPath("/", path).parents for path in claimed):
+            return SPARE_DATA_FOLDER
+    return wanted
+
+
+def _find_path(client: DockerClient, image: str) -> str:
+    """The PATH that the image's programs get."""
+    settings = client.api.inspect_image(image).get("Config") or {}
+    for variable in settings.get("Env") or ():
+        name, _, value = variable.partition("=")
+        if name == "PATH":
+            return str(value)
+    return PROGRAMS
 
 
 def _format_mount(source: str, target: str) -> str:

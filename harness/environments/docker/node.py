@@ -59,6 +59,7 @@ class RunContext:
         run_id: Part of the name of every resource.
         control: Runs commands on the nodes.
         product, image, options: The product under test.
+        data: Where the programs have their node's volume.
         is_traced: Whether to follow the file calls of the programs.
     """
 
@@ -69,6 +70,7 @@ class RunContext:
     product: System
     image: str
     options: Mapping[str, Any]
+    data: str
     is_traced: bool = False
 
 
@@ -108,7 +110,7 @@ class DockerNode(SupervisedNode):
             name=made.node,
             host=endpoint.host,
             ports=endpoint.ports,
-            data=product.data,
+            data=context.data,
             files=FILES,
         )
         self.containers = {program: ProgramContainer(KeptLog()) for program in product.programs}

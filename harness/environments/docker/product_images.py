@@ -1,19 +1,20 @@
-"""Finds or builds the image of a product. The first available source wins:
+"""Finds or builds the image of a product, as `--image` says:
 
-1. the image that `--image` names
-2. the official image, if it is on this machine
-3. a local image that was built earlier
-4. the official image from its registry
-5. a local image, built now from the product's recipe
+    (not given)    the official image; if that cannot be pulled, the product's recipe, with a warning
+    official       only the official image
+    recipe         only the image that is built from the product's recipe
+    a name         that image
 
-So a machine without a registry tries to pull only once.
+An image that is on this machine is not pulled again. A fall-back is not remembered: the next run asks the registry too.
 """
 
 from __future__ import annotations
 
+import logging
 import tempfile
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Final
 
 from docker import DockerClient
 
@@ -28,9 +29,11 @@ from splitbrain.harness.environments.docker.images import (
     pull,
     tag_of,
 )
-from splitbrain.harness.interfaces.product_protocol import Image
+from splitbrain.harness.interfaces.product_protocol import OFFICIAL, RECIPE, Image
 from splitbrain.harness.interfaces.progress import Tell
 from splitbrain.harness.interfaces.system import Recipe, System
+
+LOG: Final = logging.getLogger("image")
 
 
 @dataclass
@@ -59,34 +62,39 @@ class Images:
         Raises:
             InfrastructureError: The image cannot be found, pulled or built.
         """
-        if chosen:
-            if not is_present(self.client, chosen) and (problem := pull(self.client, chosen, self.given_up, self.tell)):
+        if reason := why_no_image(product, chosen):
+            raise InfrastructureError(f"{reason}.")
+        if chosen not in ("", OFFICIAL, RECIPE):
+            if problem := self._obtain(chosen):
                 raise InfrastructureError(f"The image {chosen} is not on this machine and cannot be pulled: {problem}.")
             return self._inspect(chosen)
-        official, recipe = product.image.format(version=product.version), product.recipe()
-        if official and is_present(self.client, official):
-            return self._inspect(official)
-        tag = self._tag(product, recipe) if recipe is not None else ""
-        if tag and is_present(self.client, tag):
-            return self._inspect(tag)
-        problem = pull(self.client, official, self.given_up, self.tell) if official else ""
-        if official and not problem:
-            return self._inspect(official)
-        if recipe is None:
-            known = ", ".join(product.versions)
-            if not official:
-                raise InfrastructureError(
-                    f"{product.name} has no image: name one with --image, or run what is installed with --on local."
-                )
-            if not known:
-                raise InfrastructureError(
-                    f"{product.name} needs --image here, because the image {official} cannot be pulled: {problem}."
-                )
+        recipe = product.recipe()
+        official = product.image.format(version=product.version)
+        if recipe is not None and (chosen == RECIPE or not official):
+            return self._from_recipe(product, recipe)
+        if not official:
             raise InfrastructureError(
-                f"The image {official} cannot be pulled: {problem}. Versions of {product.name} that can be built here"
-                f" without a registry: {known}."
+                f"{product.name} has no image: name one with --image, or run what is installed with --on local."
             )
-        self._build(recipe, tag)
+        problem = self._obtain(official)
+        if not problem:
+            return self._inspect(official)
+        if chosen == OFFICIAL or recipe is None or self.given_up():
+            raise InfrastructureError(_describe_missing(product, official, problem))
+        reason = f"{official} cannot be pulled: {problem}"
+        LOG.warning("Testing our own build of %s %s, because %s.", product.name, product.version, reason)
+        return replace(self._from_recipe(product, recipe), fall_back=reason)
+
+    def _obtain(self, name: str) -> str:
+        """Pull an image unless it is present. Returns the error message, or "" on success."""
+        if is_present(self.client, name):
+            return ""
+        return pull(self.client, name, self.given_up, self.tell)
+
+    def _from_recipe(self, product: System, recipe: Recipe) -> Image:
+        tag = self._tag(product, recipe)
+        if not is_present(self.client, tag):
+            self._build(recipe, tag)
         return self._inspect(tag)
 
     def _tag(self, product: System, recipe: Recipe) -> str:
@@ -113,3 +121,25 @@ class Images:
     def _inspect(self, name: str) -> Image:
         details = self.client.images.get(name).attrs
         return Image(name, next(iter(details.get("RepoDigests") or ()), str(details["Id"])))
+
+
+def why_no_image(product: System, chosen: str) -> str:
+    """Why `--image official` or `--image recipe` is impossible for a product; "" for any other case."""
+    if chosen == OFFICIAL and not product.image:
+        return f"{product.name} has no official image; leave out --image, or name an image"
+    if chosen == RECIPE and product.recipe() is None:
+        if not product.versions:
+            return f"{product.name} has no recipe; leave out --image, or name an image"
+        return f"{product.name} {product.version} has no recipe; these versions have one: {', '.join(product.versions)}"
+    return ""
+
+
+def _describe_missing(product: System, official: str, problem: str) -> str:
+    if product.recipe() is not None:
+        return f"The image {official} cannot be pulled: {problem}. With --image recipe, we build one without a registry."
+    if not product.versions:
+        return f"{product.name} needs --image here, because the image {official} cannot be pulled: {problem}."
+    return (
+        f"The image {official} cannot be pulled: {problem}. Versions of {product.name} that can be built here"
+        f" without a registry: {', '.join(product.versions)}."
+    )

@@ -16,6 +16,7 @@ from splitbrain.harness.environments.docker.clocks import DockerClocks
 from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.containers import (
     NodeContainer,
+    choose_data_folder,
     make_network,
     make_node,
     read_archive,
@@ -82,7 +83,15 @@ class Provision:
         self._endpoints = await self._access.open(containers, product.ports)
         self._control = control = self._connect(containers, str(own.get("control", "ssh")))
         test = RunContext(
-            self._client, self._threads, self._run_id, control, product, image.name, options, self._is_traced
+            client=self._client,
+            threads=self._threads,
+            run_id=self._run_id,
+            control=control,
+            product=product,
+            image=image.name,
+            options=options,
+            data=await self._threads.run(choose_data_folder, self._client, [image.name], product.data),
+            is_traced=self._is_traced,
         )
         for container in containers:
             name = container.node

@@ -25,6 +25,7 @@ def node_whose_servers_wrote(*logs: list[bytes]) -> node.DockerNode:
     test: Any = SimpleNamespace(
         client=SimpleNamespace(api=api), threads=threads, control=None, run_id="", product=product, options={}, image=""
     )
+    test.data = "/data"
     made: Any = SimpleNamespace(node="n1", address="10.0.0.1")
     return node.DockerNode(test, made, None, Endpoint(host=made.address, ports={}, ssh_port=22))
 
