@@ -173,6 +173,7 @@ class Etcd(sb.KeyValue, sb.Elastic):
     upgrades = sb.Upgrades(reach="next-minor", needs={"3.6": "3.5.32", "3.7": "3.6.11"})
     # What must be installed for --on local and --on ssh. Only the fault etcd-defragment needs etcdctl too.
     executables = ["etcd"]
+    uses_libc_clock = False  # it is written in Go, so libfaketime cannot shift its clock
 
     ports = {"client": 2379, "peer": 2380}
     # A follower calls an election after one to two seconds of silence, and a split vote needs a second round.

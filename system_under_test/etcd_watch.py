@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -140,10 +141,11 @@ class EtcdWatch(Etcd):
     defaults = {"workload": "watch"}
     operations = Etcd.operations | {"put", "delete", "compact", "watch", "events"}
 
-    def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
+    async def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:  # type: ignore[override]
         # A bookmark promises that all earlier events were sent. By default a short run would see none.
         flag = "watch-progress-notify-interval"
-        if self.version.startswith(("3.4.", "3.5.")):
+        # Ask the program itself: what is installed, or in the user's image, need not be `self.version`.
+        if re.search(r"etcd Version: 3\.[45]\.", await node.run("etcd", "--version", timeout_s=60)):
             flag = f"experimental-{flag}"
         start = super().start(node, cluster, options)
         return dataclasses.replace(start, command=[*start.command, f"--{flag}=500ms"])

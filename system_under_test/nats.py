@@ -169,11 +169,12 @@ class Nats(sb.KeyValue):
     name = "nats"
     summary = "a key-value bucket of NATS JetStream, on Raft"
     version = "2.10.27"
-    image = "nats:{version}-alpine"  # the plain image lacks `find` and `sync`, which `prepare` runs
+    image = "nats:{version}-alpine"
     upgrades = sb.Upgrades(reach="next-minor")
     data = "/data"
     versions = {"2.10.27": sb.apt("nats-server", suite="trixie")}
     executables = ["nats-server"]
+    uses_libc_clock = False  # it is written in Go, so libfaketime cannot shift its clock
 
     ports = {"client": 4222, "peer": 6222, "monitor": 8222}
     # JetStream calls an election after four to nine seconds of silence.

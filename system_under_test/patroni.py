@@ -161,6 +161,7 @@ class Patroni(PostgresClients):
     versions = {"3.0": sb.apt(*PACKAGES, path="/usr/lib/postgresql/15/bin")}
     programs = ("etcd", "patroni")
     executables = ["etcd", "patroni", "postgres", "initdb", "pg_ctl", "pg_basebackup", "pg_rewind"]
+    uses_libc_clock = False  # etcd is written in Go, so libfaketime cannot shift its clock
     search_path = ("/usr/lib/postgresql/*/bin",)  # Debian keeps the server's programs off PATH
 
     # "client" is PostgreSQL's, "rest" is Patroni's, and the other two are etcd's.

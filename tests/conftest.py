@@ -134,6 +134,18 @@ def strace_missing() -> str | None:
     return why_no_tracing() or None
 
 
+def registry_missing() -> str | None:
+    """Why no container registry can be started on this machine, or None."""
+    return None if shutil.which("docker-registry") else "docker-registry is not installed; .ci/run installs it"
+
+
+def faketime_missing() -> str | None:
+    """Why processes of this machine cannot load libfaketime, or None."""
+    from splitbrain.harness.environments.local.clocks import find_libfaketime
+
+    return None if find_libfaketime() else "libfaketime is not installed; .ci/run installs it"
+
+
 def etcd_missing() -> str | None:
     """Why etcd cannot run as a process of this machine, or None."""
     is_installed = shutil.which("etcd") and shutil.which("etcdctl")
@@ -197,6 +209,8 @@ MISSING: dict[str, Callable[[], str | None]] = {
     "user_namespaces": user_namespaces_missing,
     "actionlint": actionlint_missing,
     "etcd": etcd_missing,
+    "registry": registry_missing,
+    "faketime": faketime_missing,
     "strace": strace_missing,
     "corpus": corpus_missing,
     "volume": volume_missing,

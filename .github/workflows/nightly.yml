@@ -3,6 +3,7 @@
 # 1 where it must be seen broken (a run that does not see it has lost its eyes), both where it merely may break.
 # And examples/all-faults.toml, several faults at once, which fails also if the store comes back too slowly.
 # And the tests that are too long for every commit: every product, and `make torture`.
+# And each product's official image, which must get as far as a verdict.
 # And the benchmark of bugs that the search is told nothing about, which fails on a false alarm.
 name: nightly
 
@@ -154,6 +155,30 @@ jobs:
         with:
           python-version: "3.11"
       - run: sudo env "PATH=$PATH" SPLITBRAIN_PRODUCTS=all bash .ci/run
+
+  images:
+    name: official image · ${{ matrix.product }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      max-parallel: 4
+      matrix:
+        product: [etcd, etcd@3.7, galera, kafka, mariadb, mysql, nats, postgres, postgres@18, redis, zookeeper]
+    env:
+      NO_COLOR: "1"
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@a26af69be951a213d495a4c3e4e4022e16d87065 # v5.6.0
+        with:
+          python-version: "3.11"
+      - uses: ./.github/actions/run
+        with:
+          name: image-${{ strategy.job-index }}
+          arguments: run ${{ matrix.product }} --image official
+          accept: "0 1" # some products lose writes in their default configuration
 
   torture:
     name: the laws, on fresh random cases

@@ -15,7 +15,7 @@ import shutil
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from pathlib import Path
 from typing import Any, Final, Generic, Literal, Self, TypeVar
@@ -109,6 +109,7 @@ class SupervisedNode(ABC):
         first_launch_ns: The wall clock when a program was first started; 0 before that.
         exits: Every exit that the harness had not asked for.
         host_folders: The folders of this machine that hold the node's data, disk and logs, as far as they are known.
+        clock_environment: Variables that give the programs a clock that can be shifted (`faketime_clocks.py`).
         watch_s: How often to poll for programs that have exited, in seconds.
     """
 
@@ -136,6 +137,7 @@ class SupervisedNode(ABC):
         self.programs = {program: Program(program) for program in system.programs}
         self.exits: list[ServerExit] = []
         self.host_folders: Sequence[Path] = ()
+        self.clock_environment: Mapping[str, str] = {}
         self._full_disk = ""
         self.system = system
         self._options = options
@@ -302,7 +304,7 @@ class SupervisedNode(ABC):
             start = starts[program.name]
             await self._run_before(program, start)
             self.first_launch_ns = self.first_launch_ns or wall_ns()
-            await self._launch(program.name, start)
+            await self._launch(program.name, self._with_clock(start))
             program.start = start
             program.phase = ExpectedState.RUNNING
             program.launched_s = asyncio.get_running_loop().time()
@@ -314,6 +316,12 @@ class SupervisedNode(ABC):
                 await self._wait_for_port(program)
                 if not start.restarts and await self._find_exit(program.name) is not None:
                     return  # the later programs depend on it, and their errors would hide the cause
+
+    def _with_clock(self, start: Start) -> Start:
+        environment = {**start.environment, **self.clock_environment}
+        if self.clock_environment and "LD_PRELOAD" in start.environment:
+            environment["LD_PRELOAD"] += f":{start.environment['LD_PRELOAD']}"
+        return replace(start, environment=environment)
 
     async def _ask_system(self) -> dict[str, Start]:
         """Return how each program starts now, in order."""

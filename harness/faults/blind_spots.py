@@ -29,8 +29,13 @@ def describe_blind_spots(environment: Environment, options: Mapping[str, Any]) -
     available = available_faults(environment, options)
     lacking = environment.lacking(options) if isinstance(environment, Tunable) else {}
     sentences = []
-    for fault, bugs in BUGS.items():
+    for fault in BUGS:
         if fault not in available:
             reason = lacking.get(fault, f"{environment.name} has no such fault; use --on local as root, or --on docker")
-            sentences.append(f"{bugs} cannot be found here: {reason}.")
+            sentences.append(describe_blind_spot(fault, reason))
     return sentences
+
+
+def describe_blind_spot(fault: str, reason: str) -> str:
+    """The sentence for a key of BUGS that is missing for this reason."""
+    return f"{BUGS[fault]} cannot be found here: {reason}."

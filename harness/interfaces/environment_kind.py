@@ -37,12 +37,14 @@ class Environment:
         options: Its command-line options. `cluster` receives their values together with the system's.
         tell: Receives progress reports while a cluster is prepared; building images takes minutes.
         needs: Which of `faults` the plan uses. What costs time or changes the servers is set up only if it is needed.
+        system: What the plan tests, for refusals that depend on it; None without a plan.
     """
 
     name: str = ""
     options: tuple[Option, ...] = ()
     tell: Tell = staticmethod(say_nothing)
     needs: frozenset[str] = frozenset()
+    system: System | None = None
 
     @property
     def faults(self) -> frozenset[str]:

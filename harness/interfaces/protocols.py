@@ -107,6 +107,14 @@ class Clocks(Protocol):
         """Jump the node's wall clock."""
 
 
+@runtime_checkable
+class MayMissPrograms(Protocol):
+    """Clocks that not every program follows."""
+
+    async def why_missed(self) -> str:
+        """Look at the running servers, and say as "problem; remedy" why one keeps the right time; "" if none does."""
+
+
 class Files(Protocol):
     """Fault interface: the calls that real servers make on their data folders (`FILE_CALLS` of `plan.script`)."""
 

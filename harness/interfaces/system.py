@@ -114,6 +114,8 @@ class System:
         healthy_log: Regular expression of log lines that look like a crash but are harmless.
         normal_exits: Exit statuses with which a server may end by itself. The harness starts it again. Any other exit
             is a violation (`checkers/exits.py`).
+        uses_libc_clock: Whether all its programs ask the C library for the time, which those in Go do not. If not,
+            clock faults are impossible with libfaketime. Each run checks this as well, once the servers run.
         only_leader_answers: Whether clients are served by the leader alone. If not, a run with faults in which only one
             node ever answered is untested.
         events: Regular expressions of log lines, by the name of the event that they announce ("elected", "deposed").
@@ -149,6 +151,7 @@ class System:
     crash_log: str = ""
     healthy_log: str = ""
     normal_exits: Collection[int] = ()
+    uses_libc_clock: bool = True
     only_leader_answers: bool = False
     events: Mapping[str, str] = EMPTY
     options: tuple[Option, ...] = ()
@@ -250,7 +253,8 @@ class System:
             if version and (spans_series or not (is_number or known)):
                 example = max(known or self.versions or [self.version], key=_version_key)
                 raise PlanError(
-                    f"{self.name}@{version} does not say which release to test: name one, such as {self.name}@{example}."
+                    f"{self.name}@{version} does not say which release to test:"
+                    f" name one, such as {self.name}@{example}."
                 )
             if not version or not (known or self.image):
                 raise PlanError(f"There is no {self.name} {version!r}. Known: {', '.join(self.versions)}.")

@@ -15,6 +15,7 @@ Limits: a deadline cannot interrupt code that never awaits.
 from __future__ import annotations
 
 import asyncio
+import logging
 import signal
 import sys
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
@@ -33,8 +34,8 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from splitbrain.harness.archive.store import BLIND_SPOTS_FILE, Run
-from splitbrain.harness.base.errors import InfrastructureError, SetupError, StoreError
-from splitbrain.harness.faults.blind_spots import describe_blind_spots
+from splitbrain.harness.base.errors import InfrastructureError, PlanError, SetupError, StoreError
+from splitbrain.harness.faults.blind_spots import describe_blind_spot, describe_blind_spots
 from splitbrain.harness.faults.crash_points import CrashPoints, counting_file_calls
 from splitbrain.harness.faults.fault import end_repeated
 from splitbrain.harness.faults.leaders import Leaders
@@ -56,7 +57,7 @@ from splitbrain.harness.history.op import FINAL_READS, INTERRUPTED, NEMESIS, NOT
 from splitbrain.harness.history.recorder import Recorder
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.options import own_options
-from splitbrain.harness.interfaces.protocols import Client, Cluster, Traced
+from splitbrain.harness.interfaces.protocols import Client, Cluster, MayMissPrograms, Traced
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import FileOperation, PlannedFault
@@ -64,6 +65,7 @@ from splitbrain.harness.products.client_programs import CLIENT
 from splitbrain.harness.products.fresh_keys import UNSUPPORTED, FreshKeys
 from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
+from splitbrain.harness.runs.default_faults import without_clock_faults
 from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.harness.runs.observer import Observer, find_steering
 from splitbrain.harness.runs.quiet import ask_node, wait_until_caught_up
@@ -93,6 +95,10 @@ STATES_S: Final = 30.0
 """Deadline for asking every node whether its server runs."""
 
 
+class UnreachableClockError(PlanError):
+    """The plan asks for clock faults that the servers would not feel. This shows only once they run."""
+
+
 @dataclass
 class Controller:
     """Drives one run.
@@ -110,6 +116,7 @@ class Controller:
         file_operations: After the main phase: the servers' file calls, rarest first, if the plan traces files.
         started_ns: The environment's clock when the history began.
         judges_sessions: Whether a checker takes each process for one session.
+        may_skip_clocks: As in `Test`. If clock faults are skipped, `plan` is replaced.
         recorder: Writes the history; None before it begins.
     """
 
@@ -123,6 +130,7 @@ class Controller:
     scenario: Scenario | None = None
     playback: Playback = field(default_factory=Playback)
     judges_sessions: bool = False
+    may_skip_clocks: bool = False
     violation: str = ""
     interrupted: int = 0
     abandoned: bool = False
@@ -200,7 +208,9 @@ class Controller:
             await self.system.wait_ready(cluster, self.settings, self.patience.start_s)
             if identity := await self.system.identity(cluster):
                 self.run.write("product.json", msgspec.json.format(msgspec.json.encode(identity), indent=2) + b"\n")
-        self._write_blind_spots()
+        if missed := await self._check_clocks(cluster):
+            faults = draw_faults(self.plan, Streams(self.plan.seed))
+        self._write_blind_spots(missed)
         for observer in self.observers:
             observer.on_cluster(cluster)
         holders = Holders(lambda process: _home(cluster, process % self.plan.concurrency))
@@ -257,11 +267,32 @@ class Controller:
             recorder.record(Op(process=NEMESIS, type="info", f=INTERRUPTED, value="the run was told to end at once"))
         recorder.close()
 
-    def _write_blind_spots(self) -> None:
+    async def _check_clocks(self, cluster: Cluster) -> str:
+        """If clock faults would miss the servers, take them out of the plan, and return why; else return "".
+
+        Raises:
+            UnreachableClockError: They were asked for.
+        """
+        if "clocks" not in self.environment.needs or not isinstance(cluster.clocks, MayMissPrograms):
+            return ""
+        reason = await cluster.clocks.why_missed()
+        if not reason:
+            return ""
+        plan = without_clock_faults(self.plan) if self.may_skip_clocks else None
+        if plan is None:
+            raise UnreachableClockError(f"The {self.plan.on} environment cannot inject clock faults: {reason}.")
+        logging.getLogger("faults").warning("This run leaves out clock faults: %s.", reason)
+        self.plan = plan
+        self.run.write("plan.json", plan.to_json())
+        return reason
+
+    def _write_blind_spots(self, missed_clocks: str) -> None:
         """Record which classes of bugs this environment and this client cannot show."""
         if not self._is_real:
             return
         sentences = describe_blind_spots(self.environment, self.plan.options)
+        if missed_clocks:
+            sentences.append(describe_blind_spot("clock", missed_clocks))
         if self._lacks_cas():
             sentences.append('No compare-and-set was sent: the client does not list "cas" among its "operations".')
         if sentences:

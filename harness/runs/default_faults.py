@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.faults.catalogue import available_faults
-from splitbrain.harness.faults.schedule.episodes import EPISODES, list_feasible
+from splitbrain.harness.faults.catalogue import available_faults, find_fault
+from splitbrain.harness.faults.schedule.episodes import EPISODES, find_episode, list_feasible
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import FAULT_FIELDS
 from splitbrain.harness.runs.promises import find_promised, may_kill_all
@@ -73,3 +73,12 @@ def with_default_faults(test: Test) -> Plan:
     names = tuple(name for name in dict.fromkeys((*opening, *possible)) if name in possible)
     used = {kind for name in names for kind in EPISODES[name].kinds}
     return replace(plan, episodes=names, nemesis=tuple(kind for kind in kinds if kind in used), combine=True)
+
+
+def without_clock_faults(plan: Plan) -> Plan | None:
+    """Return the plan without clock faults and their episodes; None if no other fault would remain."""
+    kinds = tuple(kind for kind in plan.nemesis if "clocks" not in find_fault(kind).needs)
+    episodes = tuple(name for name in plan.episodes if find_episode(name).kinds.issubset(kinds))
+    if not kinds or plan.faults is not None or (plan.episodes and not episodes):
+        return None
+    return replace(plan, nemesis=kinds, episodes=episodes)

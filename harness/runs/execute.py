@@ -33,7 +33,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.products.client_programs import UnsupportedWorkloadError
 from splitbrain.harness.runs import cost
 from splitbrain.harness.runs.client_logs import logged_to
-from splitbrain.harness.runs.controller import Controller
+from splitbrain.harness.runs.controller import Controller, UnreachableClockError
 from splitbrain.harness.runs.finished import FinishedRun, RunInterrupted
 from splitbrain.harness.runs.judge import Failure, read_and_judge, result_of_failure
 from splitbrain.harness.runs.observer import Observer
@@ -92,9 +92,11 @@ def execute(
         watch=_build_watch(test),
         scenario=test.scenario,
         judges_sessions=judges_sessions(test),
+        may_skip_clocks=test.may_skip_clocks,
     )
     with _hiding_passwords(test, run):
         failure = _drive(controller, processor_limit_s)
+    test = replace(test, plan=controller.plan)
     interrupted = controller.interrupted > 0
     if interrupted and not run.history_path.exists():
         raise KeyboardInterrupt
@@ -204,7 +206,7 @@ def _drive(controller: Controller, processor_limit_s: float | None) -> Failure |
         try:
             controller.environment.preflight(controller.system)
             controller.execute()
-        except (UnsupportedWorkloadError, ScenarioError) as mistake:
+        except (UnsupportedWorkloadError, UnreachableClockError, ScenarioError) as mistake:
             controller.run.log("failed", reason=str(mistake))
             raise
         except (Exception, SystemExit) as raised:  # even after a bug of ours, the recorded history is judged

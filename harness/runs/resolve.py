@@ -10,7 +10,7 @@ The others get the system's defaults. A `Plan` has all its fields set, so only i
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
@@ -75,6 +75,7 @@ class Test:
         checkers: The checkers of the guarantees.
         base_image: For docker: the image that node images are built from.
         scenario: Supplies the main phase instead of the workload and the plan's faults (`scenario_runs.py`).
+        may_skip_clocks: Whether nobody asked for its clock faults, which are then left out if they miss the servers.
     """
 
     __test__ = False  # pytest must not collect this class
@@ -86,10 +87,12 @@ class Test:
     checkers: tuple[Checker, ...]
     base_image: str | None = None
     scenario: Scenario | None = None
+    may_skip_clocks: bool = field(default=False, compare=False)
 
     def build_environment(self) -> Environment:
         """Return a new environment with the plan's seed and world. It has not started anything."""
         environment = self.environment(self.plan.seed, self.base_image)
+        environment.system = self.system
         environment.needs = find_needs(self.plan)
         for step in self.scenario.steps if self.scenario else ():
             if step.kind in KINDS:
@@ -155,6 +158,8 @@ def resolve(
         environment=selection.environment,
         checkers=_choose_checkers(filled, selection.workload),
         base_image=base_image,
+        # A campaign hands on whole plans. Their episodes are the default ones, or a hunt has drawn them.
+        may_skip_clocks=bool(plan.episodes) if isinstance(plan, Plan) else not names_faults(plan),
     )
     if not isinstance(plan, Plan) and not names_faults({*plan, *selection.system.defaults}):
         test = replace(test, plan=with_default_faults(test))

@@ -17,6 +17,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
+from splitbrain.harness.environments.clock_methods import CLOCK_METHOD, X86_64, find_lacking_clocks
 from splitbrain.harness.environments.docker import node_image
 from splitbrain.harness.environments.docker.engine import find_machine
 from splitbrain.harness.environments.docker.host import IN_CONTAINER, why_not
@@ -24,6 +25,7 @@ from splitbrain.harness.environments.docker.netem import no_netem
 from splitbrain.harness.environments.docker.trials import fails_on_engine
 from splitbrain.harness.environments.docker.volume import why_no_loop_device
 from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.harness.interfaces.system import System
 
 OPTIONS: Final = (
     Option("control", "ssh", "docker: how commands reach the nodes", ("ssh", "exec", "nsenter")),
@@ -31,6 +33,7 @@ OPTIONS: Final = (
         "disk", "image", "docker: where nodes keep their data; loop: on a disk that can be broken", ("image", "loop")
     ),
     Option("clocks", "wall", "docker: which clocks are affected by clock faults", ("wall", "all")),
+    CLOCK_METHOD,
     Option(
         "links",
         "queue",
@@ -48,27 +51,28 @@ ON_QUEUE: Final = (
     *("packet", "latency", "loss", "bandwidth", "packet-reorder", "packet-duplicate", "packet-corrupt"),
     *("clog", "swizzle"),
 )
-CLOCKS: Final = ("clock", "clock-drift", "clock-strobe", "clock-freeze")
 QUEUE_TRIAL: Final = "import sys; sys.path.insert(0, sys.argv[1]); import link_queue; link_queue.bind(7)"
 """Tries to bind a packet queue. Runs in a temporary network namespace."""
 NO_QUEUE: Final = "does not queue packets; load its module nfnetlink_queue"
 
 
-def lacking(options: Mapping[str, Any]) -> dict[str, str]:
-    """The reason and remedy for each unavailable fault."""
+def lacking(options: Mapping[str, Any], system: System | None = None) -> dict[str, str]:
+    """The reason and remedy for each unavailable fault; with a `system`, also for those that it cannot feel."""
     reasons = {"freeze": "the engine stops processes, not a whole machine; use pause"}
     if (reason := no_loop(options)) is not None:
         reasons |= dict.fromkeys(ON_LOOP, reason)
-    machine = find_machine()
-    if machine is not None and machine.architecture != "x86_64":
-        reasons |= dict.fromkeys(
-            CLOCKS, f"clock faults need x86-64, and the engine's machine is {machine.architecture}"
-        )
+    reasons |= find_lacking_clocks(options, find_architecture(), system)
     if (reason := _no_queue_on_engine()) is not None:
         reasons |= dict.fromkeys(ON_QUEUE if options.get("links") != "netem" else ("clog", "swizzle"), reason)
     if "disk-slow" not in reasons and not _can_throttle_disks():
         reasons["disk-slow"] = "this kernel has no control group that throttles disks; boot one with blkio or io"
     return reasons
+
+
+def find_architecture() -> str:
+    """The processor of the engine's machine. Without an engine nothing runs, so no fault is refused because of it."""
+    machine = find_machine()
+    return X86_64 if machine is None else machine.architecture
 
 
 def refused(options: Mapping[str, Any]) -> str | None:

@@ -1,13 +1,21 @@
 """Clock faults: sets and reads the clocks of the product's processes from our container.
 
 `node_image/process_clocks.py` patches every current and future process of the server, including statically linked ones,
-and reads the clocks back from them. The kernel's clock is never changed.
+and reads the clocks back from them. `node_image/faketime_clocks.py` does the like with libfaketime, which works on any
+processor (`clock_methods.py`). The kernel's clock is never changed.
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import Final
+
+from splitbrain.harness.environments.clock_methods import describe_unreachable
 from splitbrain.harness.environments.docker.control import Control
-from splitbrain.harness.environments.docker.node_image import CLOCKS
+from splitbrain.harness.environments.docker.node import DockerNode
+from splitbrain.harness.environments.docker.node_image import CLOCKS, FAKETIME_CLOCKS, TOOLS_FOLDER, faketime_clocks
+
+OFFSET_FILE: Final = f"{TOOLS_FOLDER}/offset"
 
 
 class DockerClocks:
@@ -41,3 +49,46 @@ class DockerClocks:
 
     async def _set(self, node: str, what: str, value: int) -> None:
         await self._control.check(node, [*CLOCKS, what, str(value)])
+
+
+class DockerFaketimeClocks:
+    """Implements `Clocks` and `MayMissPrograms` of `harness.interfaces.protocols`."""
+
+    def __init__(self, control: Control, nodes: Mapping[str, DockerNode]) -> None:
+        self._control = control
+        self._nodes = nodes
+        self._is_preloaded = False
+
+    async def preload(self) -> None:
+        """Make the programs load libfaketime from now on, unless it would keep them from starting."""
+        await self._control.everywhere(self._control.nodes, lambda node: self.set_offset_ns(node, 0))
+        environment = faketime_clocks.build_environment(
+            preload=f"{TOOLS_FOLDER}/preload.so",
+            libfaketime=f"{TOOLS_FOLDER}/{faketime_clocks.LIBRARY}",
+            file=OFFSET_FILE,
+        )
+        first, *_ = self._nodes.values()
+        self._is_preloaded = await first.can_run([f"{TOOLS_FOLDER}/true"], environment)
+        if self._is_preloaded:
+            for node in self._nodes.values():
+                node.clock_environment = environment
+
+    async def why_missed(self) -> str:
+        if not self._is_preloaded:
+            return describe_unreachable("its image has no C library that can load it, such as glibc 2.34")
+        for name, node in self._nodes.items():
+            pids = map(str, await node.processes())
+            if reason := await self._control.check(name, [*FAKETIME_CLOCKS, "check", *pids], repeatable=True):
+                return describe_unreachable(reason)
+        return ""
+
+    async def offset_ns(self, node: str) -> int:
+        pids = []
+        for program in self._nodes[node].programs:
+            if await self._nodes[node].state(program) == "running":  # a paused one cannot answer
+                pids += await self._nodes[node].processes(program)
+        command = [*FAKETIME_CLOCKS, "show", OFFSET_FILE, *map(str, pids)]
+        return int(await self._control.check(node, command, repeatable=True))
+
+    async def set_offset_ns(self, node: str, offset_ns: int) -> None:
+        await self._control.check(node, [*FAKETIME_CLOCKS, "offset", OFFSET_FILE, str(offset_ns)], repeatable=True)

@@ -27,7 +27,7 @@ from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.processes import DockerProcesses
-from splitbrain.harness.environments.docker.product_images import Images
+from splitbrain.harness.environments.docker.product_images import Images, why_no_image
 from splitbrain.harness.environments.docker.provision import Provision
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.interfaces.environment_kind import Environment
@@ -65,10 +65,13 @@ class DockerEnvironment(Environment):
         enter_namespace_with_loopback()
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
-        return refused(own_options(options, self.name))
+        own = own_options(options, self.name)
+        if self.system is not None and (reason := why_no_image(self.system, str(own.get("image", "")))):
+            return reason
+        return refused(own)
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        reasons = dict(lacking(own_options(options, self.name)))
+        reasons = dict(lacking(own_options(options, self.name), self.system))
         if CRASH_POINTS in self.needs:
             why = "a process can have only one tracer; leave out crash points and watch_files"
             reasons |= dict.fromkeys(("disk-error", "disk-lying-fsync"), why)
@@ -95,7 +98,7 @@ class DockerEnvironment(Environment):
                 node = await threads.run(build_node_image, client, self.base_image, threads.is_leaving, self.tell)
                 image = await threads.run(images.of_product, system, str(own.get("image", "")))
                 upgrade_image = await threads.run(_find_upgrade_image, images, system, own, image)
-                provision = Provision(client, threads, run_id, is_traced=CRASH_POINTS in self.needs)
+                provision = Provision(client, threads, run_id, needs=self.needs)
                 async with _with_cleanup(provision.down):
                     cluster = await provision.up(system, nodes, options, own, image, node)
                     cluster.faulty_port = faulty_port

@@ -38,6 +38,7 @@ from splitbrain.harness.plan.script import NUMBERS
 FILES: Final = "/splitbrain"
 """Where a product's container has the files of `Start.files`."""
 STOP_S: Final = 5
+TRIAL_S: Final = 60
 PAUSE_TRIES: Final = 20
 ENTER_S: Final = 0.005
 FIND_PROCESSES: Final = """
@@ -163,6 +164,15 @@ class DockerNode(SupervisedNode):
                 output = await self._control.check(self.name, command, repeatable=True)
                 pids += map(int, output.split())
         return sorted(pids)
+
+    async def can_run(self, command: Sequence[str], environment: Mapping[str, str]) -> bool:
+        """Whether a command succeeds in the product's image, with these variables."""
+        start = Start(command, environment=environment)
+        try:
+            await self._on_thread(self._run_once, self.system.programs[0], start, command, TRIAL_S)
+        except InfrastructureError:
+            return False
+        return True
 
     @property
     def host_of_node(self) -> Host:

@@ -136,7 +136,9 @@ def why_no_image(product: System, chosen: str) -> str:
 
 def _describe_missing(product: System, official: str, problem: str) -> str:
     if product.recipe() is not None:
-        return f"The image {official} cannot be pulled: {problem}. With --image recipe, we build one without a registry."
+        return (
+            f"The image {official} cannot be pulled: {problem}. With --image recipe, we build one without a registry."
+        )
     if not product.versions:
         return f"{product.name} needs --image here, because the image {official} cannot be pulled: {problem}."
     return (

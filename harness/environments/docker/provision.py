@@ -11,8 +11,10 @@ from typing import IO, Any, Final
 from docker import DockerClient
 
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.environments.clock_methods import uses_faketime
 from splitbrain.harness.environments.docker.access import Access
-from splitbrain.harness.environments.docker.clocks import DockerClocks
+from splitbrain.harness.environments.docker.availability import find_architecture
+from splitbrain.harness.environments.docker.clocks import DockerClocks, DockerFaketimeClocks
 from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.containers import (
     NodeContainer,
@@ -41,16 +43,20 @@ from splitbrain.harness.environments.ssh import connection as ssh
 from splitbrain.harness.environments.supervised import start_nodes
 from splitbrain.harness.environments.traced_files import TracedFiles
 from splitbrain.harness.interfaces.product_protocol import Image
+from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Clocks
 from splitbrain.harness.interfaces.system import System
 
 START_CAPTURE: Final = 'setsid "$@" </dev/null >/dev/null 2>&1 &'
 
 
 class Provision:
-    """Makes and removes one run's containers. With `is_traced`, the file calls of the servers are followed."""
+    """Makes and removes one run's containers. `needs` is as `Environment.needs`."""
 
-    def __init__(self, client: DockerClient, threads: Threads, run_id: str, *, is_traced: bool = False) -> None:
-        self._is_traced = is_traced
+    def __init__(
+        self, client: DockerClient, threads: Threads, run_id: str, *, needs: frozenset[str] = frozenset()
+    ) -> None:
+        self._is_traced = CRASH_POINTS in needs
+        self._needs_clocks = "clocks" in needs
         self._client, self._threads, self._run_id = client, threads, run_id
         self._control: Control | None = None
         self._containers: dict[str, str] = {}
@@ -96,9 +102,7 @@ class Provision:
         for container in containers:
             name = container.node
             self._nodes[name] = DockerNode(test, container, disks.get(name), self._endpoints[name])
-        clocks = DockerClocks(control)
-        if own.get("clocks") == "all":
-            await clocks.include_monotonic_clocks()
+        clocks = await self._prepare_clocks(control, own)
         if own.get("capture"):
             start = ["sh", "-c", START_CAPTURE, "capture", *CAPTURE]
             await control.everywhere(nodes, lambda node: control.check(node, start))
@@ -145,6 +149,17 @@ class Provision:
             await self._threads.run(self._disks.close)
         if failed_tunnel:
             raise InfrastructureError(failed_tunnel)
+
+    async def _prepare_clocks(self, control: Control, own: Mapping[str, Any]) -> Clocks:
+        if uses_faketime(own, await self._threads.run(find_architecture)):
+            faketime = DockerFaketimeClocks(control, self._nodes)
+            if self._needs_clocks:
+                await faketime.preload()
+            return faketime
+        clocks = DockerClocks(control)
+        if own.get("clocks") == "all":
+            await clocks.include_monotonic_clocks()
+        return clocks
 
     async def _make_disks(self, nodes: Sequence[str]) -> dict[str, Volume]:
         """A disk for each node, mounted on this machine."""

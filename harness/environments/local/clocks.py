@@ -1,4 +1,4 @@
-"""Clock faults for the processes of this machine, by the same means as on Docker (`process_clocks.py`).
+"""Clock faults for the processes of this machine, by the same two methods as on Docker (`clock_methods.py`).
 
 Each process of a server gets clock functions of its own. This machine's clock is never changed.
 """
@@ -11,20 +11,40 @@ from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import Any, Final
 
 from splitbrain.harness.base import clock, commands
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.environments.docker.node_image import FOLDER, process_clocks
+from splitbrain.harness.environments.clock_methods import (
+    CLOCKS,
+    describe_unreachable,
+    find_lacking_clocks,
+    uses_faketime,
+)
+from splitbrain.harness.environments.docker.node_image import FOLDER, faketime_clocks, process_clocks
 from splitbrain.harness.environments.local.node import LocalNode
+from splitbrain.harness.interfaces.system import System
+
+LIBFAKETIME_FOLDERS: Final = ("usr/lib*/faketime", "usr/lib/*/faketime", "usr/local/lib/faketime")
+"""Where distributions and `make install` put it, as globs below the root."""
 
 
-def why_no_clocks() -> str:
-    """Why clock faults don't work on this machine, as "problem; remedy"; "" if they do."""
-    if platform.machine() != "x86_64":
-        return f"clock faults need x86-64, and this machine is {platform.machine()}; use --on sim"
+def find_lacking(options: Mapping[str, Any], system: System | None) -> dict[str, str]:
+    """By kind, the clock faults that don't work on this machine, each with "problem; remedy"."""
+    reasons = {}
     if commands.found("gcc") is None:
-        return "there is no 'gcc' on this machine; install gcc"
-    return ""
+        reasons = dict.fromkeys(CLOCKS, "there is no 'gcc' on this machine; install gcc")
+    elif uses_faketime(options, platform.machine()) and find_libfaketime() is None:
+        reasons = dict.fromkeys(CLOCKS, "libfaketime is not on this machine; install libfaketime")
+    return reasons | find_lacking_clocks(options, platform.machine(), system)
+
+
+def find_libfaketime() -> Path | None:
+    """The installed library; None if there is none."""
+    for folder in LIBFAKETIME_FOLDERS:
+        for library in Path("/").glob(f"{folder}/{faketime_clocks.LIBRARY}"):
+            return library
+    return None
 
 
 def compile_clock_functions(folder: Path) -> bytes:
@@ -92,3 +112,54 @@ class LocalClocks:
                     )
             except (process_clocks.ClockError, OSError) as error:
                 raise InfrastructureError(f"{name}: the server's clock cannot be set: {error}.") from error
+
+
+class LocalFaketimeClocks:
+    """Implements `Clocks` and `MayMissPrograms` of `harness.interfaces.protocols`.
+
+    Args:
+        nodes: By name.
+        folder: The run's folder, which gets the compiled preload.c and each node's offset.
+    """
+
+    def __init__(self, nodes: Mapping[str, LocalNode], folder: Path) -> None:
+        self._nodes = nodes
+        self._folder = folder
+        self._files = {node: folder / f"clock-{node}.offset" for node in nodes}
+
+    def preload(self) -> None:
+        """Make the programs load libfaketime from now on. Blocks. Raises InfrastructureError if gcc fails."""
+        preload = self._folder / "preload.so"
+        compile_ = ["gcc", "-O2", "-shared", "-fPIC", "-pthread", "-o", str(preload), "preload.c", "-ldl", "-lrt"]
+        commands.check(compile_, folder=FOLDER, timeout_s=60.0)
+        preload.chmod(0o755)
+        for name, node in self._nodes.items():
+            faketime_clocks.write_offset(self._files[name], 0)
+            node.clock_environment = faketime_clocks.build_environment(
+                preload=str(preload),
+                libfaketime=str(find_libfaketime()),
+                file=str(self._files[name]),
+            )
+
+    async def why_missed(self) -> str:
+        pids = [pid for node in self._nodes.values() for pid in node.list_processes()]
+        try:
+            return describe_unreachable(await asyncio.to_thread(faketime_clocks.why_unreachable, pids))
+        except OSError as error:
+            raise InfrastructureError(f"The servers' processes cannot be examined: {error}.") from error
+
+    async def offset_ns(self, node: str) -> int:
+        local = self._nodes[node]
+        pids = []
+        for program in local.keepers.keys() - local.paused:  # a paused one cannot answer
+            pids += local.list_processes(program)
+        try:
+            return await asyncio.to_thread(faketime_clocks.measure_offset_ns, self._files[node], pids)
+        except (faketime_clocks.FaketimeError, OSError) as error:
+            raise InfrastructureError(f"{node}: the server's clock cannot be read: {error}.") from error
+
+    async def set_offset_ns(self, node: str, offset_ns: int) -> None:
+        try:
+            faketime_clocks.write_offset(self._files[node], offset_ns)
+        except OSError as error:
+            raise InfrastructureError(f"{node}: the server's clock cannot be set: {error}.") from error

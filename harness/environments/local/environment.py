@@ -9,6 +9,7 @@ Without namespaces, all nodes listen on different ports of 127.0.0.1, and plans 
 from __future__ import annotations
 
 import asyncio
+import platform
 import shutil
 import socket
 from collections.abc import AsyncIterator, Mapping, Sequence
@@ -20,11 +21,17 @@ from typing import Any
 from splitbrain.harness.archive.store import MISSING_LOG
 from splitbrain.harness.base import commands
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.environments.docker.availability import CLOCKS, ON_QUEUE, no_queue
+from splitbrain.harness.environments.clock_methods import CLOCK_METHOD, uses_faketime
+from splitbrain.harness.environments.docker.availability import ON_QUEUE, no_queue
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.volume import Volume, plan_volumes
 from splitbrain.harness.environments.ledger import Ledger
-from splitbrain.harness.environments.local.clocks import LocalClocks, compile_clock_functions, why_no_clocks
+from splitbrain.harness.environments.local.clocks import (
+    LocalClocks,
+    LocalFaketimeClocks,
+    compile_clock_functions,
+    find_lacking,
+)
 from splitbrain.harness.environments.local.disks import SIZE_BYTES, LocalDisks, why_no_disks
 from splitbrain.harness.environments.local.namespaces import Hosts, control_of, enter_user_namespace, missing
 from splitbrain.harness.environments.local.node import LocalNode, require_installed
@@ -43,6 +50,7 @@ class LocalEnvironment(Environment):
     """Also implements `Tunable` of `harness.interfaces.protocols`."""
 
     name = "local"
+    options = (CLOCK_METHOD,)
 
     def __init__(self) -> None:
         self.no_net = missing()
@@ -61,8 +69,7 @@ class LocalEnvironment(Environment):
         reasons = dict(self._lacking_links())
         if reason := why_no_tracing():
             reasons[CRASH_POINTS] = reason
-        if reason := why_no_clocks():
-            reasons |= dict.fromkeys(CLOCKS, reason)
+        reasons |= find_lacking(options, self.system)
         if reason := why_no_disks():
             reasons["power"] = reason
         return reasons
@@ -115,13 +122,19 @@ class LocalEnvironment(Environment):
             )
             for node in local_nodes.values():
                 stack.callback(node.end_all)
+            faketime = None
+            if "clocks" in self.needs and uses_faketime(options, platform.machine()):
+                faketime = LocalFaketimeClocks(local_nodes, folder)
+                await asyncio.to_thread(faketime.preload)
             members = await stack.enter_async_context(start_nodes(list(local_nodes.values())))
             cluster = LocalCluster(local_nodes, members, net, system.find_faulty_port())
             if CRASH_POINTS in self.needs:
                 cluster.files = TracedFiles(cluster.ask_tracer)
             if volumes:
                 cluster.disks = LocalDisks(local_nodes, volumes)
-            if "clocks" in self.needs:
+            if faketime is not None:
+                cluster.clocks = faketime
+            elif "clocks" in self.needs:
                 cluster.clocks = clocks = LocalClocks(
                     local_nodes, await asyncio.to_thread(compile_clock_functions, folder)
                 )

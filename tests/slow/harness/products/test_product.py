@@ -129,6 +129,14 @@ def test_an_installed_version_is_recorded_unless_the_user_asked_for_another() ->
         asyncio.run(product.at("3.5").identity(cluster(product)))
 
 
+def test_an_image_with_another_version_than_the_requested_one_is_refused() -> None:
+    product = FakeProduct(n1=Status(leads=True, version="3.4.23"))
+    fake_cluster = cluster(product)
+    fake_cluster.image = Image("mine:1", "sha256:1")
+    with pytest.raises(SetupError, match=r"^The servers are told 3\.4\.23, not 3\.5"):
+        asyncio.run(product.at("3.5").identity(fake_cluster))
+
+
 def test_a_version_that_no_server_reports_is_left_out() -> None:
     fake_cluster = cluster(FakeProduct(n1=LEADS))
     fake_cluster.image = Image("told:1", "sha256:1")

@@ -15,7 +15,7 @@ from typing import Any
 import docker.errors
 import pytest
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.environments.docker import images, leftovers, node_image, owner
 from splitbrain.harness.environments.docker.cluster import LOG_BYTES_MAX, DockerCluster, unpack_logs
 from splitbrain.harness.environments.docker.engine import connect, plain
@@ -181,9 +181,42 @@ def test_the_official_image_comes_first_and_a_local_one_takes_its_place_where_no
     assert of_product(here, product(v1=RECIPE)) == official
     assert of_product(reachable, product(v1=RECIPE)) == official
     assert of_product(lonely, product(v1=RECIPE)).startswith("splitbrain-some")
-    assert len(lonely.asked) == 1
-    of_product(lonely, product(v1=RECIPE))
-    assert len(lonely.asked) == 1  # what was built once is taken without asking the registry again
+
+
+def test_a_fall_back_is_announced_with_its_reason_and_is_not_remembered(caplog: pytest.LogCaptureFixture) -> None:
+    engine = Builder()
+    for _ in range(2):
+        caplog.clear()
+        image = Images(engine, None, lambda: False, lambda _step, _line: None).of_product(product(v1=RECIPE))
+        assert image.fall_back.startswith("registry/store:1 cannot be pulled: ")
+        assert caplog.messages == [f"Testing our own build of some-store 1, because {image.fall_back}."]
+    engine.registry = {"registry/store:1"}
+    assert of_product(engine, product(v1=RECIPE)) == "registry/store:1"
+
+
+def test_official_and_recipe_forbid_a_fall_back(caplog: pytest.LogCaptureFixture) -> None:
+    engine = Builder()
+    engine.present.add("registry/store:1")
+    assert of_product(engine, product(v1=RECIPE), "recipe").startswith("splitbrain-some")
+    assert of_product(engine, product(v1=RECIPE), "official") == "registry/store:1"
+    assert engine.asked == caplog.messages == []
+    with pytest.raises(InfrastructureError, match="some-store 1 has no recipe; these versions have one: 2"):
+        of_product(engine, product(v2=RECIPE), "recipe")
+    engine.present.remove("registry/store:1")
+    with pytest.raises(InfrastructureError, match=r"registry/store:1 cannot be pulled: .* --image recipe"):
+        of_product(engine, product(v1=RECIPE), "official")
+
+
+@pytest.mark.parametrize("version", ["7", "latest", "stable"])
+def test_a_version_that_does_not_say_which_release_runs_is_refused(version: str) -> None:
+    with pytest.raises(PlanError, match=r"does not say which release to test: name one, such as some-store@7\.0\.15"):
+        product(**{"7.0.15": RECIPE}).at(version)
+
+
+def test_a_version_without_a_recipe_is_a_tag_of_the_official_image() -> None:
+    store = product(**{"7.0.15": RECIPE, "17": RECIPE})
+    chosen = [store.at(version).version for version in ("7.0", "v7.0.15", "7.4", "8", "17")]
+    assert chosen == ["7.0.15", "7.0.15", "7.4", "8", "17"]
 
 
 def test_a_version_that_nobody_has_is_told_with_those_that_can_be_built() -> None:

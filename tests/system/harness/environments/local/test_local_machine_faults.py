@@ -60,14 +60,14 @@ def own_ledgers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
 
 
-def with_cluster(test: Callable[[Cluster], Awaitable[None]], *needs: str) -> None:
+def with_cluster(test: Callable[[Cluster], Awaitable[None]], *needs: str, **options: str) -> None:
     environment = LocalEnvironment()
     environment.no_net = "not asked for"
     environment.needs = frozenset(needs)
 
     async def main() -> None:
         run_id = f"test-machine-{os.getpid()}"
-        async with asyncio.timeout(120), environment.cluster(Telling(), ("n1", "n2"), {}, run_id) as cluster:
+        async with asyncio.timeout(120), environment.cluster(Telling(), ("n1", "n2"), options, run_id) as cluster:
             await Telling().wait_ready(cluster, {}, 60.0)
             await test(cluster)
 
@@ -102,6 +102,28 @@ def test_one_traced_node_gets_a_wrong_clock_and_keeps_it_through_a_pause_and_a_r
         assert await hours_ahead(cluster, "n1") == 0
 
     with_cluster(test, "clocks", CRASH_POINTS)
+
+
+@pytest.mark.faketime
+def test_libfaketime_shifts_one_node_which_keeps_its_clock_through_a_pause_and_a_restart() -> None:
+    async def test(cluster: Cluster) -> None:
+        assert await cluster.clocks.why_missed() == ""
+        await cluster.processes.pause("n1")
+        await cluster.clocks.set_offset_ns("n1", HOUR_S * 10**9)
+        await cluster.processes.resume("n1")
+        assert (await hours_ahead(cluster, "n1"), await hours_ahead(cluster, "n2")) == (1, 0)
+
+        await cluster.by_name["n1"].restart()
+        await wait_for_server(cluster, "n1")
+        assert round(await cluster.clocks.offset_ns("n1") / 1e9) == HOUR_S
+        assert await hours_ahead(cluster, "n1") == 1
+
+        cluster.by_name["n1"].clock_environment = {}
+        await cluster.by_name["n1"].restart()
+        await wait_for_server(cluster, "n1")
+        assert "is linked statically or drops LD_PRELOAD" in await cluster.clocks.why_missed()
+
+    with_cluster(test, "clocks", clock_method="libfaketime")
 
 
 def test_stop_says_whether_the_server_had_to_be_killed(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,52 @@
+"""Chooses how `docker` and `local` make a server's clock wrong, and says what each method cannot do.
+
+vdso           patches the running processes (`process_clocks.py`): any program, but only on x86-64
+libfaketime    is loaded when a program starts (`faketime_clocks.py`): any processor, but not every program
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.harness.interfaces.system import System
+
+CLOCK_METHOD: Final = Option(
+    name="clock_method",
+    default="auto",
+    help="docker, local: how clocks are shifted; auto: vdso on x86-64, else libfaketime",
+    choices=("auto", "vdso", "libfaketime"),
+)
+RATES: Final = ("clock-drift", "clock-freeze")
+CLOCKS: Final = ("clock", "clock-strobe", *RATES)
+X86_64: Final = "x86_64"
+REMEDY: Final = "use --clock-method vdso on an x86-64 machine"
+
+
+def uses_faketime(options: Mapping[str, Any], architecture: str) -> bool:
+    """Whether clocks are shifted with libfaketime on this processor, which is named as by `uname -m`."""
+    method = options.get(CLOCK_METHOD.name, "auto")
+    if method == "auto":
+        return architecture != X86_64
+    return bool(method == "libfaketime")
+
+
+def find_lacking_clocks(options: Mapping[str, Any], architecture: str, system: System | None) -> dict[str, str]:
+    """By kind, the clock faults that the chosen method cannot inject, each with "problem; remedy"."""
+    if not uses_faketime(options, architecture):
+        if architecture == X86_64:
+            return {}
+        return dict.fromkeys(CLOCKS, f"vdso needs x86-64, not {architecture}; use --clock-method libfaketime")
+    if system is not None and not system.uses_libc_clock:
+        return dict.fromkeys(CLOCKS, describe_unreachable(f"{system.name} reads the time without the C library"))
+    if options.get("clocks") == "all":
+        return dict.fromkeys(CLOCKS, f"libfaketime shifts only wall clocks; leave out --clocks all, or {REMEDY}")
+    return dict.fromkeys(RATES, f"with libfaketime, clocks only jump; {REMEDY}")
+
+
+def describe_unreachable(reason: str) -> str:
+    """The "problem; remedy" for a server whose clock stays right for this reason; "" if there is no reason."""
+    if not reason:
+        return ""
+    return f"libfaketime cannot reach the server, because {reason}; {REMEDY}"

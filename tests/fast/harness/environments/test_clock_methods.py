@@ -1,0 +1,78 @@
+"""Which method shifts clocks, and what becomes of a run whose servers libfaketime cannot reach."""
+
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.environments.clock_methods import CLOCKS, RATES, find_lacking_clocks, uses_faketime
+from splitbrain.harness.environments.docker import availability
+from splitbrain.harness.environments.docker.engine import Machine
+from splitbrain.harness.environments.docker.environment import DockerEnvironment
+from splitbrain.harness.environments.simulation.fault_interfaces import SimClocks
+from splitbrain.harness.faults.blind_spots import describe_blind_spots
+from splitbrain.harness.interfaces.system import System
+from splitbrain.harness.runs.execute import execute
+from splitbrain.harness.runs.resolve import resolve
+
+REASON = "libfaketime cannot reach the server, because x is a Go program; use another machine"
+
+
+@pytest.fixture
+def arm_engine(monkeypatch: pytest.MonkeyPatch) -> None:
+    machine = Machine(architecture="aarch64", kernel="6.1", is_here=False)
+    monkeypatch.setattr(availability, "find_machine", lambda: machine)
+    monkeypatch.setattr(availability, "no_queue", lambda: None)
+    monkeypatch.setattr(DockerEnvironment, "preflight", lambda *_: None)
+    monkeypatch.setattr("splitbrain.harness.runs.resolve._suggest_options", lambda _: "")
+
+
+@pytest.fixture
+def missed_servers(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def why_missed(_clocks: SimClocks) -> str:
+        return REASON
+
+    monkeypatch.setattr(SimClocks, "why_missed", why_missed, raising=False)
+
+
+def test_libfaketime_is_for_other_processors_unless_it_is_forced() -> None:
+    assert uses_faketime({}, "aarch64")
+    assert not uses_faketime({}, "x86_64")
+    assert uses_faketime({"clock_method": "libfaketime"}, "x86_64")
+
+
+def test_each_method_lacks_what_it_cannot_do() -> None:
+    assert find_lacking_clocks({}, "x86_64", System()) == {}
+    assert set(find_lacking_clocks({}, "aarch64", System())) == set(RATES)
+    assert set(find_lacking_clocks({"clock_method": "vdso"}, "aarch64", System())) == set(CLOCKS)
+    assert set(find_lacking_clocks({"clocks": "all"}, "aarch64", System())) == set(CLOCKS)
+
+
+@pytest.mark.usefixtures("arm_engine")
+def test_a_product_in_go_is_refused_clock_faults_and_its_default_run_says_that_it_has_none() -> None:
+    with pytest.raises(PlanError, match="cannot inject clock: libfaketime cannot reach the server, because etcd"):
+        resolve({"system": "etcd", "nemesis": ("clock",)})
+    test = resolve({"system": "etcd"})
+    assert "clock" not in test.plan.nemesis
+    assert "libfaketime cannot reach" in " ".join(describe_blind_spots(test.build_environment(), test.plan.options))
+
+
+@pytest.mark.usefixtures("missed_servers")
+def test_a_default_run_leaves_out_the_clock_faults_that_would_miss_its_servers(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    test = resolve({"seed": 1, "time_limit_s": 10.0, "rate": 30.0})
+    assert "clock" in test.plan.nemesis
+    finished = execute(test, tmp_path)
+    assert f"This run leaves out clock faults: {REASON}." in caplog.messages
+    assert finished.result.outcome == "valid"
+    assert "clock" not in finished.run.plan().nemesis
+    assert finished.test.plan == finished.run.plan()
+    assert "-clock" not in finished.run.history_path.read_text()
+
+
+@pytest.mark.usefixtures("missed_servers")
+@pytest.mark.parametrize("asked", [{"nemesis": ("clock", "kill")}, {"episodes": ("clock-in-cut", "cut-leader")}])
+def test_clock_faults_that_were_asked_for_are_refused_if_they_would_miss(asked: dict, tmp_path: Path) -> None:
+    with pytest.raises(PlanError, match=f"cannot inject clock faults: {REASON}"):
+        execute(resolve(asked), tmp_path)
