@@ -61,7 +61,7 @@ def test_a_product_in_go_is_refused_clock_faults_and_its_default_run_says_that_i
 def test_a_default_run_leaves_out_the_clock_faults_that_would_miss_its_servers(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    test = resolve({"seed": 1, "time_limit_s": 10.0, "rate": 30.0})
+    test = resolve({"seed": 1, "time_limit_s": 6.0, "rate": 20.0})
     assert "clock" in test.plan.nemesis
     finished = execute(test, tmp_path)
     assert f"This run leaves out clock faults: {REASON}." in caplog.messages

@@ -168,7 +168,7 @@ def test_an_unavailable_fault_has_a_reason_and_a_remedy(kind: str, monkeypatch: 
     )
     finding = examine(monkeypatch, engine)[kind]
     assert not finding.available
-    assert {"power": "root", "disk-full": "root", "clock-drift": "x86-64", "packet": "kernel"}[kind] in finding.detail
+    assert {"power": "root", "disk-full": "root", "clock-drift": "jump", "packet": "kernel"}[kind] in finding.detail
     assert finding.remedy
 
 
