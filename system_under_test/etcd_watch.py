@@ -141,7 +141,7 @@ class EtcdWatch(Etcd):
     defaults = {"workload": "watch"}
     operations = Etcd.operations | {"put", "delete", "compact", "watch", "events"}
 
-    async def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:  # type: ignore[override]
+    async def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:  # type: ignore[override]  # `System.start` may be a coroutine
         # A bookmark promises that all earlier events were sent. By default a short run would see none.
         flag = "watch-progress-notify-interval"
         # Ask the program itself: what is installed, or in the user's image, need not be `self.version`.

@@ -3,7 +3,7 @@
 # 1 where it must be seen broken (a run that does not see it has lost its eyes), both where it merely may break.
 # And examples/all-faults.toml, several faults at once, which fails also if the store comes back too slowly.
 # And the tests that are too long for every commit: every product, and `make torture`.
-# And each product's official image, which must get as far as a verdict.
+# And each product's official image, which must stay valid while a follower is stopped and started.
 # And the benchmark of bugs that the search is told nothing about, which fails on a false alarm.
 name: nightly
 
@@ -177,8 +177,8 @@ jobs:
       - uses: ./.github/actions/run
         with:
           name: image-${{ strategy.job-index }}
-          arguments: run ${{ matrix.product }} --image official
-          accept: "0 1" # some products lose writes in their default configuration
+          arguments: run ${{ matrix.product }} --image official --nemesis stop --target follower-1
+          accept: "0"
 
   torture:
     name: the laws, on fresh random cases
@@ -221,7 +221,7 @@ jobs:
 
   summary:
     name: what is new
-    needs: [run, mixed, seeds]
+    needs: [run, mixed, seeds, images]
     if: ${{ !cancelled() }}
     runs-on: ubuntu-24.04
     timeout-minutes: 20
