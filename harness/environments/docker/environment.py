@@ -32,7 +32,7 @@ from splitbrain.harness.environments.docker.provision import Provision
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.options import own_options
-from splitbrain.harness.interfaces.product_protocol import Image
+from splitbrain.harness.interfaces.product_protocol import OFFICIAL, RECIPE, Image
 from splitbrain.harness.interfaces.protocols import CRASH_POINTS, Cluster, capabilities
 from splitbrain.harness.interfaces.system import System
 
@@ -100,9 +100,8 @@ class DockerEnvironment(Environment):
                 upgrade_image = await threads.run(_find_upgrade_image, images, system, own, image)
                 provision = Provision(client, threads, run_id, needs=self.needs)
                 async with _with_cleanup(provision.down):
-                    cluster = await provision.up(system, nodes, options, own, image, node)
+                    cluster = await provision.up(system, nodes, options, own, image, upgrade_image, node)
                     cluster.faulty_port = faulty_port
-                    cluster.upgrade_image = upgrade_image
                     yield cluster
 
 
@@ -116,7 +115,7 @@ def _find_upgrade_image(images: Images, system: System, options: Mapping[str, An
     chosen = str(options.get("upgrade_image", ""))
     if not version and not chosen:
         return first
-    if not chosen and options.get("image") in ("official", "recipe"):
+    if not chosen and options.get("image") in (OFFICIAL, RECIPE):
         chosen = options["image"]
     second = images.of_product(system.at(version) if version else system, chosen)
     if second.digest == first.digest and not options.get("upgrade_server"):

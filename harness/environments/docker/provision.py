@@ -73,6 +73,7 @@ class Provision:
         options: Mapping[str, Any],
         own: Mapping[str, Any],
         image: Image,
+        upgrade_image: Image,
         node_image: str,
     ) -> DockerCluster:
         """Make the network and the nodes, connect to each, and start every server.
@@ -83,6 +84,7 @@ class Provision:
             options: The product's options.
             own: The environment's options.
             image, node_image: The images of the product's containers and of ours.
+            upgrade_image: What a rolling upgrade installs; `image` if there is none.
         """
         disks = await self._make_disks(nodes) if own.get("disk") == "loop" else {}
         containers = await self._create_nodes(nodes, node_image, disks)
@@ -96,7 +98,9 @@ class Provision:
             product=product,
             image=image.name,
             options=options,
-            data=await self._threads.run(choose_data_folder, self._client, [image.name], product.data),
+            data=await self._threads.run(
+                choose_data_folder, self._client, [image.name, upgrade_image.name], product.data
+            ),
             is_traced=self._is_traced,
         )
         for container in containers:
@@ -112,6 +116,7 @@ class Provision:
         faults = net, DockerProcesses(self._nodes), clocks, DockerDisks(control, self._nodes, disks, self._threads)
         members = await self._supervision.enter_async_context(start_nodes(list(self._nodes.values())))
         cluster = DockerCluster(self._nodes, members, image, faults, self._read_logs)
+        cluster.upgrade_image = upgrade_image
         if self._is_traced:
             cluster.files = TracedFiles(self._ask_tracer)
         return cluster
