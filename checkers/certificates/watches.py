@@ -63,7 +63,7 @@ class _Stream:
 
     @property
     def start(self) -> int:
-        return int(self.watch.argument.get("from") or _told(self.watch) + 1)
+        return int(self.watch.argument.get("from") or _revision_of(self.watch) + 1)
 
     def wants(self, key: Any) -> bool:
         asked = self.watch.argument
@@ -82,7 +82,7 @@ def _list_streams(ops: Ops) -> list[_Stream]:
     return streams
 
 
-def _told(op: Operation) -> Any:
+def _revision_of(op: Operation) -> Any:
     """The revision in an answer, or None."""
     return op.version[1] if op.kind == "ok" and op.version else None
 
@@ -117,17 +117,17 @@ def _changes(*ops: Operation) -> Iterator[_Change]:
         if op.f == "events" and op.kind == "ok":
             for response in op.result:
                 yield from _parse(response)
-        elif op.f in WRITES and _told(op) is not None:
+        elif op.f in WRITES and _revision_of(op) is not None:
             for key, (state, existed) in _steps(op).items():
                 if state != GONE or existed:
-                    yield _Change(_told(op), key, state)
+                    yield _Change(_revision_of(op), key, state)
 
 
 class _Floors:
     """Tells the highest revision that any client had seen before an event."""
 
     def __init__(self, ops: Ops) -> None:
-        sights = [(op.response, _told(op)) for op in select(ops, *WRITES, "watch") if _told(op) is not None]
+        sights = [(op.response, _revision_of(op)) for op in select(ops, *WRITES, "watch") if _revision_of(op) is not None]
         for op in select(ops, "events", kinds=["ok"]):
             for response in op.result:
                 revisions = [response] if isinstance(response, int) else [event[3] for event in response]
@@ -166,7 +166,7 @@ def _check_execution(ops: Ops, execution: Sequence[Sequence[int]]) -> str:
         least = max(current, floors.before(invoke))
         if len(log) > length:
             least += 1
-        if revision < least or _told(op) not in (None, revision):
+        if revision < least or _revision_of(op) not in (None, revision):
             return f"write {invoke} cannot have revision {revision}."
         current = revision
     if any(op.kind == "ok" for op in left.values()):
@@ -215,7 +215,7 @@ def _shows(ops: Ops, anomaly: Anomaly) -> bool:
         case "revision-goes-back" if culprit.f in WRITES:
             floor = _Floors(witnesses).before(culprit.invoke)
             is_change = any(_changes(culprit))
-            return _told(culprit) == revision and (revision < floor or (revision == floor and is_change))
+            return _revision_of(culprit) == revision and (revision < floor or (revision == floor and is_change))
         case "divergent-event" if _disagree(witnesses, revision):
             return True
         case "revision-goes-back" | "divergent-event" | "invented-event" | "partial-transaction":
@@ -232,7 +232,7 @@ def _shows(ops: Ops, anomaly: Anomaly) -> bool:
 def _disagree(witnesses: Ops, revision: int) -> bool:
     """Whether the witnesses show two changes of one key at a revision, or two acknowledged writes."""
     here = {change[1:3] for change in _changes(*witnesses) if change.revision == revision and change.key is not None}
-    owners = [op for op in select(witnesses, *WRITES) if _told(op) == revision and any(_changes(op))]
+    owners = [op for op in select(witnesses, *WRITES) if _revision_of(op) == revision and any(_changes(op))]
     return len(owners) > 1 or len(dict(here)) < len(here)
 
 
@@ -270,7 +270,7 @@ class _Knowledge:
         for change in _changes(*ops):
             if change.key is not None:
                 self.known.setdefault(change.revision, {})[change.key] = change.state
-        self.owners = {_told(op): op for op in self.writes if any(_changes(op))}
+        self.owners = {_revision_of(op): op for op in self.writes if any(_changes(op))}
         self.spans = []
         for stream in _list_streams(ops):
             reached = max(map(_revision, _changes(*stream.batches)), default=-1)
@@ -281,7 +281,7 @@ class _Knowledge:
 
     def may_get(self, op: Operation, revision: int) -> bool:
         """Whether nothing that is known rules out that a write got a revision."""
-        if _told(op) not in (None, revision) or self.owners.get(revision, op) is not op:
+        if _revision_of(op) not in (None, revision) or self.owners.get(revision, op) is not op:
             return False
         if revision <= self.floors.before(op.invoke):
             return False
@@ -299,7 +299,7 @@ class _Knowledge:
         if not writers:
             return True
         # Count the revisions that only these writes can have got.
-        floating = [op for op in self.writes if self.owners.get(_told(op)) is not op]
+        floating = [op for op in self.writes if self.owners.get(_revision_of(op)) is not op]
         needed = 0
         for other in self.known.keys() - self.owners.keys():
             checkpoint()
@@ -325,7 +325,7 @@ class _Knowledge:
                 claims.append(None)
             if change[:2] == (revision, key) and change.previous is not None:
                 claims.append([change.previous, GONE] if change.previous == b"null" else [change.previous])
-        if culprit.f in WRITES and _told(culprit) == revision and _steps(culprit).get(key) == (GONE, False):
+        if culprit.f in WRITES and _revision_of(culprit) == revision and _steps(culprit).get(key) == (GONE, False):
             if all(existed is False for _, existed in _steps(culprit).values()):
                 revision += 1  # it changed nothing, so it came after the write that got its revision
                 claims.append([GONE])
@@ -355,6 +355,6 @@ class _Knowledge:
         """No simple rule confirms the anomaly. That refutes it only if every write has its revision."""
         for op in self.writes:
             is_idle = all(existed is False for _, existed in _steps(op).values())
-            if _told(op) is None or not (is_idle or any(_changes(op))):
+            if _revision_of(op) is None or not (is_idle or any(_changes(op))):
                 raise GaveUpError(NEEDS_SEARCH)
         return False

@@ -3,7 +3,9 @@
     send 1 → offset 0, send 2 → offset 1, read from the beginning → [[1, 2]]        1 is lost
 
 The anomalies are those of Jepsen's analyses of Redpanda 21.10 and Bufstream 0.1. Here, an unread message is lost only
-if a reader skipped it or a drain lacks it, because a consumer may have read it and died. Takes O(n log n).
+if a reader skipped it or a drain lacks it, because a consumer may have read it and died. `groups.py` follows consumer
+groups. The certificate of a valid verdict has each log, and the moment at which each message was committed. Takes
+O(n log n).
 
 Limits: only one circular read is reported. Retention and compaction of a log look like lost messages.
 """
@@ -21,8 +23,9 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.checkers.certificates.delivery import verify_log
+from splitbrain.checkers.certificates.logs import verify_log
 from splitbrain.checkers.datatypes.calls import Call, calls_of
+from splitbrain.checkers.delivery.groups import Groups, Share, Skip
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
@@ -84,6 +87,27 @@ KINDS: Final = (
         severity=73,
     ),
     AnomalyKind(
+        name="processed-twice",
+        headline="A consumer group processed a message in two transactions",
+        one="transaction processed messages again",
+        many="transactions processed messages again",
+        severity=73,
+    ),
+    AnomalyKind(
+        name="group-skip",
+        headline="A consumer group skipped messages",
+        one="poll went past messages that its group had not got",
+        many="polls went past messages that their group had not got",
+        severity=72,
+    ),
+    AnomalyKind(
+        name="offset-goes-back",
+        headline="A later message got an earlier offset",
+        one="message was stored before an older one",
+        many="messages were stored before older ones",
+        severity=70,
+    ),
+    AnomalyKind(
         name="poll-skip",
         headline="A consumer skipped messages",
         one="poll skipped messages",
@@ -132,7 +156,7 @@ class LogConsistency:
         messages = [message for log in analysis.logs.values() for message in log.messages.values()]
         read = sum(message.reader is not None for message in messages)
         unseen = [one for one in messages if one.reader is None and one.committed != NEVER and not one.is_lost]
-        undecided = "" if read else "no message was read."
+        undecided = analysis.doubt if read else "no message was read."
         if unseen:
             undecided = (
                 f"no client read {format_count(len(unseen), 'committed message')}, such as {unseen[0]}. End the history"
@@ -140,7 +164,11 @@ class LogConsistency:
             )
         counts = {"messages": len(messages), "read": read, "unseen": len(unseen)}
         summary = f"Clients read {format_count(read, 'message')}; none was lost, repeated or out of order."
-        return verdict_of(self.info.name, analysis.anomalies, counts, summary, undecided)
+        if analysis.lag:
+            counts["not_yet_consumed"] = analysis.lag
+            summary += f" Consumer groups had yet to get {format_count(analysis.lag, 'message')} at the end."
+        certificate = {} if analysis.anomalies or undecided else analysis.build_certificate()
+        return verdict_of(self.info.name, analysis.anomalies, counts, summary, undecided, **certificate)
 
 
 class _Message(msgspec.Struct, gc=False, eq=False):
@@ -149,7 +177,7 @@ class _Message(msgspec.Struct, gc=False, eq=False):
     Attributes:
         promised: The offset in the answer to its send.
         reader: A call that read it.
-        committed: The event from which it is known to be committed.
+        committed: The first event by which it must have been committed.
         offset, witness: Its first known offset, and the call that shows it.
     """
 
@@ -163,6 +191,7 @@ class _Message(msgspec.Struct, gc=False, eq=False):
     witness: Call | None = None
     is_duplicate: bool = False
     is_lost: bool = False
+    is_misplaced: bool = False
 
     def __str__(self) -> str:
         return f"message {format_value(self.value)} of log {format_plain(self.key)}"
@@ -204,17 +233,27 @@ def _answered_steps(call: Call) -> Any:
 
 
 class _Analysis:
-    """The passes over one history."""
+    """The passes over one history.
+
+    Attributes:
+        doubt: Why it is unknown whether a group skipped messages; "" if it is known.
+        lag: How many messages the groups had not reached at the end.
+    """
 
     def __init__(self, history: History) -> None:
         self.anomalies: list[Anomaly] = []
         self.logs: defaultdict[str, _Log] = defaultdict(_Log)
+        self.doubt = ""
+        self.lag = 0
         self._history = history
         self._is_isolated = "read-uncommitted" not in history.header.level
         self._senders: list[tuple[Call, list[_Message]]] = []
         self._consumers: list[tuple[Call, int, Any]] = []  # each with its completion and its answered steps
         self._relays: set[int] = set()  # invocations of the calls that both send and poll
         self._sources: dict[int, tuple[Call, dict[int, Call]]] = {}  # readers, each with the writers that it read
+        self._inputs: dict[int, list[_Message]] = {}  # by invocation, what each transaction among the relays read
+        self._ending: dict[int, Call] = {}  # the consumers that have an answer, by completion
+        self._order: list[int] = []  # the relays, each after those that it read from
 
     def run(self) -> None:
         for call, end in zip(calls_of(self._history), self._history.operations.completion.tolist(), strict=True):
@@ -222,16 +261,30 @@ class _Analysis:
             sent = self._note_sends(call, steps) if call.f in _WITH_STEPS else 0
             if not sent or sent != len(call.argument) or sent < len(steps):
                 self._consumers.append((call, end, steps))
+                if steps:
+                    self._ending[end] = call
                 if sent:
                     self._relays.add(call.invoke)
         for call, end, steps in with_checkpoints(self._consumers):
             self._note_reads(call, end, steps)
+        self._spread_commits()
         self._check_sends()
         for log in self.logs.values():
             checkpoint()
             log.sort()
         self._follow_readers()
         self._check_cycles()
+        for log in self.logs.values():
+            self._check_real_time(log)
+        self._follow_groups()
+
+    def build_certificate(self) -> dict[str, Any]:
+        """Each log as [offset, value, the event before which it was committed], and the order of the relays."""
+        logs = {
+            key: [[offset, message.value, message.committed] for offset, message in log.read]
+            for key, log in self.logs.items()
+        }
+        return {"logs": logs, "order": self._order}
 
     def _report(self, name: str, ops: list[Call | None], sentence: str, *messages: _Message, **more: Any) -> None:
         """Note an anomaly. The last of `ops` is the culprit, and its process is the subject of the sentence."""
@@ -266,6 +319,7 @@ class _Analysis:
 
     def _note_reads(self, call: Call, end: int, steps: Any) -> None:
         writers: dict[int, Call] = {}
+        inputs = []
         for key, records in (batch for step in steps if step[0] == "poll" for batch in step[1].items()):
             messages = self.logs[key].messages
             for offset, value in records:
@@ -277,16 +331,16 @@ class _Analysis:
                     self._report(
                         "invented-message", [writer, call], f"read {message}, which was not sent yet.", message
                     )
-                elif writer.status == FAIL:
-                    if self._is_isolated:
-                        self._report("aborted-read", [writer, call], f"read {message}, whose send failed.", message)
-                elif writer is call:
-                    if self._is_isolated:
-                        self._report("precommitted-read", [call], f"read its own {message} before the commit.", message)
+                elif self._is_isolated and writer.status == FAIL:
+                    self._report("aborted-read", [writer, call], f"read {message}, whose send failed.", message)
+                elif self._is_isolated and writer is call:
+                    self._report("precommitted-read", [call], f"read its own {message} before the commit.", message)
                 else:
                     writers[writer.invoke] = writer
-                    if writer.status != OK:
-                        message.committed = min(message.committed, end)
+                    inputs.append(message)
+                    message.committed = min(message.committed, end)
+        if self._is_isolated and call.f == "txn" and call.invoke in self._relays:
+            self._inputs[call.invoke] = inputs
         if self._is_isolated and (call.invoke in self._relays or not self._relays.isdisjoint(writers)):
             self._sources[call.invoke] = call, writers
 
@@ -312,14 +366,48 @@ class _Analysis:
             self._report("duplicate", [message.writer, message.witness, call], sentence, message)
             self.anomalies[-1] = maybe_retried(self.anomalies[-1])
 
+    def _spread_commits(self) -> None:
+        """When a message is committed, so are the others of its transaction, and all that the transaction read."""
+        if not self._is_isolated:
+            return
+        pending = {call.invoke: sent for call, sent in self._senders if call.f == "txn"}
+        # The earliest commits go first, so that each transaction is visited once.
+        for committed, first in sorted((min(map(_committed, sent)), invoke) for invoke, sent in pending.items()):
+            checkpoint()
+            stack = [first]
+            while stack:
+                invoke = stack.pop()
+                if invoke not in pending:
+                    continue
+                for message in pending.pop(invoke):
+                    message.committed = committed
+                for message in self._inputs.get(invoke, ()):
+                    if committed < message.committed and message.writer is not None:
+                        message.committed = committed
+                        stack.append(message.writer.invoke)
+
+    def _check_real_time(self, log: _Log) -> None:
+        """Check that no message lies before one that was committed before its own send began."""
+        oldest = None  # of the messages at higher offsets, the first to be committed
+        for offset in with_checkpoints(sorted(log.slots, reverse=True)):
+            message = log.slots[offset]
+            writer = message.writer
+            if writer is None or message.is_duplicate or message.committed < writer.invoke:
+                continue  # another anomaly
+            if oldest is not None and oldest.committed < writer.invoke and not message.is_misplaced:
+                sentence = (
+                    f"sent {message}, which got offset {offset}. But message {format_value(oldest.value)} was at offset"
+                    f" {oldest.offset} before that send began, and a log only grows at its end."
+                )
+                ops = [oldest.writer, self._ending.get(oldest.committed), message.witness, writer]
+                self._report("offset-goes-back", ops, sentence, message, oldest)
+            if oldest is None or message.committed < oldest.committed:
+                oldest = message
+
     def _check_sends(self) -> None:
         """Place the committed messages, and check that the offsets of each producer grow."""
         acknowledged: defaultdict[Any, dict[str, tuple[int, _Message]]] = defaultdict(dict)
         for call, sent in with_checkpoints(self._senders):
-            if call.status != OK and call.f == "txn" and self._is_isolated:  # one message proves the commit of all
-                committed = min(map(_committed, sent))
-                for message in sent:
-                    message.committed = committed
             own: dict[str, tuple[int, _Message]] = {}
             earlier = acknowledged[call.process]
             for message in sent:
@@ -335,6 +423,7 @@ class _Analysis:
                             f" {offset} and {message.offset}."
                         )
                         self._report(name, [before.writer, call], sentence, message, before)
+                        message.is_misplaced = True
                     elif highest is own:
                         own[message.key] = message.offset, message
             for key, pair in own.items():
@@ -359,11 +448,14 @@ class _Analysis:
                 subscribed.add(call.process)
             elif call.f == "assign" and call.ok:
                 subscribed.discard(call.process)
-                own |= {key: (-1, call) for key, start in call.argument.items() if start == 0}
+                own |= {key: (start - 1, call) for key, start in call.argument.items() if start is not None}
                 positions[call.process] = {key: own[key] for key in call.argument if key in own}
+            elif call.f in _WITH_STEPS and call.status == FAIL:
+                self._advance(call, steps, dict(own))  # it did not happen, so only a rebalance moves the reader
+                self._advance(call, [step for step in steps if step[0] == "rebalance"], own)
             elif call.f in _WITH_STEPS or (call.f == "assign" and call.indeterminate):
                 self._advance(call, steps, own)
-                if not call.ok:
+                if call.indeterminate:
                     own.clear()
 
     def _advance(self, call: Call, steps: Any, positions: Positions) -> None:
@@ -385,9 +477,13 @@ class _Analysis:
         (last, before), (offset, value) = position, record
         prefix = "int-" if before is call else ""
         went = f"went from {f'offset {last}' if last >= 0 else 'the beginning'} to offset {offset}"
+        was = f"had already reached offset {last}"
+        if before is not None and before.f == "assign" and last >= 0:
+            was = f"had asked for offset {last + 1}"
+            went = f"asked for offset {last + 1}, went on at offset {offset}"
         if offset <= last:
             message = log.messages[token_of(value)]
-            sentence = f"read {message} at offset {offset}, although it had already reached offset {last}."
+            sentence = f"read {message} at offset {offset}, although it {was}."
             self._report(f"{prefix}nonmonotonic-poll", [before, call], sentence, message)
             return
         first = bisect_right(log.read, last, key=_offset)
@@ -404,23 +500,66 @@ class _Analysis:
         got = {log.messages[token_of(value)] for _, value in call.result.get(key, ())}
         due = log.due[: bisect_left(log.due, call.invoke, key=_committed)]
         if not got.issuperset(due):
-            self._lose((message for message in due if message not in got), [call], "read the whole log")
+            self._lose((message for message in due if message not in got), [call], "read the whole log", call.invoke)
             log.due[: len(due)] = [message for message in due if message in got]
 
-    def _lose(self, messages: Iterable[_Message], ops: list[Call | None], did: str) -> None:
-        """Report each message as lost, once. `did` says what the reader did, such as "read the whole log"."""
+    def _lose(self, messages: Iterable[_Message], ops: list[Call | None], did: str, acknowledged_by: int = NEVER) -> None:
+        """Report each message as lost, once.
+
+        `did` says what the reader did, such as "read the whole log". An acknowledgement after the event
+        `acknowledged_by` proves nothing against that reader.
+        """
         for message in messages:
             if message.is_lost or message.writer is None:
                 continue
             message.is_lost = True
             name, why, proof = "lost-write", "its send was acknowledged", None
-            if not message.writer.ok:
-                proof, why = next(call for call, end, _ in self._consumers if end == message.committed), "it was read"
+            if not message.writer.ok or message.writer.response > acknowledged_by:
+                proof = self._ending.get(message.committed)
+                why = "it was read"
                 if message.reader is None:
                     name, why = "torn-transaction", "another message of its transaction was read"
             self._report(
                 name, [message.writer, proof, *ops], f"{did} and never got {message}, although {why}.", message
             )
+
+    # ── consumer groups ──────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _follow_groups(self) -> None:
+        blamed = {(anomaly.culprit, anomaly.key) for anomaly in self.anomalies}
+        committed = set()
+        if self._is_isolated:
+            committed = {call.invoke for call, sent in self._senders if sent[0].committed != NEVER}
+        for share in Groups(self._consumers).shares.values():
+            log = self.logs[share.key]
+            for skip in share.find_skips(sorted(log.slots)):
+                if (skip.call.invoke, share.key) not in blamed:
+                    self._report_skip(share, skip)
+            if share.readings:
+                self.lag += len(log.slots) - share.frontier
+            for offset, first, second in share.find_repeats(committed):
+                if (second.invoke, share.key) in blamed:
+                    continue
+                blamed.add((second.invoke, share.key))
+                message = log.slots[offset]
+                sentence = (
+                    f"committed a transaction that processed {message}, at offset {offset}. But a transaction of"
+                    f" {process_name(first.process)} in the same group had processed it too, and was committed as well."
+                )
+                self._report("processed-twice", [first, second], sentence, message, offset=offset)
+
+    def _report_skip(self, share: Share, skip: Skip) -> None:
+        message = self.logs[share.key].slots[skip.first]
+        group = "its consumer group" if share.name is None else f"its consumer group {format_plain(share.name)}"
+        sentence = (
+            f"got offset {skip.offset} of log {format_plain(share.key)}, although no member of {group} had got"
+            f" {format_count(skip.count, 'message')} before it, from offset {skip.first} on"
+        )
+        if skip.excuse:
+            self.doubt = self.doubt or f"{process_name(skip.call.process)} {sentence}; {skip.excuse}."
+            return
+        ops = [skip.before, message.writer, skip.call]
+        self._report("group-skip", ops, f"{sentence}. No commit had moved the group there.", message)
 
     # ── circular reads ───────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -436,6 +575,8 @@ class _Analysis:
         except CycleError as error:
             self._report_chain([self._sources[index][0] for index in error.args[1]], "None can have committed first.")
             return
+        self._order = order
+        ends = {call.invoke: end for end, call in self._ending.items()}
         latest: dict[int, int] = {}  # the last invocation among a call and all that it depends on
         through: dict[int, Call] = {}
         for index in order:
@@ -444,7 +585,7 @@ class _Analysis:
             for source, writer in writers.items():
                 if latest.get(source, source) > latest[index]:
                     latest[index], through[index] = latest.get(source, source), writer
-            if latest[index] > call.response:
+            if latest[index] > ends.get(index, NEVER):
                 chain = [call]
                 while chain[-1].invoke in through:
                     chain.append(through[chain[-1].invoke])

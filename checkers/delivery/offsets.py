@@ -2,25 +2,39 @@
 
     commit {"a": 5}, then committed ["a"] → {"a": 3}        the commit is lost
 
-The `key` of an operation names its group. An operation on several logs counts as one operation for each of them.
+The `key` of an operation names its group; without one, it is the group that its process joined. An operation on
+several logs counts as one operation for each of them. A transaction's step ["commit", offsets] is a commit, too.
+
+Limits: once a transaction may have committed offsets that the history lacks, its group's answers are not judged.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from operator import itemgetter
 from typing import Any, Final
 
 from msgspec.structs import replace
 
-from splitbrain.checkers.certificates.delivery import verify_offsets
+from splitbrain.checkers.certificates.logs import verify_offsets
+from splitbrain.checkers.datatypes.calls import Call, calls_of
+from splitbrain.checkers.delivery.groups import list_commits
+from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_plain
-from splitbrain.harness.history import Header, History
+from splitbrain.harness.history import Header, History, shapes
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.history.operations import NEVER
+from splitbrain.harness.history.verdict import Anomaly, AnomalyKind, Verdict
 
-_AS_REGISTER: Final = {"commit": "write", "committed": "read"}
+WRONG_OFFSET: Final = AnomalyKind(
+    name="wrong-committed-offset",
+    headline="A consumer group's offset was not the one that it had committed",
+    one="log has a wrong committed offset",
+    many="logs have a wrong committed offset",
+)
 _TRANSLATED: Final = ("name", "guarantee", "ops", "culprit")
 
 
@@ -30,6 +44,7 @@ class OffsetConsistency:
 
     info = CheckerInfo(
         name="offset-consistency",
+        kinds=(WRONG_OFFSET,),
         polls_budget=True,
         cost="as linearizability",
         source="a register for each consumer group and log",
@@ -56,18 +71,39 @@ class OffsetConsistency:
 
 def _as_registers(history: History) -> tuple[History, list[int]]:
     """Return the history of the registers, and for each of its events the index of the original."""
-    events: list[Op] = []
-    origins = []
-    running: dict[Any, Op] = {}
-    for op in history.events:
-        if op.f not in _AS_REGISTER or not op.is_client():
-            continue
-        if op.type == "invoke":
-            running[op.process] = op
-        asked = running[op.process]
-        offsets = asked.value if op.f == "commit" else op.value if op.type == "ok" else {}
-        for place, log in enumerate(asked.value):
-            key, process = log if asked.key is None else [asked.key, log], f"{op.process!r}/{place}"
-            events.append(Op(len(events), op.time, process, op.type, _AS_REGISTER[op.f], key, offsets.get(log)))
-            origins.append(op.index)
-    return History(Header(model="register"), events), origins
+    parts: list[tuple[int, Op]] = []
+    groups: dict[Any, Any] = {}  # by process, the name of the group that it joined
+    unknown_from: dict[Any, int] = {}  # by group, the first transaction that may have committed unrecorded offsets
+    reads = []
+    for call, end in zip(calls_of(history), history.operations.completion.tolist(), strict=True):
+        if call.f in ("subscribe", "assign") and call.ok:
+            groups[call.process] = call.key if call.f == "subscribe" else None
+        group = groups.get(call.process) if call.key is None else call.key
+        if call.f == "committed":
+            reads.append((call, end, group))
+        elif call.f in ("commit", "txn"):
+            steps = call.result if call.f == "txn" and shapes.fits(shapes.LOG_ANSWERED, call.result) else []
+            offsets = list_commits(call, steps)
+            if offsets:
+                parts += _split(history, call, end, group, "write", offsets)
+            elif call.f == "txn" and call.indeterminate and any(step[0] == "commit" for step in call.argument):
+                unknown_from.setdefault(token_of(group), call.invoke)
+    for call, end, group in reads:
+        if call.ok and end < unknown_from.get(token_of(group), NEVER):
+            parts += _split(history, call, end, group, "read", {log: call.result.get(log) for log in call.argument})
+
+    parts.sort(key=itemgetter(0))
+    events = [replace(event, index=index) for index, (_, event) in enumerate(parts)]
+    return History(Header(model="register"), events), [origin for origin, _ in parts]
+
+
+def _split(
+    history: History, call: Call, end: int, group: Any, f: str, offsets: Mapping[str, int | None]
+) -> Iterator[tuple[int, Op]]:
+    """Yield the events of a call once for each of its logs, with the index of the original."""
+    for origin in (call.invoke, end) if end >= 0 else (call.invoke,):
+        event = history.events[origin]
+        for log in sorted(offsets):
+            key = log if group is None else [group, log]
+            value = None if (f, event.type) == ("read", "invoke") else offsets[log]
+            yield origin, Op(time=event.time, process=f"{call.invoke}/{log}", type=event.type, f=f, key=key, value=value)

@@ -101,6 +101,8 @@ def _list_requests(steps: Any, *, is_answer: bool) -> list[bytes]:
         if f == "poll":
             if requests[-1:] != [POLL]:  # a rebalance splits the answer to one poll in two
                 requests.append(POLL)
+        elif f == "commit":  # the request need not know its offsets
+            requests.append(canonical([f]))
         elif f == "send" and is_answer:
             _offset, message = step[2]
             requests.append(canonical([f, step[1], message]))

@@ -40,6 +40,14 @@ class _Rebalance(_Step, tag="rebalance"):
     keys: list[str]
 
 
+class _Commit(_Step, tag="commit"):
+    offsets: dict[str, Offset] | None = None
+
+
+class _Committed(_Step, tag="commit"):
+    offsets: dict[str, Offset]
+
+
 class _Put(_Send, tag="put"):
     pass
 
@@ -69,8 +77,8 @@ class Filter(msgspec.Struct, forbid_unknown_fields=True):
             raise ValueError("either a key or a prefix")
 
 
-LOG_ASKED: Final = list[_Send | _Poll]
-LOG_ANSWERED: Final = list[_Sent | _Polled | _Rebalance]
+LOG_ASKED: Final = list[_Send | _Poll | _Commit]
+LOG_ANSWERED: Final = list[_Sent | _Polled | _Committed | _Rebalance]
 CHANGES: Final = list[_Put | _Delete]
 RESPONSES: Final = list[int | list[_Event]]
 

@@ -313,8 +313,8 @@ _LOG_STEPS: Final = (
 )
 _KAFKA: Final[Functions] = {
     **dict.fromkeys(("send", "poll", "txn"), _LOG_STEPS),
-    "assign": (_shaped('{"key": 0 or null}', dict[str, Literal[0] | None]), None),
-    "subscribe": (_KEYS, None),
+    "assign": (_shaped('{"key": offset or null}', dict[str, shapes.Offset | None]), None),
+    "subscribe": (_shaped('a list of keys, or {"key": 0 or null}', list[str] | dict[str, Literal[0] | None]), None),
     "drain": (_KEYS, _shaped('{"key": [[offset, value]]}', shapes.Messages)),
     "commit": (_shaped('{"key": offset}', dict[str, shapes.Offset]), None),
     "committed": (_KEYS, _shaped('{"key": offset or null}', dict[str, shapes.Offset | None])),

@@ -26,7 +26,7 @@ def describe_operation(f: str, argument: Any, result: Any, keys: Collection[Any]
     """
     if f in ("send", "poll", "txn") and shapes.fits(shapes.LOG_ASKED, argument):
         if not shapes.fits(shapes.LOG_ANSWERED, result):
-            result = [[*step[:2], [None, step[2]]] if step[0] == "send" else ["poll", {}] for step in argument]
+            result = [[*step[:2], [None, step[2]]] if step[0] == "send" else step[:1] for step in argument]
         return _joined([*map(describe_step, result)])
     if f == "txn" and shapes.fits(shapes.CHANGES, argument):
         return _joined([*map(describe_step, argument)])
@@ -34,8 +34,12 @@ def describe_operation(f: str, argument: Any, result: Any, keys: Collection[Any]
         shown = {key: records for key, records in result.items() if key in keys} or result
         return f"reads to the end: {_batches(shown) or 'nothing'}"
     if f == "assign" and isinstance(argument, dict):
-        logs = [name_text(key, 24) + " from the beginning" * (start == 0) for key, start in argument.items()]
+        logs = [name_text(key, 24) + _describe_start(start) for key, start in argument.items()]
         return f"is assigned {_joined(logs) or 'nothing'}"
+    if f == "commit" and isinstance(argument, dict):
+        return describe_step(["commit", argument])
+    if f == "committed" and isinstance(result, dict):
+        return f"asks where its group goes on: {_positions(result)}"
     if f == "watch" and shapes.fits(shapes.Filter, argument):
         keys = f"{argument['prefix']}*" if argument.get("prefix") else argument.get("key")
         start = f" from revision {argument['from']}" if argument.get("from") else ""
@@ -66,11 +70,31 @@ def describe_step(step: list[Any]) -> str:
             )
         case ["poll", batches]:
             return f"reads {_batches(batches) or 'nothing'}"
+        case ["poll"]:
+            return "polls"
+        case ["commit", offsets]:
+            return f"commits that its group goes on at {_positions(offsets)}"
+        case ["commit"]:
+            return "commits what it read"
         case ["put", key, value]:
             return f"writes {value_text(value, 30)} to {name_text(key, 24)}"
         case ["delete", key, *_]:
             return f"deletes {name_text(key, 24)}"
     return "is rebalanced"
+
+
+def _describe_start(start: int | None) -> str:
+    if start is None:
+        return ""
+    return f" from offset {start}" if start else " from the beginning"
+
+
+def _positions(offsets: dict[str, int | None]) -> str:
+    parts = []
+    for key, offset in offsets.items():
+        where = "no offset" if offset is None else f"offset {offset}"
+        parts.append(f"{where} of {name_text(key, 24)}")
+    return _joined(parts) or "no offset"
 
 
 def _batches(batches: shapes.Messages) -> str:

@@ -1,5 +1,6 @@
 """Small random histories of a log and of a store with watch streams. With `flaws=0` both systems are correct."""
 
+from dataclasses import dataclass, field
 from itertools import count
 from random import Random
 
@@ -15,6 +16,7 @@ class System:
 
     def __init__(self, seed, flaws):
         self.random, self.flaws, self.values = Random(seed), flaws, count(1)
+        self.opening = []  # operations that come first, each of a process of its own
         self.logs = {"a": [], "b": []}
         self.changes, self.state, self.revision = [], {}, 1
 
@@ -35,7 +37,8 @@ class System:
     def events(self):
         sessions = {client: self.session(client) for client in range(3)}
         processes = [0, 1, 2]
-        events = []
+        events = [op for op in self.opening if op]
+        events = [replace(op, index=index, process=100 + index // 2) for index, op in enumerate(events)]
         while sessions:
             client = self.random.choice([*sessions])
             op = next(sessions[client], False)
@@ -53,44 +56,113 @@ class System:
         return ()
 
 
-class Log(System):
-    def session(self, process):
-        random, positions, is_subscribed = self.random, {"a": 0, "b": 0}, False
-        for _ in range(random.randint(2, 5)):
-            f = random.choice(["send", "poll", "txn", "txn"] * 3 + ["assign", "assign", "subscribe", "drain"])
-            if is_subscribed:
-                positions = {key: random.randrange(3) for key in "ab"}
-            if f == "drain":
-                yield from self.drain([random.choice("ab")])
-            elif f in ("assign", "subscribe"):
-                starts = {key: random.choice([0, None]) for key in random.choice(["a", "b", "ab"])}
-                yield (op := Op(f=f, value=starts if f == "assign" else [*starts]))
-                if random.random() < 0.1:
-                    yield op.fail("refused")
-                    continue
-                is_subscribed = f == "subscribe"
-                positions = {key: 0 if at == 0 else positions.get(key, 1) for key, at in starts.items()}
-                yield op.ok()
-            else:
-                yield from self.transact(f, positions)
+@dataclass
+class Reader:
+    positions: dict = field(default_factory=lambda: {"a": 0, "b": 0})
+    keys: str = "ab"
+    is_member: bool = False
+    group: str | None = None
 
-    def transact(self, f, positions):
+
+class Log(System):
+    """In half of the histories most clients join a group, whose members commit by hand or unrecorded."""
+
+    def __init__(self, seed, flaws):
+        super().__init__(seed, flaws)
+        self.has_groups = self.random.random() < 0.5
+        self.offsets = {(group, key): 0 for group in (None, "g") for key in "ab"}
+        self.processed = set()
+        for _ in range(self.random.randrange(4)):
+            self.opening += self.transact("send", Reader())
+
+    def session(self, process):
         random = self.random
-        words = random.choices(["send", "poll"], k=random.randint(2, 3)) if f == "txn" else [f]
-        asked = [["send", random.choice("aab"), next(self.values)] if word == "send" else ["poll"] for word in words]
-        yield (op := Op(f=f, value=asked))
-        (outcome, happens), answers = self.outcome(), {}
-        for word in ("send", "wait", "poll") if self.misbehaves() or self.misbehaves() else ("poll", "wait", "send"):
+        reader = Reader()
+        functions = ["send", "poll", "poll", "txn", "txn"] * 3 + ["assign", "commit", "subscribe", "drain"]
+        plan = random.choices(functions, k=random.randint(1, 3))
+        if self.has_groups and random.random() < 0.8:
+            plan.insert(0, "subscribe")
+        for f in plan:
+            if reader.is_member and (not reader.positions or random.random() < 0.5):
+                reader.positions = {key: self.offsets[reader.group, key] + self.misbehaves() for key in reader.keys}
+            if f == "drain":
+                outcome = yield from self.drain([random.choice("ab")])
+            elif f in ("assign", "subscribe"):
+                outcome = yield from self.take_logs(f, reader)
+            elif f == "commit":
+                outcome = yield from self.commit(reader)
+            else:
+                outcome = yield from self.transact(f, reader)
+            if outcome == "info":
+                return
+
+    def take_logs(self, f, reader):
+        random = self.random
+        keys = random.choice(["a", "ab", "ab"])
+        group = None
+        if f == "assign":
+            value = {key: random.choice([0, 0, 1, 2, None]) for key in keys}
+        else:
+            value = random.choice([[*keys]] * 5 + [dict.fromkeys(keys, 0)] * 5 + [dict.fromkeys(keys)])
+            group = random.choice([None] * 5 + ["g"])
+        yield (op := Op(f=f, key=group, value=value))
+        if random.random() < 0.1:
+            yield op.fail("refused")
+            return
+        reader.is_member = f == "subscribe"
+        reader.group = group
+        reader.keys = keys
+        if reader.is_member:
+            reader.positions = {}
+        else:
+            reader.positions = {key: reader.positions.get(key, 1) if at is None else at for key, at in value.items()}
+        yield op.ok()
+
+    def commit(self, reader):
+        offset = self.random.choice([reader.positions.get("a", 0), self.random.randrange(4)])
+        yield (op := Op(f="commit", value={"a": offset}))
+        outcome, happens = self.outcome()
+        if happens:
+            self.offsets[reader.group, "a"] = offset
+            self.processed -= {(reader.group, "a", later) for later in range(offset, 50)}
+        yield replace(op, type=outcome)
+        return outcome
+
+    def transact(self, f, reader):
+        random = self.random
+        words = random.choices(["send", "poll"], k=2) if f == "txn" else [f]
+        asked = [["send", random.choice("aaab"), next(self.values)] if word == "send" else ["poll"] for word in words]
+        commits = f == "txn" and reader.is_member and random.random() < 0.5
+        yield (op := Op(f=f, value=asked + [["commit"]] * commits))
+        outcome, happens = self.outcome()
+        positions = dict(reader.positions)
+        answers = {}
+        read = set()
+        for word in ("send", "wait", "poll") if self.misbehaves() else ("poll", "wait", "send"):
             if word == "wait":
                 yield from [None] * random.randrange(4)
+                if f == "txn" and reader.is_member:
+                    if read & self.processed and not self.misbehaves() and not self.misbehaves():
+                        outcome = "fail"
+                        happens = False
+                    self.processed |= read if happens else set()
             for place, step in enumerate(asked):
-                if step[0] == word:
-                    answers[place] = self.poll(positions) if word == "poll" else self.send(*step[1:], happens)
+                if step[0] == word == "send":
+                    answers[place] = self.send(*step[1:], happens)
+                elif step[0] == word:
+                    answers[place] = self.poll(reader, positions)
+                    batch = answers[place][-1][1]
+                    read |= {(reader.group, key, offset) for key in batch for offset, _ in batch[key]}
+        if outcome != "fail" or self.misbehaves():
+            reader.positions = positions
+            if reader.is_member and "poll" in words and random.random() < 0.7:
+                self.offsets |= {(reader.group, key): position for key, position in positions.items()}
         yield None
         answered = [step for place in sorted(answers) for step in answers[place]]
-        yield replace(op, type=outcome, value=answered if outcome == "ok" or random.random() < 0.5 else asked)
-        if outcome != "ok" and "poll" in words:
-            positions.update(dict.fromkeys(positions, random.randrange(3)))
+        if commits:
+            answered.append(["commit", {key: offset + 1 for _, key, offset in sorted(read)}])
+        yield replace(op, type=outcome, value=answered if outcome == "ok" or random.random() < 0.5 else op.value)
+        return outcome
 
     def send(self, key, value, happens):
         log = self.logs[key]
@@ -104,11 +176,15 @@ class Log(System):
     def read(self, key, first, last):
         return self.spoiled([[at, value] for at, value in enumerate(self.logs[key]) if value and first <= at < last])
 
-    def poll(self, positions):
+    def poll(self, reader, positions):
         moved, batch = [key for key in positions if self.random.random() < 0.05], {}
         for key, position in positions.items():
-            first = self.random.randrange(4) if key in moved or self.misbehaves() else position
-            positions[key] = max(first, min(first + self.random.randint(1, 5), len(self.logs[key])))
+            first = position
+            if key in moved and reader.is_member:
+                first = self.offsets[reader.group, key]
+            elif key in moved or self.misbehaves():
+                first = self.random.randrange(4)
+            positions[key] = max(first, min(first + self.random.randint(1, 3), len(self.logs[key])))
             batch[key] = self.read(key, first, positions[key])
         return [["rebalance", moved]] * bool(moved) + [["poll", batch]]
 
