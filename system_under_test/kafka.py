@@ -108,7 +108,7 @@ OPTIONS = (
 )
 AFTER_A_LOSS = (
     "lost-write torn-transaction inconsistent-offsets poll-skip int-poll-skip nonmonotonic-poll int-nonmonotonic-poll"
-    " nonmonotonic-send int-nonmonotonic-send duplicate aborted-read"
+    " nonmonotonic-send int-nonmonotonic-send duplicate aborted-read offset-goes-back group-skip processed-twice"
 )
 """What clients may see once the end of a log is lost, with its offsets and the markers that end transactions."""
 PROMISES = sb.PromiseTable(
@@ -148,8 +148,13 @@ PROMISES = sb.PromiseTable(
         faults="power",
         anomalies=AFTER_A_LOSS,
     ),
+    sb.Break(
+        guarantees="offset-consistency",
+        reason="commits are acknowledged before they are on disk",
+        faults="power",
+    ),
     workloads=["kafka"],
-    guarantees=["log-consistency"],
+    guarantees=["log-consistency", "offset-consistency"],
 )
 
 
@@ -226,7 +231,7 @@ class Kafka(sb.System):
     crash_log = r"Encountered fatal fault|Exiting Kafka due to fatal exception|OutOfMemoryError"
 
     options = OPTIONS
-    operations = frozenset({"send", "txn", "poll", "assign", "subscribe", "drain"})
+    operations = frozenset({"send", "txn", "poll", "assign", "subscribe", "drain", "commit", "committed"})
     promises = PROMISES
 
     def check_plan(self, plan: Plan) -> None:

@@ -2,7 +2,8 @@
 
 Unlike other clients, a producer retries: that is Kafka's default, and idempotence promises to make it safe. An error
 therefore says nothing about earlier attempts, and a send that reached the driver is never `fail`. A transaction is
-`fail` as long as its commit was not requested.
+`fail` as long as its commit was not requested, and if its consumer went back to where it was. Members of the group
+commit only when an operation says so.
 
 Completions name no node, because the driver chooses brokers and fetches in the background.
 """
@@ -90,6 +91,18 @@ def find_partition(key: str) -> int:
     return KAFKA_KEYS.index(key)
 
 
+def list_partitions(offsets: Mapping[str, int]) -> list[TopicPartition]:
+    """Translate offsets by key for the driver."""
+    return [TopicPartition(TOPIC, find_partition(key), offset) for key, offset in offsets.items()]
+
+
+def raise_first_error(partitions: Sequence[TopicPartition]) -> None:
+    """Raise KafkaException if a request failed for one of its partitions; the driver only notes that."""
+    for partition in partitions:
+        if partition.error is not None:
+            raise KafkaException(partition.error)
+
+
 class KafkaClient:
     """One process: a producer and a consumer, each made on first use, on a thread of their own."""
 
@@ -107,13 +120,15 @@ class KafkaClient:
 
         # About the running operation:
         self._deadline_ns = 0
-        self._may_have_written = False
+        self._may_have_happened = False
+        self._answer: list[Any] | None = None  # what is known of it, should it end indeterminate
 
     async def invoke(self, op: Op) -> Op:
         """Run the method `_send` for the operation `send`, and so on, and classify its errors."""
         time_s = self._options["deadline_s"] * DEADLINE_SHARE
         self._deadline_ns = monotonic_ns() + int(time_s * 1e9)
-        self._may_have_written = False
+        self._may_have_happened = False
+        self._answer = None
         method = getattr(self, f"_{op.f}")
         op = msgspec.structs.replace(op, node=None)  # the driver chooses the brokers, and does not say which answered
         try:
@@ -121,8 +136,8 @@ class KafkaClient:
         except sb.Refused as refusal:
             return op.fail(str(refusal))
         except (KafkaException, TimeoutError) as error:
-            if self._may_have_written:
-                return op.info(describe_error(error))
+            if self._may_have_happened:
+                return op.info(describe_error(error), value=self._answer or op.value)
             return op.fail(describe_error(error))
         return op.ok(result)
 
@@ -142,23 +157,56 @@ class KafkaClient:
 
     def _send(self, steps: Sequence[Any]) -> list[Any]:
         self._connect_producer(transactional=False)
-        self._may_have_written = True
+        self._may_have_happened = True
         return self._produce(steps)
 
     def _txn(self, steps: Sequence[Any]) -> list[Any]:
+        """Send messages in a transaction. If the first step is a poll, commit the offsets of its messages with them."""
         self._connect_producer(transactional=True)
+        sends = [step for step in steps if step[0] == "send"]
+        if steps[0][0] != "poll":
+            answers = self._prepare(sends, {})
+            self._commit_transaction()
+            return answers
+
+        records = self._take_for_transaction()
+        offsets = {key: batch[-1][0] + 1 for key, batch in records.items()}
+        self._answer = [["poll", records], ["commit", offsets]]
+        try:
+            answers = self._prepare(sends, offsets)
+        except (KafkaException, TimeoutError, sb.Refused):
+            self._rewind(records)
+            raise
+        self._answer = [["poll", records], *answers, ["commit", offsets]]
+        self._commit_transaction()
+        return self._answer
+
+    def _prepare(self, sends: Sequence[Any], offsets: Mapping[str, int]) -> list[Any]:
+        """Do all of a transaction but its commit. After an error, the transaction is never committed."""
         try:
             self._producer.begin_transaction()
-            answers = self._produce(steps)
+            answers = self._produce(sends)
+            if offsets:
+                # With the member's generation, the broker refuses a member that has lost its partitions.
+                member = self._consumer.consumer_group_metadata()
+                self._producer.send_offsets_to_transaction(list_partitions(offsets), member, self._left_s())
             if self._random.random() < ABORT_SHARE:
                 self._producer.abort_transaction(self._left_s())
                 raise sb.Refused("aborted")
-            self._may_have_written = True
-            self._producer.commit_transaction(self._left_s())
         except (KafkaException, TimeoutError):
+            with suppress(KafkaException, TimeoutError):  # an open transaction holds up consumers
+                self._producer.abort_transaction(self._left_s())
             self._close_producer()  # so that no later commit includes these messages
             raise
         return answers
+
+    def _commit_transaction(self) -> None:
+        self._may_have_happened = True
+        try:
+            self._producer.commit_transaction(self._left_s())
+        except (KafkaException, TimeoutError):
+            self._close_producer()
+            raise
 
     def _produce(self, steps: Sequence[Any]) -> list[Any]:
         """Send messages, wait for all acknowledgements, and return the steps with their offsets."""
@@ -219,27 +267,35 @@ class KafkaClient:
         """Start a new consumer, which reads each of these keys from the given offset."""
         self._close_consumer()
         self._consumer = self._open_consumer({})
-        partitions = [TopicPartition(TOPIC, find_partition(key), offset) for key, offset in starts.items()]
-        self._consumer.assign(partitions)
+        self._consumer.assign(list_partitions(starts))
         return starts
 
-    def _subscribe(self, keys: Sequence[str]) -> Sequence[str]:
+    def _subscribe(self, keys: Mapping[str, int]) -> Mapping[str, int]:
         """Start a new consumer as a member of the group, which decides what it reads."""
 
         def note_rebalance(_consumer: Any, partitions: Sequence[TopicPartition]) -> None:
             self._rebalanced.update(KAFKA_KEYS[each.partition] for each in partitions)
 
         self._close_consumer()
-        self._consumer = self._open_consumer({"enable.auto.commit": True, "auto.commit.interval.ms": 500})
+        self._consumer = self._open_consumer({})
         self._consumer.subscribe([TOPIC], on_assign=note_rebalance, on_revoke=note_rebalance)
         self._is_subscribed = True
         return keys
 
     def _poll(self, _steps: Sequence[Any]) -> list[Any]:
-        """Take what the driver has fetched. A rebalance ends the batch, so that it has its exact place in the steps."""
+        records, after_rebalance = self._take()
+        if self._is_subscribed and not records and not after_rebalance:
+            raise sb.Refused("empty")  # or a group that never delivers anything would pass
+        if self._rebalanced:
+            return [["poll", records], ["rebalance", sorted(self._rebalanced)], ["poll", after_rebalance]]
+        return [["poll", records]]
+
+    def _take(self) -> tuple[Records, Records]:
+        """Take what the driver has fetched, before and after a rebalance. A rebalance ends the batch."""
         records: Records = {}
         after_rebalance: Records = {}
         self._rebalanced.clear()
+        self._may_have_happened = True  # an error may come after messages were taken
         for count in range(BATCH_MAX):
             wait_s = POLL_S if count == 0 else 0
             message = self._consumer.poll(wait_s)  # the driver calls `note_rebalance` in here
@@ -247,11 +303,34 @@ class KafkaClient:
                 add_record(after_rebalance if self._rebalanced else records, message)
             if message is None or self._rebalanced:
                 break
-        if self._is_subscribed and not records and not after_rebalance:
-            raise sb.Refused("empty")  # or a group that never delivers anything would pass
+        return records, after_rebalance
+
+    def _take_for_transaction(self) -> Records:
+        """Take messages of partitions that the member still has. The next owner reads the others again."""
+        records, after_rebalance = self._take()
         if self._rebalanced:
-            return [["poll", records], ["rebalance", sorted(self._rebalanced)], ["poll", after_rebalance]]
-        return [["poll", records]]
+            records = after_rebalance
+        if not records:
+            raise sb.Refused("empty")
+        return records
+
+    def _rewind(self, records: Records) -> None:
+        """Go back to before these messages. Kafka does not do that when a transaction aborts."""
+        for partition in list_partitions({key: batch[0][0] for key, batch in records.items()}):
+            self._consumer.seek(partition)
+        self._may_have_happened = False
+
+    def _commit(self, offsets: Mapping[str, int]) -> Mapping[str, int]:
+        self._may_have_happened = True  # the driver retries, so even a refusal may follow an attempt that succeeded
+        raise_first_error(self._consumer.commit(offsets=list_partitions(offsets), asynchronous=False))
+        return offsets
+
+    def _committed(self, keys: Sequence[str]) -> dict[str, int | None]:
+        """Ask for the group's offsets. At read-committed, the broker first waits for open transactions."""
+        with closing(self._open_consumer({"isolation.level": "read_committed"})) as consumer:
+            partitions = consumer.committed(list_partitions(dict.fromkeys(keys, 0)), self._left_s())
+        raise_first_error(partitions)
+        return {KAFKA_KEYS[each.partition]: each.offset if each.offset >= 0 else None for each in partitions}
 
     def _drain(self, keys: Sequence[str]) -> Records:
         """Read up to the high watermarks. The driver reports an earlier end while a transaction is open."""

@@ -1,16 +1,18 @@
 """Half of the clients send unique messages to four logs, and the others poll them. At the end, every log is drained.
 
 A consumer first takes its logs: it assigns some to itself and reads them from the beginning, or it subscribes to all
-and lets its group decide. Now and then it starts over, which makes a group rebalance.
+and lets its group decide. Now and then it starts over, which makes a group rebalance. Members of a group commit what
+they have read. With transactions, they poll, send and commit in one, which Kafka promises to do exactly once.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from splitbrain.checkers.delivery.kafka import LogConsistency
+from splitbrain.checkers.delivery.offsets import OffsetConsistency
 from splitbrain.checkers.protocol import Checker
 from splitbrain.harness import generator as gen
 from splitbrain.harness.generator import BUSY, Context, Generator, Pending
@@ -25,6 +27,7 @@ from splitbrain.workloads.read_back import once_per_node
 
 STEPS_MAX: Final = 4
 NEW_CONSUMER_SHARE: Final = 0.002
+COMMIT_SHARE: Final = 0.3
 DRAIN_S: Final = 45.0
 
 
@@ -36,13 +39,15 @@ class LogOps:
         consumers: The workers that poll.
         in_transactions, in_group: Whether producers use transactions, and whether consumers subscribe.
         reading: The processes that have taken their logs.
-        sent: The number of messages so far; makes the values differ.
+        uncommitted: For each member, the offsets that it would commit.
+        sent: The value of the next message; it grows so that all differ.
     """
 
     consumers: range
     in_transactions: bool
     in_group: bool
     reading: frozenset[int | str] = frozenset()
+    uncommitted: Mapping[int | str, Mapping[str, int]] = field(default_factory=dict)
     sent: int = 0
 
     def op(self, ctx: Context) -> tuple[Op | Pending, Generator]:
@@ -50,24 +55,51 @@ class LogOps:
         if thread is None:
             return BUSY, self
         process = ctx.process(thread)
-        if thread in self.consumers:
-            return Op(process=process, time=ctx.time_ns, **self._consume(process, ctx.random)), self
-        f, count = ("txn", ctx.random.randint(1, STEPS_MAX)) if self.in_transactions else ("send", 1)
-        steps = [["send", ctx.random.choice(KAFKA_KEYS), self.sent + number] for number in range(count)]
-        return Op(process=process, time=ctx.time_ns, f=f, value=steps), replace(self, sent=self.sent + count)
+        fields = self._consume(process, ctx.random) if thread in self.consumers else self._produce(ctx.random)
+        return Op(process=process, time=ctx.time_ns, **fields), replace(self, sent=self.sent + STEPS_MAX)
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        if event.f not in ("assign", "subscribe"):
+        process = event.process
+        if event.f == "poll" and event.type == "ok" and self.in_group:
+            offsets = _follow(self.uncommitted.get(process, {}), event.value)
+            return replace(self, uncommitted={**self.uncommitted, process: offsets})
+        if event.f not in ("assign", "subscribe", "commit"):
             return self
-        reading = self.reading | {event.process} if event.type == "ok" else self.reading - {event.process}
-        return replace(self, reading=reading)
+        uncommitted = {member: offsets for member, offsets in self.uncommitted.items() if member != process}
+        if event.f == "commit":
+            return replace(self, uncommitted=uncommitted)
+        reading = self.reading | {process} if event.type == "ok" else self.reading - {process}
+        return replace(self, reading=reading, uncommitted=uncommitted)
+
+    def _produce(self, random: Random) -> dict[str, Any]:
+        if self.in_transactions:
+            return {"f": "txn", "value": self._draw_sends(random.randint(1, STEPS_MAX), random)}
+        return {"f": "send", "value": self._draw_sends(1, random)}
+
+    def _draw_sends(self, count: int, random: Random) -> list[list[Any]]:
+        return [["send", random.choice(KAFKA_KEYS), self.sent + number] for number in range(count)]
 
     def _consume(self, process: int | str, random: Random) -> dict[str, Any]:
-        if process in self.reading and random.random() >= NEW_CONSUMER_SHARE:
-            return {"f": "poll", "value": [["poll"]]}
-        if self.in_group:
-            return {"f": "subscribe", "value": list(KAFKA_KEYS)}
-        return {"f": "assign", "value": dict.fromkeys(sorted(random.sample(KAFKA_KEYS, 2)), 0)}
+        if process not in self.reading or random.random() < NEW_CONSUMER_SHARE:
+            if self.in_group:
+                return {"f": "subscribe", "value": dict.fromkeys(KAFKA_KEYS, 0)}
+            return {"f": "assign", "value": dict.fromkeys(sorted(random.sample(KAFKA_KEYS, 2)), 0)}
+        if self.in_group and self.in_transactions:
+            return {"f": "txn", "value": [["poll"], *self._draw_sends(1, random), ["commit"]]}
+        if self.uncommitted.get(process) and random.random() < COMMIT_SHARE:
+            return {"f": "commit", "value": self.uncommitted[process]}
+        return {"f": "poll", "value": [["poll"]]}
+
+
+def _follow(offsets: Mapping[str, int], steps: Sequence[Any]) -> dict[str, int]:
+    """The next offset in each log that a member has read and still owns, after the answer to a poll."""
+    after = dict(offsets)
+    for word, logs in steps:
+        if word == "rebalance":
+            after = {key: offset for key, offset in after.items() if key not in logs}
+        else:
+            after |= {key: records[-1][0] + 1 for key, records in logs.items() if records}
+    return after
 
 
 @dataclass(frozen=True)
@@ -76,7 +108,9 @@ class KafkaWorkload(Workload):
 
     name: str = "kafka"
     summary: str = "sends to logs, and polls; judged for messages that are lost, repeated or reordered"
-    operations: frozenset[str] = frozenset({"send", "txn", "poll", "assign", "subscribe", "drain"})
+    operations: frozenset[str] = frozenset(
+        {"send", "txn", "poll", "assign", "subscribe", "drain", "commit", "committed"}
+    )
     options: tuple[Option, ...] = (
         Option("transactions", False, "whether producers send up to four messages in one transaction"),
         Option("consumer_group", False, "whether consumers share the logs as one group"),
@@ -90,13 +124,24 @@ class KafkaWorkload(Workload):
         return LogOps(range(plan.concurrency // 2), bool(options["transactions"]), bool(options["consumer_group"]))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Drain all logs in one operation, so that none can be left out, until that succeeds. Then drain every node."""
+        """Drain all logs in one operation, so that none can be left out, until that succeeds. Then drain every node.
+
+        Only now are the group's offsets read: during a partition, a coordinator that was replaced may still answer.
+        """
         drain = Op(f="drain", value=list(KAFKA_KEYS))
-        attempts = gen.time_limit(DRAIN_S, gen.until_ok(gen.delay(0.5, gen.repeat(drain))))
-        return gen.on_threads(frozenset({0}), gen.phases(attempts, once_per_node(plan, [drain])))
+        phases = [_insist(drain), once_per_node(plan, [drain])]
+        if plan.options["consumer_group"]:
+            phases.append(_insist(Op(f="committed", value=list(KAFKA_KEYS))))
+        return gen.on_threads(frozenset({0}), gen.phases(*phases))
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
+        if plan.options.get("consumer_group"):
+            return LogConsistency(), OffsetConsistency()
         return (LogConsistency(),)
+
+
+def _insist(op: Op) -> Generator:
+    return gen.time_limit(DRAIN_S, gen.until_ok(gen.delay(0.5, gen.repeat(op))))
 
 
 WORKLOAD = KafkaWorkload()

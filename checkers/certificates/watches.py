@@ -127,7 +127,9 @@ class _Floors:
     """Tells the highest revision that any client had seen before an event."""
 
     def __init__(self, ops: Ops) -> None:
-        sights = [(op.response, _revision_of(op)) for op in select(ops, *WRITES, "watch") if _revision_of(op) is not None]
+        sights = [
+            (op.response, _revision_of(op)) for op in select(ops, *WRITES, "watch") if _revision_of(op) is not None
+        ]
         for op in select(ops, "events", kinds=["ok"]):
             for response in op.result:
                 revisions = [response] if isinstance(response, int) else [event[3] for event in response]

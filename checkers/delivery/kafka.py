@@ -232,6 +232,13 @@ def _answered_steps(call: Call) -> Any:
     return [step for step in steps if shapes.fits(shapes.LOG_ANSWERED, [step])] if isinstance(steps, list) else []
 
 
+def _show_offset(message: _Message) -> Call | None:
+    """The call that shows best where a message is: its acknowledged send, or else a read."""
+    if message.writer is not None and message.writer.ok and message.promised == message.offset:
+        return message.writer
+    return message.witness
+
+
 class _Analysis:
     """The passes over one history.
 
@@ -253,6 +260,7 @@ class _Analysis:
         self._sources: dict[int, tuple[Call, dict[int, Call]]] = {}  # readers, each with the writers that it read
         self._inputs: dict[int, list[_Message]] = {}  # by invocation, what each transaction among the relays read
         self._ending: dict[int, Call] = {}  # the consumers that have an answer, by completion
+        self._failed_polls: dict[Any, Call] = {}  # the latest of each process
         self._order: list[int] = []  # the relays, each after those that it read from
 
     def run(self) -> None:
@@ -399,7 +407,7 @@ class _Analysis:
                     f"sent {message}, which got offset {offset}. But message {format_value(oldest.value)} was at offset"
                     f" {oldest.offset} before that send began, and a log only grows at its end."
                 )
-                ops = [oldest.writer, self._ending.get(oldest.committed), message.witness, writer]
+                ops = [oldest.writer, self._ending.get(oldest.committed), _show_offset(message), writer]
                 self._report("offset-goes-back", ops, sentence, message, oldest)
             if oldest is None or message.committed < oldest.committed:
                 oldest = message
@@ -453,6 +461,8 @@ class _Analysis:
             elif call.f in _WITH_STEPS and call.status == FAIL:
                 self._advance(call, steps, dict(own))  # it did not happen, so only a rebalance moves the reader
                 self._advance(call, [step for step in steps if step[0] == "rebalance"], own)
+                if any(step[0] == "poll" for step in call.argument):
+                    self._failed_polls[call.process] = call
             elif call.f in _WITH_STEPS or (call.f == "assign" and call.indeterminate):
                 self._advance(call, steps, own)
                 if call.indeterminate:
@@ -490,7 +500,12 @@ class _Analysis:
         skipped, message = log.read[first]  # at the latest, this is the record itself
         if skipped < offset:
             sentence = f"{went} and skipped {message}, which is at offset {skipped}."
-            self._report(f"{prefix}poll-skip", [before, message.reader, call], sentence, message)
+            failed = self._failed_polls.get(call.process)
+            if failed and before and before.invoke < failed.invoke:
+                sentence += " The operation that failed in between did not happen, so it does not excuse that."
+            else:
+                failed = None
+            self._report(f"{prefix}poll-skip", [before, failed, _show_offset(message), call], sentence, message)
         passed = slice(bisect_right(log.unread, last, key=_offset), bisect_left(log.unread, offset, key=_offset))
         self._lose((message for _, message in log.unread[passed]), [before, call], went)
         del log.unread[passed]
@@ -503,7 +518,9 @@ class _Analysis:
             self._lose((message for message in due if message not in got), [call], "read the whole log", call.invoke)
             log.due[: len(due)] = [message for message in due if message in got]
 
-    def _lose(self, messages: Iterable[_Message], ops: list[Call | None], did: str, acknowledged_by: int = NEVER) -> None:
+    def _lose(
+        self, messages: Iterable[_Message], ops: list[Call | None], did: str, acknowledged_by: int = NEVER
+    ) -> None:
         """Report each message as lost, once.
 
         `did` says what the reader did, such as "read the whole log". An acknowledgement after the event
@@ -558,7 +575,7 @@ class _Analysis:
         if skip.excuse:
             self.doubt = self.doubt or f"{process_name(skip.call.process)} {sentence}; {skip.excuse}."
             return
-        ops = [skip.before, message.writer, skip.call]
+        ops = [skip.before, _show_offset(message), skip.call]
         self._report("group-skip", ops, f"{sentence}. No commit had moved the group there.", message)
 
     # ── circular reads ───────────────────────────────────────────────────────────────────────────────────────────────

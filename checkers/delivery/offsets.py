@@ -106,4 +106,7 @@ def _split(
         for log in sorted(offsets):
             key = log if group is None else [group, log]
             value = None if (f, event.type) == ("read", "invoke") else offsets[log]
-            yield origin, Op(time=event.time, process=f"{call.invoke}/{log}", type=event.type, f=f, key=key, value=value)
+            yield (
+                origin,
+                Op(time=event.time, process=f"{call.invoke}/{log}", type=event.type, f=f, key=key, value=value),
+            )

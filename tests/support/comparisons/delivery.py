@@ -3,14 +3,15 @@
 from contextlib import suppress
 
 from splitbrain.checkers.certificates import GaveUpError
+from splitbrain.checkers.delivery.kafka import LogConsistency
 from splitbrain.checkers.delivery.watch import WatchConsistency
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
-from tests.support.oracle import store
-from tests.support.oracle.made_delivery import Store
+from tests.support.oracle import broker, store
+from tests.support.oracle.made_delivery import Log, Store
 from tests.support.oracle.rechecked import verify
 
-MODELS = {"watch": (Store, WatchConsistency())}
+MODELS = {"kafka": (Log, LogConsistency()), "watch": (Store, WatchConsistency())}
 """The system that makes histories, and its checker."""
 
 
@@ -19,9 +20,12 @@ def compare_with_search(model, seeds):
     answers = []
     for seed in seeds:
         flaws = (0, 0.02, 0.05, 0.1)[seed % 4]
-        history = History(Header(model=model), system(seed, flaws).events())
+        level = "" if seed % 7 or model == "watch" else "read-uncommitted"
+        history = History(Header(model=model, level=level), system(seed, flaws).events())
         verdict = checker.check(history, Budget(60))
-        is_possible = store.has_execution(history.events)
+        is_possible = (
+            store.has_execution(history.events) if model == "watch" else broker.has_execution(history.events, level)
+        )
         assert is_possible or flaws, seed
         assert is_possible == (verdict.answer != "invalid"), seed
         with suppress(GaveUpError):

@@ -17,10 +17,9 @@ from tests.support.oracle.calls import calls
 
 def steps_of(call, *words):
     """The answered steps of these kinds."""
+    steps = call.answer if call.f in ("send", "poll", "txn") else []
     if call.f == "drain":
         steps = [["poll", call.answer]]
-    else:
-        steps = call.answer if call.f in ("send", "poll", "txn") else []
     return [step for step in steps if step[0] in words and len(step) > 1]
 
 
@@ -97,9 +96,9 @@ def has_execution(events, level=""):
         if can_answer(index, call, visible) and search(passed + 1, appended, visible):
             return True
         for sender in senders:
-            if sender.begin < index and (sender.outcome != "ok" or sender.end >= index):
-                if any(search(passed, *state) for state in list_steps(sender, appended, visible)):
-                    return True
+            is_running = sender.begin < index and (sender.outcome != "ok" or sender.end >= index)
+            if is_running and any(search(passed, *state) for state in list_steps(sender, appended, visible)):
+                return True
         return False
 
     return search(0, frozenset(), frozenset())
@@ -122,7 +121,7 @@ def readers_walk(operations, logs):
                 kept = kept | dict.fromkeys(batch)
                 moved |= dict.fromkeys(batch)
                 continue
-            for key, offset in ((key, offset) for key in batch for offset, _ in batch[key]):
+            for key, offset in [(log, record[0]) for log in batch for record in batch[log]]:
                 wanted = moved.get(key)
                 if wanted is not None and offset != min((at for at in logs[key] if at >= wanted), default=None):
                     return False
@@ -152,9 +151,11 @@ class Group:
                 if call.begin > min(owed):
                     continue
                 is_free = kind == "move" or (kind == "first" and frontier is None)
-                if is_free or not any((frontier or 0) <= at < offset for at in log):
-                    if search(max(frontier or 0, offset + (kind != "move")), left - {request}):
-                        return True
+                if not is_free and any((frontier or 0) <= at < offset for at in log):
+                    continue
+                reached = offset if kind == "move" else offset + 1
+                if search(max(frontier or 0, reached), left - {request}):
+                    return True
             return False
 
         return search(self.start, frozenset(self.requests))

@@ -12,10 +12,9 @@ from splitbrain.harness.history.op import Op
 class System:
     """Three clients take turns. `session` yields their events, and None where another client may come between."""
 
-    OUTCOMES = ("ok",) * 6 + ("fail", "info")
-
     def __init__(self, seed, flaws):
         self.random, self.flaws, self.values = Random(seed), flaws, count(1)
+        self.outcomes = ["ok"] * 6 + ["fail", "info"]
         self.opening = []  # operations that come first, each of a process of its own
         self.logs = {"a": [], "b": []}
         self.changes, self.state, self.revision = [], {}, 1
@@ -25,7 +24,7 @@ class System:
 
     def outcome(self):
         """How an operation ends, and whether it takes effect."""
-        outcome = self.random.choice(self.OUTCOMES)
+        outcome = self.random.choice(self.outcomes)
         return outcome, (outcome == "ok" or (outcome == "info" and self.random.random() < 0.6)) != self.misbehaves()
 
     def spoiled(self, items):
@@ -199,7 +198,11 @@ class Log(System):
 class Store(System):
     """Values repeat, revisions are skipped, and some answers lack their revision or whether a key existed."""
 
-    OUTCOMES = ("ok",) * 5 + ("fail", "info", "info")
+    def __init__(self, seed, flaws):
+        super().__init__(seed, flaws)
+        is_vague = self.random.random() < 0.4
+        self.outcomes += ["info"] * (6 if is_vague else 1)
+        self.version_share = 0.7 if is_vague else 0.95
 
     def session(self, process):
         for _ in range(self.random.randint(1, 2)):
@@ -229,9 +232,10 @@ class Store(System):
         elif changes:
             self.revision += random.choice([1, 1, 1, 2])
         for kind, key, value in changes if happens else ():
-            self.changes.append([kind, key, value, self.revision, self.state.get(key)])
+            if not self.misbehaves():
+                self.changes.append([kind, key, value, self.revision, self.state.get(key)])
             self.state[key] = value
-        version = (0, self.revision) if random.random() < 0.9 else None
+        version = (0, self.revision) if random.random() < self.version_share else None
         done = op.ok(random.choice([answers, steps]) if keys[1:] else answers[0][2], version)
         yield None
         if not is_late:

@@ -58,12 +58,23 @@ def has_execution(events):
         if call.f == "events":
             numbers += [one if isinstance(one, int) else max([0, *(event[3] for event in one)]) for one in call.answer]
     highest = max(numbers, default=0)
+    responses = [one for call in ending if call.f == "events" for one in call.answer if not isinstance(one, int)]
+    delivered = {(event[3], *event[:3]) for response in responses for event in response}
+
+    def is_hopeless(done, revision, log):
+        """A short cut: the log only grows, so it cannot get a revision any more that it has passed."""
+        logged = {change[:4] for change in log}
+        owed = [event[0] - 1 for event in delivered - logged]
+        owed += [write.revision for write in writes if write.revision is not None and write not in done]
+        return min(owed, default=revision) < revision
 
     @cache
     def search(answered, done, revision, log, streams):
         """`streams` has (process, watch, position) for each stream. Revision 0 is the lowest that a write can get."""
         if answered == len(ending):
             return True
+        if is_hopeless(done, revision, log):
+            return False
         call = ending[answered]
         after = answer(call, done, revision, log, streams)
         if after and search(answered + 1, done, after[0], log, after[1]):
