@@ -66,7 +66,7 @@ class Activity:
         """The activity of a history. It stops at the first successful read and write."""
         operations = history.operations
         activity = cls.before(history.header)
-        functions = {operations.fs[code] for code in np.unique(operations.f).tolist()}
+        functions = {operations.fs[code] for code in operations.function_codes()}
         may_read = not functions.isdisjoint({*READS, "txn"})
         may_write = not functions.isdisjoint({*WRITES, "txn"})
         for row in range(len(operations)):

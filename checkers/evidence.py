@@ -181,7 +181,7 @@ def _need_every_kind_of_operation(run: RecordedRun) -> Iterator[Gap]:
     if gaps := list(Activity.of(run.history).find_gaps()):
         yield from gaps
         return
-    functions = {operations.fs[code]: code for code in np.unique(operations.f).tolist()}
+    functions = {operations.fs[code]: code for code in operations.function_codes()}
     for f, code in sorted(functions.items()):
         selected = operations.f == code
         if f in FINAL_READ_FUNCTIONS and not run.is_scenario and np.any(selected & ~run.final):

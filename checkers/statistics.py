@@ -88,7 +88,7 @@ def _counts(operations: Operations) -> dict[str, int]:
     totals = np.bincount(
         operations.f.astype(np.int64) * width + operations.status, minlength=len(operations.fs) * width
     )
-    kinds = sorted(np.unique(operations.f).tolist(), key=lambda f: operations.fs[f])
+    kinds = sorted(operations.function_codes(), key=lambda f: operations.fs[f])
     return {
         f"{operations.fs[f]}-{end}": int(totals[f * width + status]) for f in kinds for status, end in _ENDS.items()
     }

@@ -138,7 +138,7 @@ class _Search:
             at.add()
         while number < end:
             row = rows[state]
-            for action, open_bits in observers[number]:
+            for action, open_bits in observers[number].items():
                 if row[action] != NOWHERE:
                     mask |= open_bits
             if mask & bits[number]:

@@ -84,8 +84,8 @@ class Indeterminate:
 
 Mover = tuple[int, int, int, int]
 """(response, bit in the mask, action, step) of a definite step that may change the state."""
-Observers = tuple[tuple[int, int], ...]
-"""(action, bits of its open steps)."""
+Observers = dict[int, int]
+"""Action → the bits of its open steps."""
 
 
 class Limits:
@@ -95,7 +95,8 @@ class Limits:
         limits: The responses, in order.
         due, bits, actions: The step that is due at each limit, its bit and its action.
         movers: At each limit, the open steps that may change the state, by response.
-        observers, arriving: At each limit, the open read-only steps, and the new ones among them.
+        observers: At each limit, the open read-only steps.
+        arriving: At each limit, the new ones among them, as (action, bit).
         width: The number of bits in a mask.
     """
 
@@ -108,11 +109,11 @@ class Limits:
         self.actions = [self.action[step] for step in self.due]
         self.bits: list[int] = []
         self.arrived: list[int] = []
-        self.bit: dict[int, int] = {}
+        self.bit = [0] * len(response)
         self._assign_bits(steps.invoke)
         self.movers: list[list[Mover]] = []
         self.observers: list[Observers] = []
-        self.arriving: list[Observers] = []
+        self.arriving: list[tuple[tuple[int, int], ...]] = []
         self.open: dict[int, int] = {}
 
     def _assign_bits(self, invoke: Sequence[int]) -> None:
@@ -134,7 +135,7 @@ class Limits:
         """Compute the next AT_ONCE limits."""
         observes, action, bit, response, opened = self.observes, self.action, self.bit, self.response, self.open
         first = len(self.movers)
-        movers, observers = (self.movers[-1], self.observers[-1]) if first else ([], ())
+        movers, observers = (self.movers[-1], self.observers[-1]) if first else ([], {})
         cursor = self.arrived[first - 1] if first else 0
         for number in range(first, min(first + AT_ONCE, len(self.limits))):
             changed = False
@@ -158,7 +159,7 @@ class Limits:
                     insort(movers, (response[step], bit[step], kind, step))
             cursor = self.arrived[number]
             if changed or arriving:
-                observers = tuple(opened.items())
+                observers = opened.copy()
             self.movers.append(movers)
             self.arriving.append(tuple(arriving))
             self.observers.append(observers)

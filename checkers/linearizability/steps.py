@@ -162,19 +162,19 @@ def order_of(steps: Steps, placed: Sequence[tuple[int, int]]) -> list[int]:
         states.append(rows[state][action[step]])
         begins.append(moment)
     ends = [*begins[1:], NEVER]
-    beside: list[list[tuple[int, int]]] = [[] for _ in states]
+    beside: list[list[int]] = [[] for _ in states]  # the observers of each state, by invocation
+    observes, response = steps.observes, steps.response
     for step, kind in enumerate(action):
-        if steps.observes[kind] and steps.response[step] != NEVER:
+        if observes[kind] and response[step] != NEVER:
             number = bisect_right(ends, invoke[step])
             while rows[states[number]][kind] == NOWHERE:
                 number += 1
-            beside[number].append((max(invoke[step] + 1, begins[number]), step))
+            beside[number].append(step)
     order: list[int] = []
     for number, observers in enumerate(beside):
         if number:
             order.append(placed[number - 1][0])
-        observers.sort()
-        order += [step for _, step in observers]
+        order += observers
     return order
 
 

@@ -41,7 +41,7 @@ from splitbrain.harness.base.memory import gc_paused, keep_pages
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.columnar import completions
 from splitbrain.harness.history.events import Events
-from splitbrain.harness.history.files import open_for_jumps, open_history
+from splitbrain.harness.history.files import open_for_jumps
 from splitbrain.harness.history.normalize import in_order
 from splitbrain.harness.history.op import NEMESIS, Op, Version
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK, Operations
@@ -137,13 +137,6 @@ def read_transactions(path: Path, changes: Mapping[str, Any] | None = None) -> L
             return history
     except (NotPlainError, MalformedError, OSError, KeyError, ValueError, OverflowError, RecursionError):
         return None
-
-
-def begins_with_transactions(path: Path) -> bool:
-    """Whether one of the first two lines of a file looks like a transaction."""
-    with open_history(path) as file:
-        lines = [file.readline(BLOCK_BYTES) for _ in range(2)]
-    return any(line.startswith(b"{") and b'"txn"' in line for line in lines)
 
 
 @dataclass

@@ -34,27 +34,25 @@ _VALUE: Final = (
 _GAP: Final = r"(?:[ \t]|\\\n)+"
 _NO_SWITCH: Final = r"(?![\w-]*-no-|--(?:ask|enable|disable|skip|use)-)"
 _MORE_HOSTS: Final = r"(?:\d+|\$?\{\w+\}|\$\w+),[^\s:/@,]+:[\d{$]"  # a port, then another host:port
-_PLACES: Final = tuple(
-    re.compile(pattern)
-    for pattern in (
-        rf"""://[^\s:/@'"]*:(?!{_MORE_HOSTS})(?P<bare>[^\s/'"]+)@""",  # db://app:X@host, but no list of hosts
-        # The same with a slash in X, unless that is a port and a path.
-        rf"""://[^\s:/@'"]*:(?!{_MORE_HOSTS})(?!(?:\d+|\$?\{{\w+\}}|\$\w+)/)(?P<bare>[^\s@'"]+)@""",
-        r"""https?://(?P<bare>[^\s:/@'",]+)@""",  # https://X@host
-        r"""(?<![\w:/])\w+:(?P<bare>[^\s'"]+)@(?:tcp|unix)\(""",  # app:X@tcp(host), as Go writes it
-        rf"(?i:{NAME.pattern}|\bpass)=" + _VALUE,  # PGPASSWORD=X, --password=X, ?password=X
-        rf"(?i:password) += +{_VALUE}",
-        rf"""(?i:{NAME.pattern})\\?["']\s*:\s*(?=\\?["'])""" + _VALUE,  # {"password": "X"}
-        rf"""["'][\w-]*?(?i:{NAME.pattern}): *(?P<bare>[^\s'"\\]+)""",  # -H 'X-Api-Key: X'
-        rf"(?<![\w-])(?=-){_NO_SWITCH}[\w.-]*?(?i:{NAME.pattern}){_GAP}(?!-)" + _VALUE,  # --password X
-        # -u app:X, but neither uid:gid nor a URL
-        r"""(?<![\w-])(?:-u|--user)[ =]['"]?(?![\w.-]+:\d{1,5}(?!\S))[\w.@-]+:(?!//)(?P<bare>[^\s'";|&]+)""",
-        r"\b(?:mysql|mariadb)[\w-]*(?: [^\n;|&]*?)? -p(?!ort\b)" + _VALUE,  # mysql -pX
-        r"\b(?:redis|valkey)-cli(?: [^\n;|&]*?)? -a +" + _VALUE,
-        r"\b(?:mongosh|mongo|cqlsh|sshpass)(?: [^\n;|&]*?)? -p +" + _VALUE,
-        r"""(?i:authorization: *(?:bearer|basic)) +(?P<bare>[^\s'"\\]+)""",
-    )
+_PLACES: Final = (
+    rf"""://[^\s:/@'"]*:(?!{_MORE_HOSTS})(?P<bare>[^\s/'"]+)@""",  # db://app:X@host, but no list of hosts
+    # The same with a slash in X, unless that is a port and a path.
+    rf"""://[^\s:/@'"]*:(?!{_MORE_HOSTS})(?!(?:\d+|\$?\{{\w+\}}|\$\w+)/)(?P<bare>[^\s@'"]+)@""",
+    r"""https?://(?P<bare>[^\s:/@'",]+)@""",  # https://X@host
+    r"""(?<![\w:/])\w+:(?P<bare>[^\s'"]+)@(?:tcp|unix)\(""",  # app:X@tcp(host), as Go writes it
+    rf"(?i:{NAME.pattern}|\bpass)=" + _VALUE,  # PGPASSWORD=X, --password=X, ?password=X
+    rf"(?i:password) += +{_VALUE}",
+    rf"""(?i:{NAME.pattern})\\?["']\s*:\s*(?=\\?["'])""" + _VALUE,  # {"password": "X"}
+    rf"""["'][\w-]*?(?i:{NAME.pattern}): *(?P<bare>[^\s'"\\]+)""",  # -H 'X-Api-Key: X'
+    rf"(?<![\w-])(?=-){_NO_SWITCH}[\w.-]*?(?i:{NAME.pattern}){_GAP}(?!-)" + _VALUE,  # --password X
+    # -u app:X, but neither uid:gid nor a URL
+    r"""(?<![\w-])(?:-u|--user)[ =]['"]?(?![\w.-]+:\d{1,5}(?!\S))[\w.@-]+:(?!//)(?P<bare>[^\s'";|&]+)""",
+    r"\b(?:mysql|mariadb)[\w-]*(?: [^\n;|&]*?)? -p(?!ort\b)" + _VALUE,  # mysql -pX
+    r"\b(?:redis|valkey)-cli(?: [^\n;|&]*?)? -a +" + _VALUE,
+    r"\b(?:mongosh|mongo|cqlsh|sshpass)(?: [^\n;|&]*?)? -p +" + _VALUE,
+    r"""(?i:authorization: *(?:bearer|basic)) +(?P<bare>[^\s'"\\]+)""",
 )
+"""Patterns as text: most commands never need them, and compiling them takes 10 ms."""
 _NO_PASSWORD: Final = re.compile(
     r"\$\w+|\$[{(].*|`.*|\{\w+\}"
     r"|true|false|yes|no|on|off|none|trust|simple|strict|weak|required|optional|enabled|disabled",
@@ -94,7 +92,7 @@ def _find_spans(text: str) -> list[tuple[int, int]]:
     """Where the passwords are in a text without choices, from left to right and without overlaps."""
     spans = []
     for place in _PLACES:
-        for match in place.finditer(text):
+        for match in re.finditer(place, text):
             group = match.lastgroup or 0
             name = text[match.start() : match.start(group)]
             if match[group].startswith(_FILE_STARTS) and "password" not in name.lower():

@@ -91,6 +91,11 @@ class Operations:
     def __len__(self) -> int:
         return len(self.invoke)
 
+    def function_codes(self) -> list[int]:
+        """The codes in `f` that occur, in ascending order. `fs` may also name functions of the nemesis."""
+        codes: list[int] = np.flatnonzero(np.bincount(self.f)).tolist()
+        return codes
+
 
 def pair(events: Sequence[Op]) -> Operations:
     """Pair invocations with completions by process; fault events are left out.

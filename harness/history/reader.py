@@ -61,7 +61,7 @@ _BOM: Final = b"\xef\xbb\xbf"
 """The byte order mark that some programs put before UTF-8."""
 _FIRST_LINE: Final = 4 << 20
 """The maximum length of a header line, in bytes."""
-LONG: Final = 4 << 20
+LONG: Final = 512 << 10
 """The file size in bytes from which reading into columns pays off."""
 
 

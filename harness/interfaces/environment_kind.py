@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Any, Literal
 from splitbrain.harness.base import clock, registry
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.interfaces.progress import Tell, say_nothing
-from splitbrain.harness.interfaces.protocols import Simulated
 
 if TYPE_CHECKING:
     import asyncio
@@ -136,6 +135,8 @@ class EnvironmentKind:
     def why_unsuitable(self, system: System) -> str:
         """Say why the system cannot run in this kind of environment, to follow its name; "" if it can."""
         if self.is_simulated:
+            from splitbrain.harness.interfaces.protocols import Simulated  # here, to spare `splitbrain check`
+
             return "" if isinstance(system, Simulated) else "cannot run in the simulation"
         if self.attaches or system.has_start:
             return ""

@@ -19,7 +19,7 @@ from splitbrain.harness.archive.store import Run, open_run
 from splitbrain.harness.base.errors import BudgetError, HistoryError, UsageError
 from splitbrain.harness.base.output import encodable
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.files import size_of
+from splitbrain.harness.history.files import open_history, size_of
 from splitbrain.harness.history.infer_model import DRAIN
 from splitbrain.harness.history.result import Counts, Result
 from splitbrain.harness.runs import judge, keep, stories, suites
@@ -34,6 +34,8 @@ REPORTS_END: Final = 1.6
 """When to give up the reports of a stored run, in multiples of the budget."""
 STREAM_BYTES: Final = 256 << 20
 """Session histories that are larger are streamed, unless an option needs the whole history."""
+LINE_BYTES: Final = 4 << 20
+"""How much of a line is read to see what kind of history a file holds."""
 NULL_MAY_BE_UNKNOWN: Final = (
     "A read found null, which means that there was nothing. If null means unknown here, as it does to Knossos, add"
     " --nil-reads unknown."
@@ -313,16 +315,23 @@ def _load_long_transactions(path: Path, options: CheckOptions) -> History | None
     """A long file of transactions, read into columns; None for any other file, or if other checkers are to judge it."""
     from splitbrain.harness.history.reader import LONG
 
-    if not path.is_file() or size_of(path) < LONG:
+    if not path.is_file() or size_of(path) < LONG or not _begins_with_transactions(path):
         return None
     if options.checkers:
         from splitbrain.checkers.transactions import Transactions
 
         if not all(isinstance(checker, Transactions) for checker in suites.named(options.checkers)):
             return None
-    from splitbrain.checkers.transactions.reading import begins_with_transactions, read_transactions
+    from splitbrain.checkers.transactions.reading import read_transactions
 
-    return read_transactions(path, options.header_fields()) if begins_with_transactions(path) else None
+    return read_transactions(path, options.header_fields())
+
+
+def _begins_with_transactions(path: Path) -> bool:
+    """Whether one of the first two lines of a file looks like a transaction."""
+    with open_history(path) as file:
+        lines = [file.readline(LINE_BYTES) for _ in range(2)]
+    return any(line.startswith(b"{") and b'"txn"' in line for line in lines)
 
 
 def _judge(history: History, options: CheckOptions, budget: Budget, run: Run | None = None) -> Result:
@@ -363,8 +372,7 @@ def _judge(history: History, options: CheckOptions, budget: Budget, run: Run | N
 
 def _choose_checkers(history: History, options: CheckOptions) -> list[Any]:
     model, rows = history.header.model, history.operations
-    # `fs` may also name functions of the nemesis: the reader of long files lists them there.
-    functions = {rows.fs[code] for code in set(rows.f.tolist())}
+    functions = {rows.fs[code] for code in rows.function_codes()}
     if options.checkers:
         chosen = suites.named(options.checkers)
         suites.require_fit(chosen, model, functions)

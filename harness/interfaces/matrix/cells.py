@@ -17,13 +17,15 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import combinations, product
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
 from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, Promise, Promises, Scenario, Statement
-from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.harness.plan import Setting
+
+if TYPE_CHECKING:
+    from splitbrain.harness.interfaces.protocols import Option
 
 
 class Cell(msgspec.Struct, frozen=True, kw_only=True):
