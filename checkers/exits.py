@@ -102,14 +102,16 @@ def may_stay_down(node: str, faults: Sequence[FaultWindow]) -> bool:
     return False
 
 
-def find_nodes_that_may_crash(servers: Servers | None, faults: Sequence[FaultWindow]) -> frozenset[str]:
-    """The nodes whose logs may report an allowed crash."""
-    nodes = {node for fault in faults if fault.kind in PERMANENT_DAMAGE | TEMPORARY_DAMAGE for node in fault.nodes}
+def find_excused_logs(servers: Servers | None, faults: Sequence[FaultWindow]) -> frozenset[str]:
+    """The logs that may report an allowed crash: "n1" for all of a node, "n1/manager.log" for one program's."""
+    logs = {node for fault in faults if fault.kind in PERMANENT_DAMAGE | TEMPORARY_DAMAGE for node in fault.nodes}
     if servers is not None:
         for server_exit in servers.exits or ():
-            if server_exit.is_normal or server_exit.has_bad_disk:
-                nodes.add(server_exit.node)
-    return frozenset(nodes)
+            if server_exit.has_bad_disk:
+                logs.add(server_exit.node)
+            elif server_exit.is_normal:
+                logs.add(f"{server_exit.node}/{server_exit.program}.log")
+    return frozenset(logs)
 
 
 def describe_exit(server_exit: ServerExit) -> str:

@@ -67,7 +67,7 @@ class LogPattern:
         folder: Has one subfolder for each node; None if no logs were collected.
         pattern: A case-insensitive regular expression for lines that mean a crash.
         healthy: A regular expression for exceptions to `pattern`, or "".
-        excused: The nodes that were right to stop, as under a disk fault. Their logs are not searched.
+        excused: What was right to stop, and is not searched: a node such as "n1", or a log such as "n1/manager.log".
     """
 
     info = CheckerInfo(
@@ -99,7 +99,8 @@ class LogPattern:
             if problem or budget.spent():
                 problem = problem or f"the time ran out after {counts['files']:,} files"
                 break
-            if path.relative_to(self.folder).parts[0] in self.excused:
+            relative = path.relative_to(self.folder)
+            if relative.parts[0] in self.excused or relative.as_posix() in self.excused:
                 continue
             counts["files"] += 1
             try:

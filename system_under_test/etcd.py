@@ -72,6 +72,19 @@ def ask(http: HTTPConnectionPool, path: str, **body: Any) -> Any:
     raise OSError(str(answer))
 
 
+def read_status(http: HTTPConnectionPool) -> sb.Status:
+    """Ask a member about itself."""
+    answer = ask(http, "maintenance/status")
+    leader_id = answer.get("leader")
+    own_id = answer["header"]["member_id"]
+    return sb.Status(
+        leads=leader_id == own_id,
+        term=int(answer.get("raftTerm", 0)),
+        missing="" if leader_id else "no leader",
+        version=answer["version"],
+    )
+
+
 class Store:
     """One client's connection to one member. A key's version is the revision of its last change.
 
@@ -214,15 +227,7 @@ class Etcd(sb.KeyValue, sb.Elastic):
         return sb.Start(command=["etcd", *arguments])
 
     def status(self, node: sb.Node) -> sb.Status:
-        answer = ask(sb.open_http(node, timeout_s=1), "maintenance/status")
-        leader_id = answer.get("leader")
-        own_id = answer["header"]["member_id"]
-        return sb.Status(
-            leads=leader_id == own_id,
-            term=int(answer.get("raftTerm", 0)),
-            missing="" if leader_id else "no leader",
-            version=answer["version"],
-        )
+        return read_status(sb.open_http(node, timeout_s=1))
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
         return Store(node, serializable=options["read"] == "serializable", deadline_s=deadline_s)

@@ -1,11 +1,10 @@
-"""Applications that rely on etcd to be the only active one: Kubernetes' leader election, and etcd's lock.
+"""An application that relies on etcd's lock to be the only active one.
 
-    splitbrain run kube-controller
     splitbrain run etcd-lock --fencing on
 
 Each node runs two programs: `etcd`, and the application `holder`, which is `lease_holder.py`. The leader is the node
-whose application holds the lease, whoever leads etcd. The default faults, `kube-controller-pause` and
-`etcd-lock-pause`, pause the application alone; all others hit the whole node unless `--target` names a program.
+whose application holds the lock, whoever leads etcd. The default fault, `etcd-lock-pause`, pauses the application
+alone; all others hit the whole node unless `--target` names a program.
 """
 
 from __future__ import annotations
@@ -18,7 +17,6 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.faults.fault import FaultKind
 from splitbrain.harness.faults.process import PAUSE
 from splitbrain.system_under_test.etcd import Etcd, Store
 
@@ -52,9 +50,11 @@ class HolderStore(Store):
         super().close()
 
 
-class EtcdWithHolder(Etcd):
-    """etcd with an application beside each member. `lease_holder.py` chooses its algorithm by the system's name."""
+class EtcdLock(Etcd):
+    """etcd with an application beside each member."""
 
+    name = "etcd-lock"
+    summary = "processes that increment counters under a lock of etcd"
     image = ""  # etcd's official image has no Python
     versions = {"3.5.16": sb.apt("etcd-server", "python3", suite="trixie")}
     programs = ("etcd", "holder")
@@ -73,33 +73,28 @@ class EtcdWithHolder(Etcd):
     reads_ranges = False
     has_versions = False  # the application does not report the revisions of its writes
 
-    def __init__(self, name: str, summary: str, workload: str) -> None:
-        self.name = name
-        self.summary = summary
-        self.defaults = {
-            "workload": workload,
-            "nemesis": (f"{name}-pause",),
-            "duration_s": 8.0,  # the lease of 3 s runs out, and the next holder has time to write
-            "rate": 40.0,
-        }
-        self.promises = sb.PromiseTable(
-            {"fencing": FENCING.choices},
-            sb.Break(
-                guarantees="linearizability unique-ids",
-                reason="a lease can run out before its holder knows, and etcd still takes the holder's writes",
-                faults=f"partition kill pause {name}-pause",
-                anomalies="duplicate-id lost-update conflicting-updates stale-read non-linearizable",
-                fencing=["off"],
-            ),
-            workloads=["ids"],
-            guarantees=["linearizability", "unique-ids"],
-        )
+    defaults = {
+        "workload": "counter",
+        "nemesis": ("etcd-lock-pause",),
+        "duration_s": 8.0,  # the lease of 3 s runs out, and the next holder has time to write
+        "rate": 40.0,
+    }
+    promises = sb.PromiseTable(
+        {"fencing": FENCING.choices},
+        sb.Break(
+            guarantees="linearizability unique-ids",
+            reason="a lease can run out before its holder knows, and etcd still takes the holder's writes",
+            faults="partition kill pause etcd-lock-pause",
+            anomalies="duplicate-id lost-update conflicting-updates stale-read non-linearizable",
+            fencing=["off"],
+        ),
+        workloads=["ids"],
+        guarantees=["linearizability", "unique-ids"],
+    )
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> Any:
         """Start both programs at once. The application keeps asking until its etcd answers."""
         settings = {
-            "system": self.name,
-            "name": node.name,
             "host": node.host,
             "ports": dict(node.ports),
             "is_fenced": options["fencing"] == "on",
@@ -125,25 +120,10 @@ class EtcdWithHolder(Etcd):
         return HolderStore(node, deadline_s)
 
 
-def define_pause(system: EtcdWithHolder, summary: str) -> FaultKind:
-    """Define the fault that pauses the application that holds the lease, while its etcd carries on."""
-    return dataclasses.replace(
-        PAUSE,
-        summary=summary,
-        needs={*PAUSE.needs, f"system {system.name}"},
-        target="leader:holder",
-    )
-
-
-CONTROLLER = EtcdWithHolder(
-    name="kube-controller",
-    summary="controllers that elect a leader in etcd as Kubernetes' do",
-    workload="ids",
+LOCK = EtcdLock()
+PAUSE_LOCK_HOLDER = dataclasses.replace(
+    PAUSE,
+    summary="the holder of the lock is paused",
+    needs={*PAUSE.needs, f"system {LOCK.name}"},
+    target="leader:holder",
 )
-LOCK = EtcdWithHolder(
-    name="etcd-lock",
-    summary="processes that increment counters under a lock of etcd",
-    workload="counter",
-)
-PAUSE_CONTROLLER = define_pause(CONTROLLER, summary="the leading controller is paused")
-PAUSE_LOCK_HOLDER = define_pause(LOCK, summary="the holder of the lock is paused")

@@ -89,6 +89,8 @@ class EtcdWatchingClient(WatchingClient):
         stream = sb.JsonStream(http, "POST", "/v3/watch", encode_watch(op.value))
         await self._follow(stream)
         revision = self.parse_response(await stream.read())
+        if not isinstance(revision, int):
+            raise sb.Refused("the stream began without a confirmation")
         return op.ok(version=(0, revision))
 
     async def _put(self, op: Op, store: Any) -> Op:

@@ -1,8 +1,8 @@
-"""An application that increments counters in etcd for as long as it believes that it holds a lease.
+"""An application that increments counters in etcd for as long as it believes that it holds etcd's lock.
 
     python3 lease_holder.py settings.json
 
-It runs on every node of `kube-controller` and `etcd-lock`, beside etcd, and needs only the standard library.
+It runs on every node of `etcd-lock`, beside etcd, and needs only the standard library.
 `GET /status` returns its fencing token, or 0. `POST /increment` answers 409 if nothing happened, and 500 if it does not
 know. Whether it holds the lease is a local belief, which a pause does not change. With fencing, etcd checks writes.
 """
@@ -16,7 +16,7 @@ import time  # noqa: TID251 - runs on a node, where there is no harness
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from contextlib import closing, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler
@@ -25,18 +25,12 @@ from socketserver import ThreadingTCPServer
 from threading import Lock, Thread
 from typing import Any
 
-# A fifth of the defaults of Kubernetes' controllers, which are 15, 10 and 2 seconds.
 LEASE_DURATION_S = 3
-RENEW_DEADLINE_S = 2.0
 RETRY_PERIOD_S = 0.4
 
 REQUEST_TIMEOUT_S = 1.0
 WORK_S = 0.1
 """How long the holder of the lock works with what it has read. Most pauses hit it in this time."""
-
-# The keys of the controllers' election.
-LEASE_KEY = "lease"
-FENCE_KEY = "fence"
 
 
 class RefusedError(Exception):
@@ -101,37 +95,47 @@ class Tenure:
     """The time from acquiring a lease to losing it.
 
     Attributes:
-        key: A key of etcd that changes or disappears before the next tenure begins.
+        key: The lock's key in etcd, which disappears before the next tenure begins.
         token: The revision of that key. A fenced write happens only while the key still has it.
-        written: The counters that were written in this tenure.
     """
 
     key: str
     token: int
-    written: dict[str, int] = field(default_factory=dict)
 
 
 class Holder:
-    """Competes for a lease, and increments counters while it has it. A subclass says what the lease is."""
+    """Holds etcd's lock, as `etcdctl lock` does. etcd deletes the lock's key when its lease expires."""
 
-    def __init__(self, name: str, etcd: LocalEtcd, is_fenced: bool) -> None:
-        self.name = name
+    def __init__(self, etcd: LocalEtcd, is_fenced: bool) -> None:
         self.etcd = etcd
         self.is_fenced = is_fenced
         self.tenure: Tenure | None = None
+        self._lease_id = ""
         self._working = Lock()  # one increment at a time
 
     def acquire(self) -> Tenure | None:
-        """Try once to get the lease."""
-        raise NotImplementedError
+        """Try once to get the lock."""
+        self._lease_id = self.etcd.ask("lease/grant", TTL=LEASE_DURATION_S)["ID"]
+        # While another holds the lock, this request times out, and `compete` tries again.
+        lock = self.etcd.ask("lock/lock", name=encode("lock"), lease=self._lease_id)
+        key = decode(lock["key"])
+        _, token = self.etcd.get(key)
+        if not token:  # the lease has expired already
+            return None
+        return Tenure(key=key, token=token)
 
     def renew(self) -> bool:
-        """Extend the lease, and return whether to carry on."""
-        raise NotImplementedError
+        """Extend the lease, and give up at the first doubt. That does not stop an increment that has begun."""
+        try:
+            answer = self.etcd.ask("lease/keepalive", ID=self._lease_id)
+        except OSError:
+            return False
+        return "TTL" in answer["result"]  # the gateway omits a TTL of zero
 
-    def read(self, tenure: Tenure, key: str) -> int:
-        """Return the number that the next increment starts from."""
+    def read(self, key: str) -> int:
+        """Read a counter, and take some time before the write, as real work would."""
         number, _ = self.etcd.get(key)
+        time.sleep(WORK_S)
         return int(number or 0)
 
     def compete(self) -> None:
@@ -160,7 +164,7 @@ class Holder:
             if tenure is None:
                 raise RefusedError("not the holder")
             try:
-                total = self.read(tenure, key) + number
+                total = self.read(key) + number
             except OSError as error:
                 raise RefusedError(str(error)) from error
 
@@ -173,98 +177,7 @@ class Holder:
                 raise
             if not is_written:
                 raise RefusedError("fenced off")
-            tenure.written[key] = total
             return total
-
-
-class Controller(Holder):
-    """Leader election by the algorithm of client-go's `tools/leaderelection`.
-
-    The lease is an ordinary key. Nothing expires in etcd: a candidate takes over when the record has not changed for
-    the lease's duration, by the candidate's own clock.
-    """
-
-    # The revision of the record that this controller saw last, and when it first saw it.
-    _observed_revision = 0
-    _observed_s = 0.0
-
-    def acquire(self) -> Tenure | None:
-        token = self._try_acquire_or_renew(is_renewal=False)
-        if not token:
-            return None
-        return Tenure(key=FENCE_KEY, token=token)
-
-    def renew(self) -> bool:
-        """Like client-go, keep trying until the deadline, even if the record names another leader."""
-        deadline_s = time.monotonic() + RENEW_DEADLINE_S
-        while time.monotonic() < deadline_s:
-            with suppress(OSError):
-                if self._try_acquire_or_renew(is_renewal=True):
-                    return True
-            time.sleep(RETRY_PERIOD_S)
-        return False
-
-    def read(self, tenure: Tenure, key: str) -> int:
-        """Use the cache, as controllers do."""
-        if key in tenure.written:
-            return tenure.written[key]
-        return super().read(tenure, key)
-
-    def _try_acquire_or_renew(self, is_renewal: bool) -> int:
-        """Replace the record by compare-and-set, unless another holds the lease. Return the new revision, or 0."""
-        old, revision = self.etcd.get(LEASE_KEY)
-        if revision != self._observed_revision:
-            self._observed_revision = revision
-            self._observed_s = time.monotonic()
-
-        transitions = 0 if old is None else old["leaderTransitions"]
-        if old is not None and old["holderIdentity"] != self.name:
-            has_expired = time.monotonic() >= self._observed_s + old["leaseDurationSeconds"]
-            if is_renewal or not has_expired:
-                return 0
-            transitions += 1
-
-        record = {
-            "holderIdentity": self.name,
-            "leaseDurationSeconds": LEASE_DURATION_S,
-            "renewTime": time.time(),
-            "leaderTransitions": transitions,
-        }
-        values: dict[str, Any] = {LEASE_KEY: record}
-        if not is_renewal:
-            # The record changes with every renewal, so its revision cannot be the token. This key changes only here.
-            values[FENCE_KEY] = self.name
-        return self.etcd.put(values, revisions={LEASE_KEY: revision})
-
-
-class LockHolder(Holder):
-    """Holds etcd's own lock, as `etcdctl lock` does. etcd deletes the lock's key when its lease expires."""
-
-    _lease_id = ""
-
-    def acquire(self) -> Tenure | None:
-        self._lease_id = self.etcd.ask("lease/grant", TTL=LEASE_DURATION_S)["ID"]
-        # While another holds the lock, this request times out, and `compete` tries again.
-        lock = self.etcd.ask("lock/lock", name=encode("lock"), lease=self._lease_id)
-        key = decode(lock["key"])
-        _, token = self.etcd.get(key)
-        if not token:  # the lease has expired already
-            return None
-        return Tenure(key=key, token=token)
-
-    def renew(self) -> bool:
-        """Give up at the first doubt. That does not stop an increment that has begun."""
-        try:
-            answer = self.etcd.ask("lease/keepalive", ID=self._lease_id)
-        except OSError:
-            return False
-        return "TTL" in answer["result"]  # the gateway omits a TTL of zero
-
-    def read(self, tenure: Tenure, key: str) -> int:
-        """Read from etcd, and take some time before the write, as real work would."""
-        number = super().read(tenure, key)
-        time.sleep(WORK_S)
-        return number
 
 
 class Server(ThreadingTCPServer):
@@ -312,17 +225,12 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
 
-HOLDERS = {"kube-controller": Controller, "etcd-lock": LockHolder}
-
-
 def main(settings: Mapping[str, Any]) -> None:
     """Serve clients and compete for the lease, until killed. `etcd_holders.py` writes the settings."""
     logging.basicConfig(level=logging.INFO, format="%(asctime)s holder: %(message)s")
     host = settings["host"]
     ports = settings["ports"]
-    holder_class = HOLDERS[settings["system"]]
-    holder = holder_class(
-        name=settings["name"],
+    holder = Holder(
         etcd=LocalEtcd(host=host, port=ports["client"]),
         is_fenced=settings["is_fenced"],
     )

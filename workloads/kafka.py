@@ -116,6 +116,15 @@ class KafkaWorkload(Workload):
         Option("consumer_group", False, "whether consumers share the logs as one group"),
     )
 
+    def find_needed(self, plan: Plan) -> frozenset[str]:
+        """Transactions and groups are needed only if the options ask for them."""
+        needed = self.operations
+        if not plan.options["transactions"]:
+            needed -= {"txn"}
+        if not plan.options["consumer_group"]:
+            needed -= {"subscribe"}
+        return needed
+
     def header(self, plan: Plan) -> Header:
         return Header(splitbrain=1, model="kafka", workload=self.name, plan=plan.digest())
 

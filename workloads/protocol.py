@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Protocol, Self, runtime_checkable
 
 from splitbrain.harness.generator import Generator, clients, stagger
 from splitbrain.harness.history import Header
@@ -32,7 +33,10 @@ class Workload:
     Attributes:
         name: As registered.
         summary: One line for a list.
-        operations: The `f` values that the system's clients must understand.
+        operations: The `f` values that it can send.
+        optional_operations: Those of them that it can do without. It leaves out what a system lacks, and the run's
+            report says so. A system that lacks one of the others is refused.
+        left_out: The optional operations that its generators must not send; set by `without`.
         options: Its command-line options.
         sets_pace: Whether its generator keeps to the plan's rate by itself.
         hops: Whether its sessions read from nodes that it chooses, in order to test replicas.
@@ -43,9 +47,21 @@ class Workload:
     summary: str
     operations: frozenset[str]
     options: tuple[Option, ...]
+    optional_operations: frozenset[str] = frozenset()
+    left_out: frozenset[str] = frozenset()
     sets_pace: bool = False
     hops: bool = False
     reads_ranges: bool = False
+
+    def find_needed(self, plan: Plan) -> frozenset[str]:
+        """The operations that a system must have to run this plan."""
+        return self.operations - self.optional_operations
+
+    def without(self, operations: frozenset[str]) -> Self:
+        """Return a copy that sends none of these optional operations."""
+        changed = copy.copy(self)
+        vars(changed)["left_out"] = operations  # most workloads are frozen
+        return changed
 
     def header(self, plan: Plan) -> Header:
         """What the operations mean: goes into the history's first line."""

@@ -149,6 +149,7 @@ class RegisterWorkload(Workload):
     name: str = "register"
     summary: str = "reads, writes and compare-and-sets on independent registers; judged for linearizability"
     operations: frozenset[str] = frozenset({"read", "write", "cas"})
+    optional_operations: frozenset[str] = frozenset({"cas"})
     options: tuple[Option, ...] = (
         Option("keys", 4, "how many keys are in use at a time", most=1000),
         Option("ops-per-key", 400, "operations after which a key is replaced by a fresh one"),
@@ -165,7 +166,8 @@ class RegisterWorkload(Workload):
         """The mix of a register: about half reads, and as many writes as compare-and-sets."""
         keys = RotatingKeys.of(int(plan.options["keys"]), int(plan.options["ops-per-key"]))
         reads = READS_BESIDE_READERS if self.roles(plan).readers else READS
-        writes = (1 - reads) / 2 if plan.options["cas"] else 1 - reads
+        has_cas = plan.options["cas"] and "cas" not in self.left_out
+        writes = (1 - reads) / 2 if has_cas else 1 - reads
         write_once = float(plan.options["write-once"])
         return RegisterOps(keys, reads=reads, writes=writes, write_once=write_once, values=int(plan.options["values"]))
 

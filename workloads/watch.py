@@ -62,6 +62,7 @@ class WatchOps:
         workers: The number of clients.
         starts: The value of `STARTS`.
         streams: By worker, for those that watch.
+        left_out: The operations that the system lacks.
         latest: By key, the highest revision that any client has seen.
         compactable, compacted: The revision of the next compaction, and of the last.
         writes: How many there were; makes the values differ.
@@ -71,6 +72,7 @@ class WatchOps:
     workers: int
     starts: str
     streams: Mapping[Any, Stream]
+    left_out: frozenset[str] = frozenset()
     latest: Mapping[str, int] = field(default_factory=dict)
     compactable: int = 0
     compacted: int = 0
@@ -139,12 +141,16 @@ class WatchOps:
         return not stream.is_open or max(wanted, default=0) >= stream.position
 
     def _write(self, random: Random) -> dict[str, Any]:
-        if self.writes % 10 == 0 and self.compactable > self.compacted + COMPACT_EVERY:
+        may_compact = self.writes % 10 == 0 and "compact" not in self.left_out
+        if may_compact and self.compactable > self.compacted + COMPACT_EVERY:
             return {"f": "compact", "value": self.compactable}
         first, second, third = random.sample(KEYS, 3)
         put: dict[str, Any] = {"f": "put", "key": first, "value": self.writes}
         steps = [["put", first, self.writes], ["delete", second], ["put", third, self.writes]]
-        return random.choice([put, put, {"f": "delete", "key": first}, {"f": "txn", "value": steps}])
+        if "delete" in self.left_out:
+            del steps[1]
+        writes = [put, put, {"f": "delete", "key": first}, {"f": "txn", "value": steps}]
+        return random.choice([write for write in writes if write["f"] not in self.left_out])
 
 
 @dataclass(frozen=True)
@@ -154,6 +160,7 @@ class WatchWorkload(Workload):
     name: str = "watch"
     summary: str = "writes, and streams that watch them; judged for events that are lost, repeated or reordered"
     operations: frozenset[str] = frozenset({"put", "delete", "txn", "compact", "watch", "events"})
+    optional_operations: frozenset[str] = frozenset({"delete", "txn", "compact"})
     options: tuple[Option, ...] = (STARTS,)
 
     def header(self, plan: Plan) -> Header:
@@ -161,7 +168,7 @@ class WatchWorkload(Workload):
 
     def generator(self, plan: Plan) -> WatchOps:
         streams = dict.fromkeys(range(plan.concurrency // 2), Stream())
-        return WatchOps(plan.concurrency, str(plan.options["starts"]), streams)
+        return WatchOps(plan.concurrency, str(plan.options["starts"]), streams, self.left_out)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
         """Let the watchers catch up, and put a key at every node: its revision shows whether that node is behind."""

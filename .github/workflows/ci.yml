@@ -30,6 +30,7 @@ jobs:
       - uses: actions/setup-python@a26af69be951a213d495a4c3e4e4022e16d87065 # v5.6.0
         with:
           python-version: "3.11"
+      - run: .github/actions/install-micromamba.sh
       # Root, because the base image is made by mmdebstrap and packages may be missing.
       - run: sudo env "PATH=$PATH" "SPLITBRAIN_PRODUCTS=$PRODUCTS" bash .ci/run
         env:

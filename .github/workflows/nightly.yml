@@ -154,6 +154,7 @@ jobs:
       - uses: actions/setup-python@a26af69be951a213d495a4c3e4e4022e16d87065 # v5.6.0
         with:
           python-version: "3.11"
+      - run: .github/actions/install-micromamba.sh
       - run: sudo env "PATH=$PATH" SPLITBRAIN_PRODUCTS=all bash .ci/run
 
   images:
@@ -179,6 +180,48 @@ jobs:
           name: image-${{ strategy.job-index }}
           arguments: run ${{ matrix.product }} --image official --nemesis stop --target follower-1
           accept: "0"
+
+  kubernetes:
+    name: kubernetes · ${{ matrix.case.name }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        case:
+          - name: registers
+            flags: --read get
+            accept: "0"
+          - name: API servers under consistent lists
+            flags: --read list --nemesis kill,pause --target one:apiserver
+            accept: "0"
+          - name: the leader of etcd
+            flags: --nemesis kill,pause --target leader:etcd
+            accept: "0"
+          - name: watches
+            flags: --workload watch
+            accept: "0"
+          - name: a killed manager
+            flags: --workload pod-networks --nemesis kill --target lease-holder:manager --duration 12 --rate 10
+            accept: "0"
+          - name: a paused manager
+            flags: --workload pod-networks --nemesis pause --target lease-holder:manager --duration 12 --rate 10
+            accept: "0 1"
+    env:
+      NO_COLOR: "1"
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@a26af69be951a213d495a4c3e4e4022e16d87065 # v5.6.0
+        with:
+          python-version: "3.11"
+      - run: .github/actions/install-micromamba.sh
+      - uses: ./.github/actions/run
+        with:
+          name: kubernetes-${{ matrix.case.name }}
+          arguments: run kubernetes ${{ matrix.case.flags }} --time-limit 180
+          accept: ${{ matrix.case.accept }}
 
   torture:
     name: the laws, on fresh random cases
@@ -221,7 +264,7 @@ jobs:
 
   summary:
     name: what is new
-    needs: [run, mixed, seeds, images]
+    needs: [run, mixed, seeds, images, kubernetes]
     if: ${{ !cancelled() }}
     runs-on: ubuntu-24.04
     timeout-minutes: 20

@@ -16,7 +16,7 @@ from splitbrain.checkers.datatypes.calls import Call, calls_of
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
-from splitbrain.checkers.wording import format_times, format_value
+from splitbrain.checkers.wording import format_plain, format_times, format_value
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History
@@ -72,10 +72,7 @@ class UniqueIds:
             checkpoint()
             owner = first[token]
             times = format_times(len(others) + 1)
-            sentence = (
-                f"ID {format_value(owner.result)} was issued {times}: to p{owner.process}, then to "
-                f"p{others[0].process}."
-            )
+            sentence = f"ID {format_value(owner.result)} was issued {times}: {_name_receivers(owner, others[0])}."
             ops = [owner, *others[:3]]
             anomalies.append(finding("duplicate-id", "unique-ids", ops, others[0], sentence, f=self.f))
         counts = {"asked": requests, "acknowledged": issued, "duplicated_ids": len(repeats)}
@@ -83,3 +80,12 @@ class UniqueIds:
         return verdict_of(
             self.info.name, anomalies, counts, f"All of {issued:,} IDs are different.", undecided, f=self.f
         )
+
+
+def _name_receivers(first: Call, second: Call) -> str:
+    """Keys that differ say what the ids were for, such as two Nodes of Kubernetes."""
+    if first.key == second.key:
+        return f"to p{first.process}, then to p{second.process}"
+    return (
+        f"to p{first.process} for {format_plain(first.key)}, then to p{second.process} for {format_plain(second.key)}"
+    )

@@ -198,6 +198,11 @@ class SupervisedNode(ABC):
             # Restart a program that has just exited first, or it would restart during the pause.
             await self._restart_due([each for each in programs if each.will_be_restarted])
             await self._signal_all(programs, "pause")
+            # One that was exiting just then has escaped the signal.
+            restarting = [each for each in programs if each.will_be_restarted]
+            escaped = [each for each in restarting if await self._read_state(each.name) == "stopped"]
+            await self._restart_due(escaped)
+            await self._signal_all(escaped, "pause")
 
     async def resume(self, program: str = "") -> None:
         await self._signal_all(self.select(program), "resume")
@@ -386,6 +391,8 @@ class SupervisedNode(ABC):
             return
         now_s = asyncio.get_running_loop().time()
         is_declared = ending.code in self.system.normal_exits and self.members.formed
+        expected_exits = program.start.expected_exits
+        is_expected = program.start.restarts and (not expected_exits or ending.code in expected_exits)
         self.exits.append(
             ServerExit(
                 node=self.name,
@@ -393,7 +400,7 @@ class SupervisedNode(ABC):
                 code=ending.code if ending.code >= 0 else None,
                 last_lines=quote_log(ending.log),
                 out_of_memory=ending.out_of_memory,
-                is_normal=is_declared or program.start.restarts,
+                is_normal=is_declared or is_expected,
                 has_bad_disk=bool(self.find_full_disk()),
                 started_s=program.launched_s,
                 noticed_s=now_s,

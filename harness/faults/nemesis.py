@@ -18,7 +18,7 @@ from splitbrain.harness.faults.fault import FaultContext, FaultKind
 from splitbrain.harness.faults.partition import Partition
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.targets import NO_ROLES, VOTER, Scene, needs_leader, resolve_cuts
-from splitbrain.harness.history.circumstances import LEADER, OLD_LEADER, Situation
+from splitbrain.harness.history.circumstances import LEADER, LEASE_HOLDER, OLD_LEADER, Situation
 from splitbrain.harness.history.fault_families import CLOCK, NETWORK
 from splitbrain.harness.history.faults import NOTHING_TO_LIFT
 from splitbrain.harness.history.holders import LOCK_HOLDER
@@ -153,7 +153,7 @@ class FaultNemesis:
         aim = replace(runner.context.planned, target=runner.context.target, after=None)
         if not situation.is_known and needs_leader(aim):
             leader = self._take_turn(runner, others)
-        roles = self._update_roles(leader, others)
+        roles = self._update_roles(leader, situation.lease_holder, others)
         scene = _build_scene(self._cluster, others, leader, roles, _nodes_hit_by(rivals))
         if has_exact_cuts and (rival := _find_rival(runner, rivals, scene)) is not None:
             return op.fail(f"in-force: {rival.name} is not lifted yet")
@@ -196,14 +196,16 @@ class FaultNemesis:
             self._turn += 1
         return self._cluster.nodes[self._turn % len(self._cluster.nodes)]
 
-    def _update_roles(self, leader: str | None, others: Sequence[FaultRunner]) -> Mapping[str, str]:
+    def _update_roles(
+        self, leader: str | None, lease_holder: str | None, others: Sequence[FaultRunner]
+    ) -> Mapping[str, str]:
         """Note who leads now. Returns the nodes with other roles."""
         now, before = self._leaders
         if leader not in (None, now):
             self._leaders = now, before = leader, now
         hit = _nodes_hit_by(others)
         voter = next((node for node in self._cluster.nodes if node != leader and node not in hit), None)
-        roles = {OLD_LEADER: before, VOTER: voter, LOCK_HOLDER: self._holder()}
+        roles = {OLD_LEADER: before, VOTER: voter, LOCK_HOLDER: self._holder(), LEASE_HOLDER: lease_holder}
         return {role: node for role, node in roles.items() if node is not None}
 
 

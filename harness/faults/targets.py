@@ -16,7 +16,7 @@ from types import MappingProxyType
 from typing import Final
 
 from splitbrain.harness.base.errors import PlanError, nearest
-from splitbrain.harness.history.circumstances import OLD_LEADER
+from splitbrain.harness.history.circumstances import LEASE_HOLDER, OLD_LEADER
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.interfaces.protocols import Cut
 from splitbrain.harness.plan.script import PlannedFault, split_target
@@ -45,7 +45,7 @@ class Scene:
 NO_ROLES: Final[Mapping[str, str]] = MappingProxyType({})
 VOTER: Final = "voter"
 """A node that does not lead, and that no fault in force has hit: the one whose vote a successor needs."""
-ROLES: Final = (OLD_LEADER, VOTER, LOCK_HOLDER)
+ROLES: Final = (OLD_LEADER, VOTER, LOCK_HOLDER, LEASE_HOLDER)
 FOLLOWER: Final = re.compile(r"follower-([1-9][0-9]?)")
 """The nth follower in cluster order."""
 NAMED: Final = ("none", "one", "minority", "minority-third", "majority", "leader", "followers", "all", "random", *ROLES)
@@ -124,6 +124,7 @@ def resolve(
     least one node, and "random" any non-empty subset. "follower-2" is the second follower, and needs a leader.
     "old-leader" is the previous leader that the nemesis saw. "lock-holder" is the node that serves the client with the
     lock (`harness.history.holders`). "voter" is the first follower that no other fault has hit.
+    "lease-holder" is the second leader of a system that has one (`System.has_lease`).
 
     Args:
         target: A group, or roles and node names separated by commas.

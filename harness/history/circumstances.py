@@ -31,6 +31,8 @@ from splitbrain.harness.history.faults import FaultWindow
 LEADER: Final = "leader"
 OLD_LEADER: Final = "old-leader"
 FOLLOWER: Final = "follower"
+LEASE_HOLDER: Final = "lease-holder"
+"""A target of faults. It is no role of a circumstance, since it may also lead or follow."""
 ROLES: Final = (LEADER, OLD_LEADER, FOLLOWER)
 ELECTING: Final = "electing"
 CATCHING_UP: Final = "catching up"
@@ -53,12 +55,14 @@ class Situation:
         claimants: Other nodes that believe that they lead.
         catching_up: Nodes that lack entries which others have had for a while, and are receiving them.
         is_known: False if the nodes cannot be asked. Faults then record neither roles nor a phase.
+        lease_holder: The second leader of a system that `has_lease`; None if nobody is known to hold the lease.
     """
 
     leader: str | None
     claimants: frozenset[str] = frozenset()
     catching_up: frozenset[str] = frozenset()
     is_known: bool = True
+    lease_holder: str | None = None
 
     def role(self, node: str, led_before: str | None = None) -> str:
         """Return a node's role; `led_before` is the previous leader."""

@@ -7,7 +7,7 @@ the product gets its nodes (`Node`), on which it can run programs, and the clust
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Protocol
@@ -38,6 +38,7 @@ class Start:
         ready_port: The name of a port that must accept connections before the node's next program starts.
         restarts: Whether the program is expected to exit by itself. The harness then starts it again.
         stop_signal: The name of the signal that asks the program to shut down. The image's own is ignored.
+        expected_exits: With `restarts`, the exit statuses that are expected; empty for all. Another is a violation.
     """
 
     command: Sequence[str]
@@ -50,6 +51,7 @@ class Start:
     ready_port: str = ""
     restarts: bool = False
     stop_signal: str = "SIGTERM"
+    expected_exits: Collection[int] = ()
 
 
 @dataclass(frozen=True)

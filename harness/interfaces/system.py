@@ -118,6 +118,8 @@ class System:
             clock faults are impossible with libfaketime. Each run checks this as well, once the servers run.
         only_leader_answers: Whether clients are served by the leader alone. If not, a run with faults in which only one
             node ever answered is untested.
+        has_lease: Whether it has a second leader, which holds a lease and may be on another node. Its `situation` then
+            names that node, for the target "lease-holder".
         events: Regular expressions of log lines, by the name of the event that they announce ("elected", "deposed").
             Triggers wait for them, and reports show them (`reports/story/logs.py`).
         options: The system's own options.
@@ -153,6 +155,7 @@ class System:
     normal_exits: Collection[int] = ()
     uses_libc_clock: bool = True
     only_leader_answers: bool = False
+    has_lease: bool = False
     events: Mapping[str, str] = EMPTY
     options: tuple[Option, ...] = ()
     varies: Mapping[str, Sequence[Setting]] = EMPTY
@@ -341,6 +344,14 @@ class System:
             return Situation(await self.leader(cluster))
         return await self._situation_from_statuses(cluster)
 
+    def find_leaders(self, statuses: Mapping[str, Status]) -> Situation:
+        """Of the nodes that claim to lead, the one with the highest term does. `statuses` are by node."""
+        claims = sorted((status.term, name) for name, status in statuses.items() if status.leads)
+        if not claims:
+            return Situation(None)
+        *replaced, leader = [name for _, name in claims]
+        return Situation(leader, frozenset(replaced))
+
     async def leader(self, cluster: Cluster) -> str | None:
         """The node that leads in the newest generation; None if there is none."""
         if self._overrides("situation"):
@@ -436,12 +447,7 @@ class System:
             raise SetupError(f"{self.name} could not form a cluster: {type(error).__name__}: {error}") from error
 
     async def _situation_from_statuses(self, cluster: Cluster) -> Situation:
-        statuses = await self.statuses(self.members_of(cluster))
-        claims = sorted((status.term, name) for name, status in statuses.items() if status.leads)
-        if not claims:
-            return Situation(None)
-        *replaced, leader = [name for _, name in claims]
-        return Situation(leader, frozenset(replaced))
+        return self.find_leaders(await self.statuses(self.members_of(cluster)))
 
     def _check_versions(self, reported: Sequence[str]) -> None:
         """What is installed, or in the user's image, may be any version. The run must not carry the name of another."""

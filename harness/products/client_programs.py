@@ -47,7 +47,10 @@ class NamesOperations(Protocol):
 
     @property
     def operations(self) -> frozenset[str]:
-        """The `f` values that clients must understand."""
+        """The `f` values that it can send."""
+
+    def find_needed(self, plan: Plan) -> frozenset[str]:
+        """Those that clients must understand."""
 
 
 class ClientPrograms:
@@ -65,8 +68,7 @@ class ClientPrograms:
         self._concurrency = plan.concurrency
         self.patient_s = plan.op_timeout_s
         """A program is not blamed for missing a shorter timeout than this."""
-        # cas is left out if the client does not offer it.
-        self._needed = workload.operations - ({"cas"} if "cas" in plan.options else set())
+        self._needed = workload.find_needed(plan)
         self._idle: list[ClientProgram] = []
         self._all: set[ClientProgram] = set()
         self._tasks: set[asyncio.Task[Any]] = set()

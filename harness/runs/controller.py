@@ -288,13 +288,11 @@ class Controller:
 
     def _write_blind_spots(self, missed_clocks: str) -> None:
         """Record which classes of bugs this environment and this client cannot show."""
-        if not self._is_real:
-            return
-        sentences = describe_blind_spots(self.environment, self.plan.options)
+        sentences = describe_blind_spots(self.environment, self.plan.options) if self._is_real else []
         if missed_clocks:
             sentences.append(describe_blind_spot("clock", missed_clocks))
-        if self._lacks_cas():
-            sentences.append('No compare-and-set was sent: the client does not list "cas" among its "operations".')
+        if left_out := self._find_left_out():
+            sentences.append(_describe_left_out(self.plan, left_out))
         if sentences:
             self.run.write(BLIND_SPOTS_FILE, "\n".join(sentences).encode())
 
@@ -380,11 +378,9 @@ class Controller:
         """Whether clients hurry at each fault. A simulation needs no luck: its triggers can aim at a message."""
         return self._is_real and self.plan.operations is None and any(fault.episode for fault in faults)
 
-    def _lacks_cas(self) -> bool:
-        """Whether the workload would send compare-and-sets to a client program that has not offered them."""
-        options = self.plan.options
-        is_wanted = bool(options.get("cas") and options.get(CLIENT.name))
-        return is_wanted and "cas" not in (self.system.find_operations() or ())
+    def _find_left_out(self) -> frozenset[str]:
+        """The workload's optional operations that the system lacks, or that its client program has not offered."""
+        return self.workload.optional_operations.difference(self.system.find_operations() or ())
 
     def _work(self, faults: Sequence[PlannedFault]) -> Generator:
         """The generator of the clients' operations."""
@@ -393,9 +389,7 @@ class Controller:
             listed = clients(main_script(plan.operations, plan.concurrency))
             # Drawn readers go on until the time limit. The final heal must not come earlier if they are listed.
             return either(listed, sleep(plan.time_limit_s)) if self.workload.roles(plan).readers else listed
-        if self._lacks_cas():
-            plan = msgspec.structs.replace(plan, options=plan.options | {"cas": False})
-        work = self.workload.paced(plan)
+        work = self.workload.without(self._find_left_out()).paced(plan)
         return rush_at_faults(work) if self._has_rushes(faults) else work
 
     def _script(self, faults: Sequence[PlannedFault]) -> Generator:
@@ -668,3 +662,11 @@ async def _enter_with_deadlines(context: Any, enter_s: float, leave_s: float) ->
     finally:
         async with _deadline("tear down", leave_s):
             await context.__aexit__(*sys.exc_info())
+
+
+def _describe_left_out(plan: Plan, operations: frozenset[str]) -> str:
+    """Say which operations were not sent, and why."""
+    names = " or ".join(sorted(operations))
+    if plan.options.get(CLIENT.name):
+        return f'No {names} was sent: the client lists none among its "operations".'
+    return f"No {names} was sent: {plan.system} has no such operation."

@@ -246,7 +246,7 @@ def find_log_checkers(run: Run, plan: Plan, system: System, history: History) ->
     Raises:
         UsageError: One of the logs is a symbolic link, which could point outside the run directory.
     """
-    from splitbrain.checkers.exits import find_nodes_that_may_crash
+    from splitbrain.checkers.exits import find_excused_logs
     from splitbrain.checkers.log_pattern import PATTERN, LogPattern
 
     folder = run.file("nodes")
@@ -257,5 +257,5 @@ def find_log_checkers(run: Run, plan: Plan, system: System, history: History) ->
     if len(unread) == len(files):
         return [], unread
     pattern = f"{PATTERN}|{system.crash_log}" if system.crash_log else PATTERN
-    excused = find_nodes_that_may_crash(read_servers(run), fault_windows(history.fault_events))
+    excused = find_excused_logs(read_servers(run), fault_windows(history.fault_events))
     return [LogPattern(folder=folder, pattern=pattern, healthy=system.healthy_log, excused=excused)], unread

@@ -257,10 +257,6 @@ def select(plan: Plan | Fields, *, system: System | None = None, workload: Workl
         system_options = (*system_options, CLIENT)
     if not isinstance(system, Simulated):
         system_options = (*system_options, UPGRADE_TO)
-    # A client program says only when it runs whether it has compare-and-set.
-    lacks_cas = CLIENT not in system_options and "cas" not in system.operations
-    if lacks_cas and any(option.name == "cas" for option in workload.options):
-        plan = msgspec.structs.replace(plan, options={"cas": False, **plan.options})
     return Selection(
         plan=plan,
         system=system,
@@ -408,8 +404,7 @@ def _check_fit(test: Test) -> None:
 
     plan = test.plan
     workload = test.workload
-    needed = workload.operations if plan.options.get("cas", True) else workload.operations - {"cas"}
-    missing = sorted(needed - test.system.operations)
+    missing = sorted(workload.find_needed(plan) - test.system.operations)
     if missing:
         raise PlanError(
             f"The {plan.workload} workload needs the operation {missing[0]}, which {plan.system} doesn't support."

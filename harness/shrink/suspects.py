@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.faults.schedule.pacing import WAIT_SHARE
 from splitbrain.harness.faults.targets import FOLLOWER, VOTER
-from splitbrain.harness.history.circumstances import ELECTING, LEADER, OLD_LEADER
+from splitbrain.harness.history.circumstances import ELECTING, LEADER, LEASE_HOLDER, OLD_LEADER
 from splitbrain.harness.history.faults import FaultWindow, fault_windows
 from splitbrain.harness.history.holders import LOCK_HOLDER
 from splitbrain.harness.history.op import Op
@@ -30,7 +30,7 @@ TAIL_S: Final = 1.0
 TAIL_MAX_S: Final = 4.0
 EPISODE_GAP_S: Final = 0.25
 """Faults that name no episode are taken for one if they overlap, or if one follows the other within this time."""
-_BY_ROLE: Final = (THERE, LEADER, VOTER, LOCK_HOLDER, "followers", "all")
+_BY_ROLE: Final = (THERE, LEADER, VOTER, LOCK_HOLDER, LEASE_HOLDER, "followers", "all")
 """Targets that need no other name."""
 
 
@@ -265,6 +265,7 @@ _TARGETS: Final = {
     LEADER: "the leader",
     OLD_LEADER: "the old leader",
     VOTER: "a voter",
+    LEASE_HOLDER: "the holder of the lease",
     "all": "all nodes",
     "followers": "the followers",
     "one": "one node",

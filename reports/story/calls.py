@@ -191,6 +191,8 @@ def _describe_other(call: Call, who: str, key: str, ending: str) -> str:
         return f"{who} gets lock{target}{source}{ending or f'{token}.'}"
     if call.f == "acquire" and call.status == "fail":
         return f"{who} asks for lock{target}{ending or ', but it is held.'}"
+    if call.f == "generate" and call.status == "ok" and key:
+        return f"{who} gets {value_of(call.result)} for {key}{ending or '.'}"
     if call.f in _CHANGES and call.argument is not None:
         verb, where = _CHANGES[call.f]
         text = verb + (where if key or "{value}" in where else "")

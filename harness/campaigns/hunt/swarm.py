@@ -236,7 +236,7 @@ class Swarm:
             if self._supported is None or not self.chooses_workload:
                 is_supported = name == next(iter(self._workloads))
             else:
-                is_supported = test.workload.operations - {"cas"} <= self._supported
+                is_supported = test.workload.find_needed(test.plan) <= self._supported
             if is_supported:
                 weights[Column(name="workload", value=name)] = WORKLOADS.get(name, 1.0)
         return weights

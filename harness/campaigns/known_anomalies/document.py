@@ -12,6 +12,7 @@ INTRODUCTION: Final = """# Known anomalies
 
 What real [products](products.md) do not promise, or once failed to keep. Each anomaly has a command that shows it, and
 a control: the safe configuration, which stays valid under the same workload and [faults](faults.md).
+Where no configuration is safe, the control has another kind of fault.
 
 `splitbrain demo anomalies` runs them all, or the anomalies and products that you name. It needs Docker, and commands
 with `--disk loop` need root. `--list` shows the stored results and runs nothing:

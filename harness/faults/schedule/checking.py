@@ -10,6 +10,7 @@ from splitbrain.harness.faults.schedule.episodes import find_episode
 from splitbrain.harness.faults.schedule.watch import check_triggers
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import NAMED, validate, validate_end
+from splitbrain.harness.history.circumstances import LEASE_HOLDER
 from splitbrain.harness.history.holders import ACQUIRE, LOCK_HOLDER
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.system import System
@@ -61,7 +62,10 @@ def check_targets(plan: Plan, operations: Collection[str]) -> None:
 
 
 def check_programs(plan: Plan, system: System) -> None:
-    """Raise PlanError if a target names a program that the system lacks, or that no fault can hit by itself."""
+    """Raise PlanError if a target names a program that the system lacks, or that no fault can hit by itself.
+
+    The holder of a lease is a program too, so that target is refused for a system without one.
+    """
     _check_program(plan.target, () if plan.faults is not None else plan.nemesis, system, plan.on)
     for index, fault in enumerate(plan.faults or ()):
         try:
@@ -72,6 +76,8 @@ def check_programs(plan: Plan, system: System) -> None:
 
 def _check_program(target: str, kinds: Collection[str], system: System, on: str) -> None:
     nodes, program = split_target(target)
+    if LEASE_HOLDER in nodes.split(",") and not system.has_lease:
+        raise PlanError(f"Target {target!r}: {system.name} has no lease besides its leader's; aim at leader.")
     if nodes in system.programs and nodes not in NAMED:
         raise PlanError(f"Target {target!r}: say on which nodes, as in leader:{nodes} or random:{nodes}.")
     if ":" not in target:

@@ -377,6 +377,8 @@ def test_the_log_of_a_node_that_was_right_to_stop_is_not_searched(tmp_path):
     (tmp_path / "n1" / "out.log").write_text("thread 'wal' panicked at src/wal.rs:7: no space left\n")
     assert search_logs(tmp_path, excused=frozenset({"n2"})).answer == "invalid"
     assert search_logs(tmp_path, excused=frozenset({"n1"})).answer == "valid"
+    assert search_logs(tmp_path, excused=frozenset({"n1/manager.log"})).answer == "invalid"
+    assert search_logs(tmp_path, excused=frozenset({"n1/out.log"})).answer == "valid"
 
 
 def test_a_very_long_line_counts_as_one_line(tmp_path):

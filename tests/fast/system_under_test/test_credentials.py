@@ -12,9 +12,18 @@ from splitbrain.harness.base.calls import call
 from splitbrain.harness.interfaces.product_protocol import Members, Start, members_at
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.products import make_certificate
-from splitbrain.system_under_test import galera, mysql, patroni, postgres, redis, skeleton
+from splitbrain.system_under_test import galera, kubernetes, mysql, patroni, postgres, redis, skeleton
 
-RUN_CODE = [postgres.SYSTEM, patroni.SYSTEM, mysql.MYSQL, mysql.MARIADB, galera.SYSTEM, redis.SYSTEM, skeleton.SYSTEM]
+RUN_CODE = [
+    kubernetes.SYSTEM,
+    postgres.SYSTEM,
+    patroni.SYSTEM,
+    mysql.MYSQL,
+    mysql.MARIADB,
+    galera.SYSTEM,
+    redis.SYSTEM,
+    skeleton.SYSTEM,
+]
 
 
 def new_cluster(ports: Mapping[str, int]) -> Members:

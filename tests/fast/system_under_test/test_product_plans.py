@@ -38,7 +38,7 @@ def test_a_plain_run_tests_what_the_system_is_for(system: str, workload: str) ->
     assert parts_of(system).plan.workload == workload
 
 
-@pytest.mark.parametrize("system", ["kafka", "kube-controller", "etcd-lock"])
+@pytest.mark.parametrize("system", ["kafka", "kubernetes", "etcd-lock"])
 def test_every_workload_of_a_table_judges_one_of_its_promises(system: str) -> None:
     promises = parts_of(system).system.promises
     assert all(judged_guarantees(workload, promises) for workload in promises.workloads)
@@ -52,7 +52,10 @@ def test_every_workload_of_a_table_judges_one_of_its_promises(system: str) -> No
         ("nats --nemesis power", "linearizability", "on disk"),
         ("redis --nemesis power --fsync everysec", "linearizability", "on disk"),
         ("postgres --nemesis power --synchronous-commit off", "linearizability", "on disk"),
-        ("kube-controller", "unique-ids", "With --fencing off"),
+        ("etcd-lock", "unique-ids", "With --fencing off"),
+        ("kubernetes --nemesis pause", "unique-ids", "lose the Lease before it knows"),
+        ("kubernetes --read any", "monotonic-reads", "may lag behind"),
+        ("kubernetes --read not-older", "linearizability", "what this client has seen"),
     ],
 )
 def test_documented_behaviour_gets_its_reason_and_is_no_bug(arguments: str, guarantee: str, reason: str) -> None:
@@ -64,7 +67,7 @@ def test_documented_behaviour_gets_its_reason_and_is_no_bug(arguments: str, guar
 
 @pytest.mark.parametrize(
     ("system", "workload", "expected"),
-    [("kafka", "kafka", (6, 30, 50)), ("kube-controller", "ids", (8, 30, 40)), ("etcd", "register", (0.9, 6, 200))],
+    [("kafka", "kafka", (6, 30, 50)), ("etcd-lock", "ids", (8, 30, 40)), ("etcd", "register", (0.9, 6, 200))],
 )
 def test_the_matrix_gives_slow_products_their_own_timing(
     system: str, workload: str, expected: tuple[float, ...]

@@ -70,12 +70,12 @@ def test_a_crash_breaks_a_table_although_it_has_no_column(capsys):
     assert list(Path("store").glob("matrix-*/2*/runs/*/2*/plan.json"))  # `make_here` brings back no other file
 
 
-def test_a_table_leaves_out_compare_and_set_if_the_system_lacks_it(monkeypatch):
+def test_a_table_tests_registers_although_the_system_lacks_compare_and_set(monkeypatch):
     system = select({}).system
     monkeypatch.setattr(type(system), "operations", system.operations - {"cas"})
     options = matrix.TableOptions("leader-follower", rows="named")
     cell = next(cell for cell in matrix.MatrixCampaign(options, "").cells if cell.workload == "register")
-    assert resolve(matrix.plan_of(cell, options, "sim", 0)).plan.options["cas"] is False
+    assert resolve(matrix.plan_of(cell, options, "sim", 0)).plan.workload == "register"
 
 
 # ── scenarios ────────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -24,18 +24,21 @@ def plan_of(arguments: str) -> Plan:
     validate_names(parts.plan)
     assert given.seed is None
     assert parts.plan.on == "docker"
-    assert parts.workload.operations <= parts.system.operations
+    assert parts.workload.find_needed(parts.plan) <= parts.system.operations
     return parts.plan
 
 
 @pytest.mark.parametrize("entry", ENTRIES, ids=lambda entry: entry.name)
-def test_a_control_is_another_configuration_under_the_same_workload_and_faults(
+def test_a_control_changes_either_the_configuration_or_the_kind_of_fault(
     entry: Entry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pretend_docker_works(monkeypatch)
     run, control = plan_of(entry.run), plan_of(entry.control)
-    assert (run.system, run.options) != (control.system, control.options)
-    for setting in ("workload", "nemesis", "target", "duration_s"):
+    is_other_configuration = (run.system, run.options) != (control.system, control.options)
+    is_other_fault = run.nemesis != control.nemesis
+    assert is_other_configuration != is_other_fault
+    assert bool(run.nemesis) == bool(control.nemesis)
+    for setting in ("workload", "target", "duration_s"):
         assert getattr(run, setting) == getattr(control, setting), setting
 
 

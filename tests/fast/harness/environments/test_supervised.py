@@ -98,6 +98,17 @@ def test_a_program_that_keeps_exiting_is_given_up():
     assert node.ran == ["store", *["format", "help"] * QUICK_EXITS_MAX]
 
 
+@pytest.mark.parametrize(("expected_exits", "is_normal"), [((), True), ((1, 2), True), ((1,), False)])
+def test_only_an_expected_exit_is_normal(expected_exits, is_normal):
+    class Picky(Pair):
+        async def start(self, node, cluster, options):
+            return {"helper": Start(["help"], restarts=True, expected_exits=expected_exits), "store": Start(["store"])}
+
+    node = MemoryNode(Picky(), failing={"helper"})
+    supervise(node, let_the_harness_look)
+    assert {ending.is_normal for ending in node.exits} == {is_normal}
+
+
 def test_a_program_is_not_restarted_while_a_fault_holds_it():
     node = MemoryNode(Pair())
 
@@ -107,6 +118,22 @@ def test_a_program_is_not_restarted_while_a_fault_holds_it():
         assert node.states == {"store": "running", "helper": "stopped"}
         await node.start("helper")
         assert node.ran == ["store", "format", "help", "format", "help"]
+
+    supervise(node, work)
+
+
+def test_a_pause_also_holds_a_program_that_exits_just_before_the_signal():
+    class Racing(MemoryNode):
+        async def _signal(self, program, action):
+            if program == "helper" and self.ran.count("help") == 1:
+                self.states["helper"] = "stopped"
+            await super()._signal(program, action)
+
+    node = Racing(Pair())
+
+    async def work():
+        await node.pause("helper")
+        assert await node.state("helper") == "paused"
 
     supervise(node, work)
 

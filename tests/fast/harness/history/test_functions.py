@@ -41,7 +41,7 @@ def test_a_read_only_transaction_shows_no_recovery():
 
 
 def test_every_general_kind_of_fault_has_a_family():
-    of_products = ("etcd-", "kube-", "kafka-", "postgres-", "mysql-", "mariadb-")
+    of_products = ("etcd-", "kafka-", "postgres-", "mysql-", "mariadb-")
     general = {kind for kind in registry.names("faults") if not kind.startswith(of_products)}
     families = [value for value in vars(fault_families).values() if isinstance(value, frozenset)]
     assert frozenset().union(*families) == general - {"cpu"}, "a server must work as usual on a slow processor"

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.faults.schedule.checking import check_targets
+from splitbrain.harness.faults.schedule.checking import check_programs, check_targets
+from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault
 
@@ -25,3 +26,12 @@ def test_the_lock_holder_is_refused_where_nobody_takes_locks(plan: Plan) -> None
 def test_an_unused_target_is_not_checked() -> None:
     check_targets(Plan(nemesis=(), target="lock-holder"), {"read"})
     check_targets(Plan(target="lock-holder", faults=(PlannedFault(kind="kill", target="all"),)), {"read"})
+
+
+def test_the_holder_of_a_lease_is_refused_where_there_is_none() -> None:
+    system = System()
+    plan = Plan(nemesis=("kill",), target="lease-holder")
+    with pytest.raises(PlanError, match="has no lease"):
+        check_programs(plan, system)
+    system.has_lease = True
+    check_programs(plan, system)

@@ -1,0 +1,291 @@
+"""The control plane of Kubernetes (https://kubernetes.io), laid out as kubeadm does it.
+
+    splitbrain run kubernetes
+    splitbrain run kubernetes --workload pod-networks --nemesis pause --target lease-holder:manager
+
+Each node runs etcd, an API server that uses only that etcd, and a controller manager that uses only that API server.
+There is no kubelet, so no Pod runs. There are two leaders: `--target leader` is etcd's, and `--target lease-holder` is
+the node whose manager holds the Lease. docs/products.md has the rest.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import hashlib
+import json
+from collections.abc import Mapping
+from http import HTTPStatus
+from typing import Any
+
+from urllib3 import HTTPConnectionPool
+
+from splitbrain.harness import products as sb
+from splitbrain.harness.base.calls import call
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.history.circumstances import Situation
+from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.harness.plan import Plan
+from splitbrain.system_under_test import etcd
+from splitbrain.system_under_test.kubernetes_client import (
+    NAMESPACE,
+    READ,
+    KubernetesClient,
+    Session,
+    Store,
+    ask,
+    open_api,
+)
+
+LEASE_TIMES = {
+    "short": {"lease-duration": "6s", "renew-deadline": "4s", "retry-period": "1s"},
+    "default": {"lease-duration": "15s", "renew-deadline": "10s", "retry-period": "2s"},
+}
+LEASE = sb.Option(
+    name="lease",
+    default="short",
+    help="how long the managers' Lease lasts: 6 s, or Kubernetes' default of 15 s",
+    choices=tuple(LEASE_TIMES),
+)
+LEASE_PATH = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
+GIVING_UP = (1, 255)
+"""The exit statuses of a program that gives up, after an error or a fatal line in its log. A panic exits with 2."""
+ASK_S = 0.8
+"""How long a program may take to answer the harness, which itself waits for a second."""
+
+# The files of a node.
+CERTIFICATE = "certificate.pem"
+KEY = "key.pem"
+SIGNING_KEY = "service-accounts.pem"
+TOKENS = "tokens.csv"
+KUBECONFIG = "kubeconfig.json"
+
+
+def format_url(node: sb.Node, port: str) -> str:
+    """Format the named port of a node. All of them speak TLS."""
+    return f"https://{node.host}:{node.ports[port]}"
+
+
+def format_command(program: str, flags: Mapping[str, Any]) -> list[str]:
+    """Build a command line with long flags."""
+    return [program, *(f"--{flag}={value}" for flag, value in flags.items())]
+
+
+def format_etcd_command(node: sb.Node, cluster: sb.Members) -> list[str]:
+    """etcd admits only peers and clients that have the run's certificate."""
+    flags = {
+        "name": node.name,
+        "data-dir": f"{node.data}/etcd",
+        "listen-client-urls": format_url(node, "etcd"),
+        "advertise-client-urls": format_url(node, "etcd"),
+        "listen-peer-urls": format_url(node, "peer"),
+        "initial-advertise-peer-urls": format_url(node, "peer"),
+        "initial-cluster": ",".join(f"{peer.name}={format_url(peer, 'peer')}" for peer in cluster.nodes),
+    }
+    for prefix in ("", "peer-"):
+        flags[f"{prefix}cert-file"] = f"{node.files}/{CERTIFICATE}"
+        flags[f"{prefix}key-file"] = f"{node.files}/{KEY}"
+        flags[f"{prefix}trusted-ca-file"] = f"{node.files}/{CERTIFICATE}"
+        flags[f"{prefix}client-cert-auth"] = "true"
+    return format_command("etcd", flags)
+
+
+def format_api_server_command(node: sb.Node) -> list[str]:
+    """The API server admits only clients that have the run's token."""
+    flags = {
+        "bind-address": node.host,
+        "advertise-address": node.host,
+        "secure-port": node.ports["client"],
+        "tls-cert-file": f"{node.files}/{CERTIFICATE}",
+        "tls-private-key-file": f"{node.files}/{KEY}",
+        "token-auth-file": f"{node.files}/{TOKENS}",
+        "anonymous-auth": "false",
+        "authorization-mode": "AlwaysAllow",
+        "etcd-servers": format_url(node, "etcd"),
+        "etcd-cafile": f"{node.files}/{CERTIFICATE}",
+        "etcd-certfile": f"{node.files}/{CERTIFICATE}",
+        "etcd-keyfile": f"{node.files}/{KEY}",
+        # It refuses to start without these, although there are no Pods and no Services.
+        "service-account-issuer": "https://kubernetes.default.svc",
+        "service-account-key-file": f"{node.files}/{SIGNING_KEY}",
+        "service-account-signing-key-file": f"{node.files}/{SIGNING_KEY}",
+        "service-cluster-ip-range": "192.168.255.0/24",
+        # These two save writes and time at every start.
+        "endpoint-reconciler-type": "none",
+        "enable-priority-and-fairness": "false",
+    }
+    return format_command("kube-apiserver", flags)
+
+
+def format_manager_command(node: sb.Node, lease: str) -> list[str]:
+    """The manager runs one controller, which gives each Node a /24 of the cluster's network."""
+    flags = {
+        "kubeconfig": f"{node.files}/{KUBECONFIG}",
+        "secure-port": "0",
+        "controllers": "node-ipam-controller",
+        "allocate-node-cidrs": "true",
+        "cluster-cidr": "10.0.0.0/8",
+    }
+    for name, duration in LEASE_TIMES[lease].items():
+        flags[f"leader-elect-{name}"] = duration
+    return format_command("kube-controller-manager", flags)
+
+
+def format_files(node: sb.Node, cluster: sb.Members) -> dict[str, str | bytes]:
+    """Return the secrets of the run, by file name. The token is its password."""
+    certificate = sb.make_certificate(cluster)
+    server = {"server": format_url(node, "client"), "certificate-authority": f"{node.files}/{CERTIFICATE}"}
+    kubeconfig = {
+        "clusters": [{"name": "own", "cluster": server}],
+        "users": [{"name": "splitbrain", "user": {"token": cluster.password}}],
+        "contexts": [{"name": "own", "context": {"cluster": "own", "user": "splitbrain"}}],
+        "current-context": "own",
+    }
+    return {
+        CERTIFICATE: certificate.certificate,
+        KEY: certificate.key,
+        SIGNING_KEY: make_signing_key(cluster.password),
+        TOKENS: f"{cluster.password},splitbrain,splitbrain,system:masters\n",
+        KUBECONFIG: json.dumps(kubeconfig),
+    }
+
+
+def make_signing_key(password: str) -> bytes:
+    """Derive the key of service accounts, as PEM. It cannot be the certificate's key, since Ed25519 is refused."""
+    # Imported late: cryptography would slow the start of every command that lists the systems.
+    from cryptography.hazmat.primitives.asymmetric import ec
+    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+    digest = hashlib.sha224(f"service accounts {password}".encode()).digest()  # less than the curve's order
+    key = ec.derive_private_key(int.from_bytes(digest), ec.SECP256R1())
+    return key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
+
+
+def ask_etcd(node: sb.Node) -> sb.Status:
+    """Return the status of a node's etcd."""
+    with sb.open_http(node, ASK_S, port="etcd", tls=sb.make_tls_context(node.members)) as http:
+        return etcd.read_status(http)
+
+
+def read_lease(node: sb.Node) -> tuple[int, str]:
+    """Return how often the Lease has changed hands, and its holder. The cache answers even without a majority."""
+    with open_api(node, ASK_S) as api:
+        lease = ask(api, "GET", f"{LEASE_PATH}?resourceVersion=0")["spec"]
+    # A manager calls itself HOSTNAME_UUID, and a container's host name is that of its node.
+    return lease["leaseTransitions"], lease["holderIdentity"].partition("_")[0]
+
+
+def find_missing(api: HTTPConnectionPool, *, is_new: bool) -> str:
+    """Say what keeps an API server from serving; "" if nothing does. A new cluster has yet to create two objects."""
+    status, _ = sb.request_json(api, "GET", "/readyz")
+    if status != HTTPStatus.OK:
+        return "the API server is not ready"
+    if is_new and ask(api, "GET", LEASE_PATH, unless=(HTTPStatus.NOT_FOUND,)) is None:
+        return "no manager has taken the Lease"
+    if is_new and ask(api, "GET", NAMESPACE, unless=(HTTPStatus.NOT_FOUND,)) is None:
+        return "there is no namespace yet"
+    return ""
+
+
+class Kubernetes(sb.KeyValue):
+    """etcd, an API server and a controller manager on each node."""
+
+    name = "kubernetes"
+    summary = "Kubernetes' control plane: etcd, API server and controller manager"
+    version = "1.34.3"
+    # The official images hold one program each, and a node needs all three.
+    versions = {
+        "1.34.3": sb.conda(
+            "kubernetes-server=1.34.3",
+            "bin/kube-apiserver",
+            "bin/kube-controller-manager",
+            on=etcd.Etcd.versions["3.5.16"],
+        ),
+    }
+    upgrades = sb.Upgrades(reach="next-minor")
+    programs = ("etcd", "apiserver", "manager")
+    uses_libc_clock = False
+
+    ports = {"client": 6443, "etcd": 2379, "peer": 2380}
+    # An API server needs about four seconds of processor time to start.
+    patience = sb.Patience(start_s=180, elect_s=5, recover_s=45)
+    has_lease = True
+    healthy_log = "panicked: false"  # after a client has given up
+    events = {
+        **etcd.Etcd.events,
+        "acquired": "uccessfully acquired lease",
+        "lost": "leaderelection lost",
+    }
+    defaults = {
+        "rate": 30.0,
+        # A restart takes seconds, so the usual faults would keep the cluster down.
+        "nemesis": ("partition", "kill", "pause"),
+        "target": "leader",
+        "interval_s": 8.0,
+        "duration_s": 6.0,
+    }
+
+    options = (READ, LEASE)
+    # No increment: the promises below could not tell ids from a counter from pod networks.
+    operations = (sb.KeyValue.operations - {"increment"}) | {"put", "delete", "watch", "events", "generate"}
+    promises = sb.PromiseTable(
+        {"read": READ.choices},
+        sb.stale_reads(read=["any"]),
+        sb.Break(
+            guarantees="linearizability",
+            reason="a cache need only be as new as what this client has seen",
+            read=["not-older"],
+        ),
+        sb.Break(
+            guarantees="unique-ids",
+            reason="a manager can lose the Lease before it knows, and the API server still takes its writes",
+            faults="pause partition",
+            anomalies="duplicate-id",
+        ),
+        guarantees=("linearizability", "durability", "read-your-writes", "monotonic-reads", "unique-ids"),
+    )
+
+    def check_plan(self, plan: Plan) -> None:
+        if plan.on != "docker":
+            raise PlanError("kubernetes runs only with --on docker, where a manager's host name tells its node.")
+
+    def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> Any:
+        """Start all programs at once; each waits for the one before it. The harness restarts them, as a kubelet does.
+
+        An API server exits if etcd does not serve while it starts, and a manager when it has lost the Lease.
+        """
+        return {
+            "etcd": sb.Start(command=format_etcd_command(node, cluster), files=format_files(node, cluster)),
+            "apiserver": sb.Start(command=format_api_server_command(node), restarts=True, expected_exits=GIVING_UP),
+            "manager": sb.Start(
+                command=format_manager_command(node, options["lease"]), restarts=True, expected_exits=GIVING_UP
+            ),
+        }
+
+    def status(self, node: sb.Node) -> sb.Status:
+        """Report whether the node's etcd leads, and whether Kubernetes is ready there."""
+        status = ask_etcd(node)
+        with open_api(node, ASK_S) as api:
+            version = ask(api, "GET", "/version")["gitVersion"].removeprefix("v")
+            missing = status.missing or find_missing(api, is_new=not node.members.formed)
+        return dataclasses.replace(status, missing=missing, version=version)
+
+    async def situation(self, cluster: Cluster) -> Situation:
+        """Find both leaders. Each program is asked by itself, since a fault may have hit only the other."""
+        nodes = self.members_of(cluster).nodes
+        statuses, leases = await asyncio.gather(
+            asyncio.gather(*(call(ask_etcd, node) for node in nodes), return_exceptions=True),
+            asyncio.gather(*(call(read_lease, node) for node in nodes), return_exceptions=True),
+        )
+        answers = {node.name: each for node, each in zip(nodes, statuses, strict=True) if isinstance(each, sb.Status)}
+        _, holder = max((lease for lease in leases if isinstance(lease, tuple)), default=(0, None))
+        return dataclasses.replace(self.find_leaders(answers), lease_holder=holder)
+
+    def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> KubernetesClient:
+        return KubernetesClient(self, self.members_of(cluster), home, {**options, "session": Session()})
+
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
+        return Store(open_api(node, deadline_s), read=options["read"], session=options["session"])
+
+
+SYSTEM = Kubernetes()

@@ -1,0 +1,221 @@
+"""The client of Kubernetes: a key is a ConfigMap, and its version is the resourceVersion.
+
+It speaks to the API directly. Client libraries retry, and hide which of the reads in `READ` they use.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import secrets
+from collections.abc import Mapping
+from contextlib import suppress
+from http import HTTPStatus
+from threading import Lock
+from typing import Any
+from urllib.parse import urlencode
+
+from urllib3 import HTTPConnectionPool
+
+from splitbrain.harness import products as sb
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.products.watching import SILENCE_S, WatchingClient
+
+READ = sb.Option(
+    name="read",
+    default="get",
+    help="a GET, a consistent LIST, a LIST that is not older than what the client saw, or one at resourceVersion=0",
+    choices=("get", "list", "not-older", "any"),
+)
+NAMESPACE = "/api/v1/namespaces/default"
+CONFIG_MAPS = f"{NAMESPACE}/configmaps"
+NODES = "/api/v1/nodes"
+NETWORK_POLL_S = 0.3
+STREAM_S = 6
+"""The server ends a stream after this time, and sends a bookmark two seconds before. Else it sends one per minute."""
+TOO_OLD = re.compile(r"too old resource version: \d+ \((\d+)\)")
+"""The message of "410 Gone". The last number is the oldest resourceVersion that a watch can still start after."""
+
+
+def open_api(node: sb.Node, timeout_s: float) -> HTTPConnectionPool:
+    """Prepare connections to a node's API server, with the run's certificate and token."""
+    headers = {"Authorization": f"Bearer {node.members.password}"}
+    return sb.open_http(node, timeout_s, headers=headers, tls=sb.make_tls_context(node.members))
+
+
+def ask(api: HTTPConnectionPool, method: str, path: str, body: Any = None, *, unless: tuple[int, ...] = ()) -> Any:
+    """Send one request. Return the answer, or None if its status code is in `unless`.
+
+    Raises:
+        Refused: The request did not happen and never will.
+        OSError: The request may have happened.
+    """
+    status, answer = sb.request_json(api, method, path, body)
+    if status < HTTPStatus.MULTIPLE_CHOICES:
+        return answer
+    if status in unless:
+        return None
+    message = answer.get("message") if isinstance(answer, dict) else answer
+    # After a timeout or an error of the server, etcd may still commit. Other errors come before or instead of a write.
+    if status < HTTPStatus.INTERNAL_SERVER_ERROR:
+        raise sb.Refused(f"{status} {message}")
+    raise OSError(f"{status} {message}")
+
+
+def encode_name(key: str) -> str:
+    """Name the ConfigMap of a key. Names must be lower-case DNS names."""
+    return f"key-{key.encode().hex()}"
+
+
+def select_key(key: str) -> dict[str, str]:
+    """The query that narrows a LIST or a watch to one key."""
+    return {"fieldSelector": f"metadata.name={encode_name(key)}"}
+
+
+def parse_version(resource: Mapping[str, Any]) -> int:
+    """Return the resourceVersion, which is a revision of etcd."""
+    return int(resource["metadata"]["resourceVersion"])
+
+
+class Session:
+    """What one client remembers when it moves to another API server.
+
+    Attributes:
+        newest: The highest resourceVersion that it has read or written.
+    """
+
+    def __init__(self) -> None:
+        self.newest = 0
+        self._lock = Lock()  # a request that was given up may still be answered, on its own thread
+
+    def note(self, resource: Mapping[str, Any]) -> int:
+        """Remember the version of a resource, and return it."""
+        version = parse_version(resource)
+        with self._lock:
+            self.newest = max(self.newest, version)
+        return version
+
+
+class Store:
+    """One client's connection to one API server. `read` is a value of `READ`."""
+
+    def __init__(self, api: HTTPConnectionPool, read: str, session: Session) -> None:
+        self.api = api
+        self.read = read
+        self.session = session
+
+    def get(self, key: str) -> tuple[str | None, int]:
+        """Read as `--read` says."""
+        if self.read == "get":
+            return self.get_latest(key)
+        query = select_key(key)
+        if self.read == "any":  # the API server answers from its cache, however old
+            query["resourceVersion"] = "0"
+        elif self.read == "not-older":  # it waits until its cache has that version
+            query["resourceVersion"] = str(self.session.newest)
+            query["resourceVersionMatch"] = "NotOlderThan"
+        items = ask(self.api, "GET", f"{CONFIG_MAPS}?{urlencode(query)}")["items"]
+        return self._parse(items[0] if items else None)
+
+    def get_latest(self, key: str) -> tuple[str | None, int]:
+        """Read through a majority of etcd."""
+        path = f"{CONFIG_MAPS}/{encode_name(key)}"
+        return self._parse(ask(self.api, "GET", path, unless=(HTTPStatus.NOT_FOUND,)))
+
+    def put(self, key: str, text: str, version: int | None = None) -> int | None:
+        """Write, and return the new version. With a `version`, return None unless the key still has it."""
+        if version == 0:
+            return self._create(key, text)
+        if version is not None:
+            return self._update(key, text, version)
+        # No request both creates and replaces. Each of the two fails without effect where the other one is needed.
+        while True:
+            written = self._update(key, text, version=None) or self._create(key, text)
+            if written is not None:
+                return written
+
+    def delete(self, key: str) -> bool:
+        """Delete, and return whether the key existed. The answer does not tell the revision of the deletion."""
+        path = f"{CONFIG_MAPS}/{encode_name(key)}"
+        return ask(self.api, "DELETE", path, unless=(HTTPStatus.NOT_FOUND,)) is not None
+
+    def close(self) -> None:
+        self.api.close()
+
+    def _create(self, key: str, text: str) -> int | None:
+        created = ask(self.api, "POST", CONFIG_MAPS, _build_config_map(key, text), unless=(HTTPStatus.CONFLICT,))
+        return None if created is None else self.session.note(created)
+
+    def _update(self, key: str, text: str, version: int | None) -> int | None:
+        config_map = _build_config_map(key, text)
+        if version is not None:
+            config_map["metadata"]["resourceVersion"] = str(version)
+        path = f"{CONFIG_MAPS}/{encode_name(key)}"
+        updated = ask(self.api, "PUT", path, config_map, unless=(HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT))
+        return None if updated is None else self.session.note(updated)
+
+    def _parse(self, config_map: Mapping[str, Any] | None) -> tuple[str | None, int]:
+        if config_map is None:
+            return None, 0
+        return config_map["data"]["text"], self.session.note(config_map)
+
+
+def _build_config_map(key: str, text: str) -> dict[str, Any]:
+    # Without the nonce, writing the same value again would be skipped, and get no version of its own.
+    data = {"key": key, "text": text, "nonce": secrets.token_hex(8)}
+    return {"metadata": {"name": encode_name(key)}, "data": data}
+
+
+class KubernetesClient(WatchingClient):
+    """Adds the operations of the workloads `watch` and `pod-networks`."""
+
+    def parse_response(self, line: Any) -> list[Any] | int:
+        """Translate an event of a watch. Each comes alone, and has no previous value."""
+        resource = line["object"]
+        if line["type"] == "ERROR":
+            too_old = TOO_OLD.search(resource.get("message", ""))
+            raise sb.Refused(f"compacted: {int(too_old[1]) + 1}" if too_old else "closed")
+        revision = parse_version(resource)
+        if line["type"] == "BOOKMARK":
+            return revision
+        key = resource["data"]["key"]
+        if line["type"] == "DELETED":
+            return [["delete", key, None, revision]]
+        return [["put", key, json.loads(resource["data"]["text"]), revision]]
+
+    async def _watch(self, op: Op, store: Any) -> Op:
+        """Watch one ConfigMap or all. There are no prefixes, but all keys of the workload have the same one."""
+        if op.value.get("from"):
+            # A watch starts after its resourceVersion. With 0, it would start anywhere and invent events for the past.
+            after = max(1, op.value["from"] - 1)
+        else:
+            after = parse_version(await self._call(ask, store.api, "GET", f"{CONFIG_MAPS}?limit=1"))
+        query = {"watch": "true", "allowWatchBookmarks": "true", "timeoutSeconds": STREAM_S, "resourceVersion": after}
+        if "key" in op.value:
+            query |= select_key(op.value["key"])
+        api = open_api(self._members[op.node or self._home], timeout_s=SILENCE_S)
+        await self._follow(sb.JsonStream(api, "GET", f"{CONFIG_MAPS}?{urlencode(query)}"))
+        if op.value.get("from"):
+            return op.ok()
+        return op.ok(version=(0, after))
+
+    async def _put(self, op: Op, store: Any) -> Op:
+        return op.ok(version=(0, await self._save(store, op.key, op.value)))
+
+    async def _delete(self, op: Op, store: Any) -> Op:
+        self._is_writing = True
+        return op.ok(value=await self._call(store.delete, op.key))
+
+    async def _generate(self, op: Op, store: Any) -> Op:
+        """Create the Node that the key names unless it exists, and wait until a manager has given it a pod network."""
+        self._is_writing = True
+        node = {"metadata": {"name": op.key}}
+        await self._call(lambda: ask(store.api, "POST", NODES, node, unless=(HTTPStatus.CONFLICT,)))
+        path = f"{NODES}/{op.key}?resourceVersion=0"  # the cache will do, since a pod network never changes
+        while True:
+            await asyncio.sleep(NETWORK_POLL_S)
+            with suppress(sb.Refused, ConnectionRefusedError):  # the Node exists, so the operation must not fail
+                found = await self._call(ask, store.api, "GET", path)
+                if "podCIDR" in found["spec"]:
+                    return op.ok(value=found["spec"]["podCIDR"])

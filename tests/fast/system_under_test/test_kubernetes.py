@@ -1,0 +1,124 @@
+"""What the client of Kubernetes sends, and what it makes of the answers of an API server."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from splitbrain.harness import products
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.product_protocol import members_at
+from splitbrain.harness.products import Refused, Status
+from splitbrain.system_under_test import kubernetes, kubernetes_client
+from splitbrain.system_under_test.kubernetes import SYSTEM
+
+CLUSTER: Any = SimpleNamespace(members=members_at({f"n{n}": (f"10.0.0.{n}", 6443) for n in (1, 2, 3)}, SYSTEM.ports))
+NOT_FOUND = (404, {"message": "not found"})
+CONFLICT = (409, {"message": "conflict"})
+
+
+def config_map(version: int, text: str = "1") -> dict[str, Any]:
+    return {"metadata": {"resourceVersion": str(version)}, "data": {"key": "k", "text": text}}
+
+
+class Api:
+    """Gives the answers in order, and notes each request as (method, path, body)."""
+
+    def __init__(self) -> None:
+        self.answers: list[Any] = []
+        self.requests: list[tuple[str, str, Any]] = []
+
+    def request_json(self, _http: object, method: str, path: str, body: Any = None) -> Any:
+        self.requests.append((method, path, body))
+        answer = self.answers.pop(0)
+        if isinstance(answer, Exception):
+            raise answer
+        return answer
+
+    def invoke(self, *ops: Op, read: str = "get") -> list[Op]:
+        async def run() -> list[Op]:
+            client = SYSTEM.client(CLUSTER, "n1", {"read": read, "deadline_s": 600}, 0)
+            completions = [await client.invoke(op) for op in ops]
+            await client.close()
+            return completions
+
+        return asyncio.run(run())
+
+
+@pytest.fixture
+def api(monkeypatch: pytest.MonkeyPatch) -> Api:
+    made = Api()
+    monkeypatch.setattr(products, "request_json", made.request_json)
+    monkeypatch.setattr(kubernetes_client, "NETWORK_POLL_S", 0)
+    return made
+
+
+def test_not_older_carries_the_newest_version_to_the_next_api_server(api: Api) -> None:
+    api.answers = [(200, config_map(9)), (200, {"items": [config_map(7)]}), (200, {"items": []})]
+    reads = [Op(f="read", key="k", node=node) for node in ("n2", "n3")]
+    api.invoke(Op(f="write", key="k", value=1), *reads, read="not-older")
+    for _, path, _ in api.requests[1:]:
+        assert path.endswith("&resourceVersion=9&resourceVersionMatch=NotOlderThan")
+
+
+def test_compare_and_set_names_the_version_of_a_fresh_read_and_starts_over_after_a_conflict(api: Api) -> None:
+    api.answers = [(200, config_map(7)), CONFLICT, (200, config_map(8, "5"))]
+    [completion] = api.invoke(Op(f="cas", key="k", value=[1, 2]), read="any")
+    assert (completion.type, completion.value) == ("fail", [1, 2, 5])
+    assert "resourceVersion" not in api.requests[0][1]
+    assert api.requests[1][2]["metadata"]["resourceVersion"] == "7"
+
+
+def test_a_write_creates_a_missing_key_and_replaces_one_that_another_client_has_just_created(api: Api) -> None:
+    api.answers = [NOT_FOUND, CONFLICT, (200, config_map(4))]
+    [completion] = api.invoke(Op(f="write", key="k", value=1))
+    assert [method for method, _, _ in api.requests] == ["PUT", "POST", "PUT"]
+    assert (completion.type, completion.version) == ("ok", (1, 4))
+
+
+@pytest.mark.parametrize("f", ["write", "put", "delete", "generate"])
+@pytest.mark.parametrize(
+    ("answer", "outcome"),
+    [
+        ((429, "too many requests"), "fail"),
+        (ConnectionRefusedError(), "fail"),
+        ((500, {"message": "etcdserver: request timed out"}), "info"),
+        ((504, {"message": "timeout"}), "info"),
+        (ConnectionResetError(), "info"),
+    ],
+)
+def test_a_change_fails_only_if_it_cannot_have_happened(api: Api, f: str, answer: Any, outcome: str) -> None:
+    api.answers = [answer]
+    assert api.invoke(Op(f=f, key="k", value=1))[0].type == outcome
+
+
+def test_a_node_that_exists_is_asked_for_until_it_has_a_network(api: Api) -> None:
+    assigned = (200, {"spec": {"podCIDR": "10.0.3.0/24"}})
+    api.answers = [CONFLICT, NOT_FOUND, ConnectionRefusedError(), (200, {"spec": {}}), assigned]
+    [completion] = api.invoke(Op(f="generate", key="node-1"))
+    assert (completion.type, completion.value) == ("ok", "10.0.3.0/24")
+
+
+def test_events_bookmarks_and_410_are_translated() -> None:
+    parse = SYSTEM.client(CLUSTER, "n1", {}, 0).parse_response
+    assert parse({"type": "MODIFIED", "object": config_map(5)}) == [["put", "k", 1, 5]]
+    assert parse({"type": "DELETED", "object": config_map(6)}) == [["delete", "k", None, 6]]
+    assert parse({"type": "BOOKMARK", "object": {"metadata": {"resourceVersion": "8"}}}) == 8
+    with pytest.raises(Refused, match=r"^compacted: 41$"):
+        parse({"type": "ERROR", "object": {"code": 410, "message": "too old resource version: 3 (40)"}})
+    with pytest.raises(Refused, match=r"^closed$"):
+        parse({"type": "ERROR", "object": {"code": 500, "message": "shutting down"}})
+
+
+def test_both_leaders_are_found_although_programs_are_down_and_caches_are_stale(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    statuses = {"n1": Status(leads=True, term=2), "n2": Status(leads=True, term=3)}
+    leases = {"n1": (0, "n1"), "n3": (1, "n3")}
+    monkeypatch.setattr(kubernetes, "ask_etcd", lambda node: statuses[node.name])
+    monkeypatch.setattr(kubernetes, "read_lease", lambda node: leases[node.name])
+    situation = asyncio.run(SYSTEM.situation(CLUSTER))
+    assert (situation.leader, situation.claimants, situation.lease_holder) == ("n2", {"n1"}, "n3")

@@ -1,0 +1,62 @@
+"""A workload sends only the operations that a system has, and the run says what it left out."""
+
+from __future__ import annotations
+
+import pytest
+
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import PlanError
+from splitbrain.harness.generator import limit
+from splitbrain.harness.generator.simulate import simulate
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.runs.resolve import resolve, select
+from splitbrain.harness.testing.plans import run_plan
+from splitbrain.system_under_test.leader_follower.system import LeaderFollower
+from tests.support.any_machine import pretend_docker_works
+
+
+def list_sent(system: str, workload: str, left_out: frozenset[str]) -> set[str]:
+    """The functions of a simulated run, with those of the steps of its transactions."""
+    test = resolve({"system": system, "workload": workload, "nemesis": ()})
+    revisions = iter(range(1, 10_000))
+
+    def complete(op: Op) -> tuple[Op, int]:
+        return op.ok(value=[] if op.f == "events" else op.value, version=(0, next(revisions))), 1_000_000
+
+    generator = limit(600, test.workload.without(left_out).paced(test.plan))
+    events = simulate(generator, complete, test.plan.concurrency)
+    return {op.f for op in events} | {step[0] for op in events if op.f == "txn" for step in op.value}
+
+
+@pytest.mark.parametrize("workload", ["register", "watch"])
+def test_each_optional_operation_is_sent_unless_it_is_left_out(workload: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    pretend_docker_works(monkeypatch)
+    everything = registry.load("workloads", workload).operations
+    assert list_sent("etcd-watch", workload, frozenset()) == everything
+    for f in registry.load("workloads", workload).optional_operations:
+        assert list_sent("etcd-watch", workload, frozenset({f})) == everything - {f}
+
+
+def test_a_run_says_what_it_left_out() -> None:
+    class WithoutCas(LeaderFollower):
+        operations = frozenset({"read", "write"})
+
+    finished = run_plan({"nemesis": (), "time_limit_s": 1.0, "rate": 50, "seed": 1}, system=WithoutCas())
+    assert finished.result.outcome == "valid"
+    assert finished.result.blind_spots == ("No cas was sent: leader-follower has no such operation.",)
+
+
+def test_what_cannot_be_left_out_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    pretend_docker_works(monkeypatch)
+    resolve({"system": "kubernetes", "workload": "watch"})
+    with pytest.raises(PlanError, match="needs the operation events, which etcd doesn't support"):
+        resolve({"system": "etcd", "workload": "watch"})
+
+
+def test_a_log_needs_transactions_only_if_they_are_asked_for(monkeypatch: pytest.MonkeyPatch) -> None:
+    pretend_docker_works(monkeypatch)
+    system = select({"system": "kafka"}).system
+    monkeypatch.setattr(system, "operations", system.operations - {"txn"})
+    resolve({"system": "kafka"})
+    with pytest.raises(PlanError, match="needs the operation txn"):
+        resolve({"system": "kafka", "options": {"transactions": True}})

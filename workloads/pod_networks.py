@@ -1,0 +1,88 @@
+"""Clients create Nodes of Kubernetes, and wait until each has a pod network. No two may get the same one.
+
+    generate node-7 → "10.0.6.0/24"
+
+Nodes come in bursts, as when a cloud adds a pool of machines. Two managers that both believe that they lead agree as
+long as they get one Node at a time: the slower one sees what the other did. In a burst they overtake each other.
+
+Asking for a Node that exists returns its network. So the final reads learn those that clients did not wait for.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from splitbrain.checkers.datatypes.unique_ids import UniqueIds
+from splitbrain.checkers.protocol import Checker
+from splitbrain.harness.generator import BUSY, Context, Generator, Pending, time_limit
+from splitbrain.harness.history import Header
+from splitbrain.harness.history.op import Op
+from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.harness.plan import Plan
+from splitbrain.workloads.protocol import Workload
+from splitbrain.workloads.read_back import READ_BACK_S
+
+GENERATE: Final = "generate"
+
+
+@dataclass(frozen=True, slots=True)
+class Bursts:
+    """Generator of requests for new Nodes.
+
+    Attributes:
+        size: The number of Nodes in a burst.
+        gap_ns: From the end of one burst to the next.
+        created: The number of Nodes so far.
+        next_ns: The earliest time of the next Node.
+    """
+
+    size: int
+    gap_ns: int
+    created: int = 0
+    next_ns: int = 0
+
+    def op(self, ctx: Context) -> tuple[Op | Pending, Generator]:
+        thread = ctx.free_thread()
+        if thread is None:
+            return BUSY, self
+        if ctx.time_ns < self.next_ns:
+            return Pending(self.next_ns), self
+        after = replace(self, created=self.created + 1)
+        if after.created % self.size == 0:
+            after = replace(after, next_ns=ctx.time_ns + self.gap_ns)
+        return Op(process=ctx.process(thread), time=ctx.time_ns, f=GENERATE, key=f"node-{after.created}"), after
+
+    def update(self, ctx: Context, event: Op) -> Generator:
+        return self
+
+
+@dataclass(frozen=True)
+class PodNetworksWorkload(Workload):
+    """Takes the pod network of each new Node for an id."""
+
+    name: str = "pod-networks"
+    summary: str = "new Nodes of Kubernetes; judged for pod networks that were given out twice"
+    operations: frozenset[str] = frozenset({GENERATE})
+    options: tuple[Option, ...] = ()
+    sets_pace: bool = True
+
+    def header(self, plan: Plan) -> Header:
+        return Header(splitbrain=1, model="unique-ids", workload=self.name, plan=plan.digest())
+
+    def generator(self, plan: Plan) -> Generator:
+        """Bursts with one Node for each client, so that the plan's rate is their average."""
+        return Bursts(size=plan.concurrency, gap_ns=round(plan.concurrency / plan.rate * 1e9))
+
+    def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
+        """Ask for the Nodes that may exist but whose network is unknown. Then create a Node at every API server."""
+        unknown = [Op(f=GENERATE, key=op.key) for op in events if op.f == GENERATE and op.type == "info"]
+        last = [Op(f=GENERATE, key=f"last-{node}", node=node) for node in plan.node_names()]
+        return time_limit(READ_BACK_S, [*unknown, *last])
+
+    def checkers(self, plan: Plan) -> Sequence[Checker]:
+        return (UniqueIds(f=GENERATE),)
+
+
+WORKLOAD = PodNetworksWorkload()
