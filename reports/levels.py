@@ -72,18 +72,58 @@ ISOLATION: Final = (
     Level("serializable", "Serializable", "as if one after another", 0, 0, ("snapshot-isolation",)),
     Level(
         "strong-snapshot-isolation", "Strong snapshot", "snapshots in real time", 2, 1,
-        ("strong-session-snapshot-isolation",),
+        ("strong-session-snapshot-isolation", "strong-read-committed"),
     ),
     Level(
         "strong-session-snapshot-isolation", "Session snapshot", "snapshots that see the client’s own work", 1, 1,
-        ("snapshot-isolation", "parallel-snapshot-isolation"),
+        ("snapshot-isolation", "strong-session-parallel-snapshot-isolation"),
     ),
-    Level("snapshot-isolation", "Snapshot isolation", "reads see one moment", 0, 1, ("read-uncommitted",)),
-    Level("parallel-snapshot-isolation", "Parallel snapshot", "snapshots that may differ in order", 1, 2, ("causal",)),
-    Level("causal", "Causal", "no effect is seen before its cause", 1, 3, ("read-atomic",)),
-    Level("read-atomic", "Read atomic", "no transaction is seen in part", 1, 4, ("read-committed",)),
-    Level("read-committed", "Read committed", "nothing unfinished is read", 1, 5, ("read-uncommitted",)),
-    Level("read-uncommitted", "Read uncommitted", "writes keep one order", 0, 6),
+    Level("snapshot-isolation", "Snapshot isolation", "reads see one moment", 0, 1, ("parallel-snapshot-isolation",)),
+    Level(
+        "strong-session-parallel-snapshot-isolation", "Session parallel",
+        "parallel snapshots that see the client’s own work", 1, 2,
+        ("parallel-snapshot-isolation", "causal"),
+    ),
+    Level(
+        "parallel-snapshot-isolation", "Parallel snapshot", "snapshots that may differ in order", 0, 2,
+        ("causal-cerone",),
+    ),
+    Level(
+        "causal", "Causal", "no effect is seen before its cause", 1, 3,
+        ("causal-cerone", "strong-session-read-atomic"),
+    ),
+    Level("causal-cerone", "Causal by reads", "what a writer had read is seen too", 0, 3, ("read-atomic",)),
+    Level(
+        "strong-session-read-atomic", "Session read atomic", "whole transactions, and the client’s own work", 1, 4,
+        ("read-atomic", "monotonic-read-committed"),
+    ),
+    Level("read-atomic", "Read atomic", "no transaction is seen in part", 0, 4, ("monotonic-atomic-view",)),
+    Level(
+        "monotonic-read-committed", "Monotonic committed", "a monotonic view, and commits in each client’s order", 1, 5,
+        ("monotonic-atomic-view", "strong-session-read-committed"),
+    ),
+    Level(
+        "monotonic-atomic-view", "Monotonic view", "a transaction that was seen stays seen", 0, 5,
+        ("read-committed",),
+    ),
+    Level(
+        "strong-read-committed", "Strong committed", "commits in real time", 2, 6,
+        ("strong-session-read-committed", "strong-read-uncommitted"),
+    ),
+    Level(
+        "strong-session-read-committed", "Session committed", "commits in each client’s order", 1, 6,
+        ("read-committed", "strong-session-read-uncommitted"),
+    ),
+    Level("read-committed", "Read committed", "nothing unfinished is read", 0, 6, ("read-uncommitted",)),
+    Level(
+        "strong-read-uncommitted", "Strong uncommitted", "writes keep real time", 2, 7,
+        ("strong-session-read-uncommitted",),
+    ),
+    Level(
+        "strong-session-read-uncommitted", "Session uncommitted", "writes keep each client’s order", 1, 7,
+        ("read-uncommitted",),
+    ),
+    Level("read-uncommitted", "Read uncommitted", "writes keep one order", 0, 7),
 )  # fmt: skip
 
 

@@ -32,8 +32,9 @@ ISOLATION = sb.Option(
 )
 ISOLATION_LEVELS = {
     "serializable": "strict-serializable",
-    "repeatable-read": "read-committed",  # a transaction may overwrite what another has committed since it read
-    "read-committed": "read-committed",
+    # A transaction may overwrite what another has committed since it read.
+    "repeatable-read": "monotonic-read-committed",
+    "read-committed": "monotonic-read-committed",
 }
 """The level that each value of --isolation promises."""
 MIXED_SNAPSHOTS = sb.Break(

@@ -77,7 +77,7 @@ STANDBY_LAGS = "a standby answers from what it has applied so far"
 ISOLATION_LEVELS = {
     "serializable": "strict-serializable",  # one primary runs all transactions
     "repeatable-read": "snapshot-isolation",
-    "read-committed": "read-committed",
+    "read-committed": "monotonic-read-committed",  # each statement reads a newer snapshot than the one before
 }
 """The level that each value of --isolation promises."""
 PROMISES = sb.PromiseTable(

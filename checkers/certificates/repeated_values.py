@@ -48,11 +48,11 @@ class Witness:
         """Whether the level demands this order."""
         if self.level.order == "real-time":
             return first.kind == "ok" and first.response < then.invoke
-        return (self.level.order == "session" or self.level.strength < Strength.SNAPSHOT) and first.precedes(then)
+        return self.level.order == "session" and first.precedes(then)
 
     def _has_other_writer(self, reader: Txn, read: Read) -> bool:
         """Whether a read may have returned the write of a transaction outside the witness."""
-        visible = self.earlier[reader] if self.level.strength != Strength.COMMITTED else ()
+        visible = self.earlier[reader] if self.level.strength > Strength.MONOTONIC else ()
         return any(
             not any(read.key in txn.wrote and self._precedes(writer, txn) for txn in visible)  # not overwritten
             for writer in self.facts.writers.get((read.key, read.value), ())
@@ -126,7 +126,8 @@ class Witness:
             for (step, key, value), source in zip(reads, sources, strict=True):
                 read_before = {order[i] for read, i in zip(reads, sources, strict=True) if read.step < step}
                 newer = {other for other in order[source + 1 :] if self.writes[other].get(key, value) != value}
-                if newer & (view if strength > Strength.COMMITTED else read_before):
+                visible = view if strength > Strength.MONOTONIC else read_before
+                if strength > Strength.COMMITTED and newer & visible:
                     break
             else:
                 yield view

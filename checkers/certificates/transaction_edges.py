@@ -7,8 +7,8 @@ An edge [first, then, kind, key] says that `first` must precede `then`:
     ww  `then` wrote a later version than `first`    cm  [first, then, "cm", key, reader, path]: the reader saw `first`
                                                          by the path, yet read the version that `then` wrote
 
-A list shows the order of its elements, and elements that it lacks were appended later. Under read uncommitted only the
-common prefix of the longest lists counts, since lists may show aborted appends. A register shows less: a transaction
+A list shows the order of its elements, and elements that it lacks were appended later. Under read uncommitted only
+acknowledged transactions count, since reads may show aborted ones. A register shows less: a transaction
 that reads a version and writes the key comes after that version. A proof decides the order of other versions.
 """
 
@@ -34,9 +34,8 @@ class Edges:
         """Whether the edges hold and form a cycle that the level forbids; the first edge may be assumed."""
         if not edges or not _is_path([*edges, edges[0]]) or not all(map(self._holds, edges[assume_first:])):
             return False
-        kinds, (strength, order) = [edge[2] for edge in edges], self.level
-        if ("rt" in kinds and order != "real-time") or ("so" in kinds and not order):
-            return False
+        kinds = [edge[2] for edge in edges]
+        strength = self.level.strength
         anti = [i for i, kind in enumerate(kinds) if kind == "rw"]
         if not anti:
             return strength > Strength.UNCOMMITTED or set(kinds) <= {"ww", "so", "rt"}
@@ -78,8 +77,12 @@ class Edges:
         first, then, kind, key = self.facts.txns[edge[0]], self.facts.txns[edge[1]], edge[2], json_of(edge[3])
         if first is then or not (self.facts.happened(first) and self.facts.happened(then)):
             return False
-        if kind in ("rt", "so"):
-            return first.response < then.invoke and (self.facts.real_time if kind == "rt" else first.precedes(then))
+        if self.level.strength == Strength.UNCOMMITTED and not first.kind == then.kind == "ok":
+            return False
+        if kind == "rt":
+            return self.level.order == "real-time" and self.facts.real_time and first.response < then.invoke
+        if kind == "so":
+            return bool(self.level.order) and first.response < then.invoke and first.precedes(then)
         if kind == "wr":
             return self._reads_from(then, key, first)
         if kind == "ww":
@@ -95,15 +98,16 @@ class Edges:
         return any(read.key == key and self.facts.sources(read) == [writer] for read in reader.reads)
 
     def _writes_before(self, first: Txn, then: Txn, key: bytes) -> bool:
-        committed = self.level.strength > Strength.UNCOMMITTED
         if (key, first.invoke, then.invoke) in self.decided:
             return True
+        if key not in self.facts.lists and self.level.strength == Strength.UNCOMMITTED:
+            return first in self.facts.overwritten_by(then, key)
         if key not in self.facts.lists:
-            return committed and self._reads_from(then, key, first)
+            return self._reads_from(then, key, first)
         earlier, later = self._unique_appends(first, key), self._unique_appends(then, key)
         if self.level.strength > Strength.CAUSAL and any(later.difference(seen) for seen in first.values_read(key)):
             return True  # `first` appended to a list that lacked the elements of `then`, and no update may be lost
-        lists = self.facts.lists_read(key) if committed else [self.facts.common_prefix(key)]
+        lists = self.facts.lists_read(key)
         return any(later.difference(seen[: seen.index(a) + 1]) for seen in lists for a in earlier if a in seen)
 
     def _unique_appends(self, txn: Txn, key: bytes) -> set[bytes]:
@@ -128,10 +132,10 @@ class Edges:
         steps = [read.step for read in reads if read.key == key and self.facts.sources(read) == [source]]
         if not steps or not all(edge[2] in ("wr", "so") and self._holds(edge) for edge in path):
             return False
-        if strength == Strength.COMMITTED:
+        if strength == Strength.MONOTONIC:
             earlier = [self.facts.sources(read) for read in reads if read.step < steps[-1]]
             return len(path) == 1 and path[0][2] == "wr" and [self.facts.txns[seen]] in earlier
-        return strength == Strength.CAUSAL or (strength > Strength.COMMITTED and len(path) == 1)
+        return strength == Strength.CAUSAL or (strength > Strength.MONOTONIC and len(path) == 1)
 
 
 def _is_path(edges: list[Any]) -> bool:

@@ -10,9 +10,9 @@ predicate gives the same answer as at the start. Otherwise it holds null, or 1 i
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
-from itertools import takewhile
 from typing import Any, Final, NamedTuple
 
 from splitbrain.checkers.certificates.events import Operation, group, json_of, operations
@@ -22,7 +22,7 @@ from splitbrain.harness.history import History
 SINGLE: Final = {"read": "r", "append": "append", "write": "w"}
 """Operations that count as a transaction of one step."""
 WRITES: Final = ("w", "append")
-Strength = IntEnum("Strength", "UNCOMMITTED COMMITTED ATOMIC CAUSAL PARALLEL SNAPSHOT SERIAL")
+Strength = IntEnum("Strength", "UNCOMMITTED COMMITTED MONOTONIC ATOMIC CAUSAL PARALLEL SNAPSHOT SERIAL")
 
 
 class Level(NamedTuple):
@@ -34,10 +34,19 @@ class Level(NamedTuple):
 
 LEVELS: Final = {
     "read-uncommitted": Level(Strength.UNCOMMITTED),
-    "read-committed": Level(Strength.COMMITTED, "session"),
-    "read-atomic": Level(Strength.ATOMIC, "session"),
+    "strong-session-read-uncommitted": Level(Strength.UNCOMMITTED, "session"),
+    "strong-read-uncommitted": Level(Strength.UNCOMMITTED, "real-time"),
+    "read-committed": Level(Strength.COMMITTED),
+    "strong-session-read-committed": Level(Strength.COMMITTED, "session"),
+    "strong-read-committed": Level(Strength.COMMITTED, "real-time"),
+    "monotonic-atomic-view": Level(Strength.MONOTONIC),
+    "monotonic-read-committed": Level(Strength.MONOTONIC, "session"),
+    "read-atomic": Level(Strength.ATOMIC),
+    "strong-session-read-atomic": Level(Strength.ATOMIC, "session"),
+    "causal-cerone": Level(Strength.CAUSAL),
     "causal": Level(Strength.CAUSAL, "session"),
-    "parallel-snapshot-isolation": Level(Strength.PARALLEL, "session"),
+    "parallel-snapshot-isolation": Level(Strength.PARALLEL),
+    "strong-session-parallel-snapshot-isolation": Level(Strength.PARALLEL, "session"),
     "snapshot-isolation": Level(Strength.SNAPSHOT),
     "strong-session-snapshot-isolation": Level(Strength.SNAPSHOT, "session"),
     "strong-snapshot-isolation": Level(Strength.SNAPSHOT, "real-time"),
@@ -46,6 +55,7 @@ LEVELS: Final = {
     "strict-serializable": Level(Strength.SERIAL, "real-time"),
 }
 LEVELS.update({f"{kind}repeatable-read": LEVELS[f"{kind}serializable"] for kind in ("", "strong-session-")})
+LEVELS["strong-repeatable-read"] = LEVELS["strict-serializable"]
 
 
 class Read(NamedTuple):
@@ -128,30 +138,44 @@ class _RangeExpander:
     """Turns range and predicate reads into reads of single keys; see the module docstring."""
 
     def __init__(self, all_steps: Sequence[Any], initial: Any) -> None:
-        self.initial, self.keys = initial, set(initial if isinstance(initial, dict) else ())
+        self.initial = initial
         self.predicates = {json_of(target): target for f, target, _ in all_steps if f == "rp"}
-        self.keys |= {target for _, target, _ in all_steps if isinstance(target, str)}
-        self.keys |= {key for f, _, rows in all_steps if f in ("rr", "rp") for key in rows or ()}
+        self.used = {target for _, target, _ in all_steps if type(target) in (str, int)}
+        bounds = {target[0] for f, target, _ in all_steps if f == "rr"}
+        self.has_numbers = any(type(key) is int for key in self.used | bounds)
+        names = {name for f, _, rows in all_steps if f in ("rr", "rp") for name in rows or ()}
+        names.update(initial if isinstance(initial, dict) else ())
+        self.keys = self.used | {self._key_of(name) for name in names}
+
+    def _key_of(self, name: Any) -> Any:
+        """In a history with number keys, a row called "7" is the key 7, unless a step uses the string itself."""
+        is_number = re.fullmatch(r"0|-?[1-9][0-9]{0,99}", str(name)) is not None
+        return int(name) if is_number and self.has_numbers and name not in self.used else name
 
     def expand(self, steps: Sequence[Any]) -> Iterator[tuple[Any, ...]]:
         """Yield (number of the step, function, key, value)."""
         for number, (f, target, value) in enumerate(steps):
             if f not in ("rr", "rp"):
                 yield number, f, target, value
-                for predicate in self.predicates.values() if f == "w" and isinstance(target, str) else ():
+                for predicate in self.predicates.values() if f == "w" and type(target) in (str, int) else ():
                     yield number, "w", *self._virtual(target, predicate, _passes(value, *predicate))
             elif value is not None:
+                rows = {self._key_of(name): row for name, row in value.items()}
                 for key in self.keys:
-                    is_asked = target[0] <= key <= target[1] if f == "rr" else _passes(value.get(key), *target)
-                    if value.get(key) is not None:
-                        yield number, "r" if is_asked else "stray", key, value[key]
+                    is_asked = _is_between(key, *target) if f == "rr" else _passes(rows.get(key), *target)
+                    if rows.get(key) is not None:
+                        yield number, "r" if is_asked else "stray", key, rows[key]
                     elif is_asked or f == "rp":
                         yield number, "absent", *((key, None) if f == "rr" else self._virtual(key, target, False))
 
-    def _virtual(self, key: str, predicate: Any, passes: bool) -> tuple[Any, Any]:
+    def _virtual(self, key: str | int, predicate: Any, passes: bool) -> tuple[Any, Any]:
         unchanged = _get_initial(self.initial, virtual := {"key": key, "is": predicate})
         changed = 1 if unchanged is None else None
         return virtual, unchanged if passes == _passes(_get_initial(self.initial, key), *predicate) else changed
+
+
+def _is_between(key: Any, first: Any, last: Any) -> bool:
+    return type(key) is type(first) and bool(first <= key <= last)
 
 
 def _passes(value: Any, comparison: str, limit: float) -> bool:
@@ -216,11 +240,17 @@ class Facts:
         """Every list that was read from a key."""
         return {value for txn in self.txns.values() for value in txn.values_read(key) if isinstance(value, tuple)}
 
-    def common_prefix(self, key: bytes) -> tuple[bytes, ...]:
-        """The common prefix of the longest lists of a key, ignoring repeated and uncommitted elements."""
-        lists = self.lists_read(key)
-        length = max(map(len, lists), default=0)
-        longest = [dict.fromkeys(elements) for elements in lists if len(elements) == length]
-        committed = [[v for v in seen if any(map(self.happened, self.writers.get((key, v), ())))] for seen in longest]
-        columns = takewhile(lambda column: len(set(column)) == 1, zip(*committed, strict=False))
-        return tuple(column[0] for column in columns)
+    def without_dirty(self, key: bytes, elements: tuple[bytes, ...]) -> tuple[bytes, ...]:
+        """The elements of a list that acknowledged transactions appended."""
+        return tuple(e for e in elements if any(txn.kind == "ok" for txn in self.writers.get((key, e), ())))
+
+    def overwritten_by(self, txn: Txn, key: bytes) -> list[Txn]:
+        """The acknowledged sole writers of the values that `txn` read from a register which it then wrote."""
+        if key in self.lists or key not in txn.wrote:
+            return []
+        overwritten = []
+        for value in txn.values_read(key) - {self.initial[key]}:
+            writers = [*self.writers.get((key, value), ()), *self.failed.get((key, value), ())]
+            if len(writers) == 1 and writers[0].kind == "ok" and writers[0] is not txn:
+                overwritten += writers
+        return overwritten

@@ -4,11 +4,11 @@ The certificate has one of these fields:
 
     order      a serial order
     schedule   snapshot isolation: [invocation, 0] for each start and [invocation, 1] for each commit
-    commits    the weak levels: an order of commits; where values repeat, `writers` names the source of each read
+    commits    an order of commits; at the weak levels, where values repeat, `writers` names the source of each read
     versions   parallel snapshot isolation: the writers of each key, in order
 
-The weak levels share one axiom (Biswas and Enea 2019): a read returns the newest of the writes that are visible to it.
-They differ only in what is visible.
+The weak levels, from monotonic atomic view to parallel snapshot isolation, share one axiom (Biswas and Enea 2019):
+a read returns the newest of the writes that are visible to it. They differ only in what is visible.
 """
 
 from collections import defaultdict
@@ -18,13 +18,14 @@ from itertools import pairwise
 from typing import Any
 
 from splitbrain.checkers.certificates.events import group, json_of, timeline
-from splitbrain.checkers.certificates.transaction_facts import LEVELS, Facts, Read, Strength, Txn
+from splitbrain.checkers.certificates.transaction_facts import LEVELS, Facts, Level, Read, Strength, Txn
 from splitbrain.harness.base.deadline import checkpoint
 
 
 def check_order(facts: Facts, certificate: Mapping[str, Any]) -> Iterator[str]:
     """Yield what is wrong with a certificate. Only the first problem is meaningful."""
-    strength, order = LEVELS[certificate["level"]]
+    level = LEVELS[certificate["level"]]
+    strength, order = level
     if order == "real-time" and not facts.real_time:
         yield "the history has no real-time order."
     elif "order" in certificate:
@@ -33,9 +34,9 @@ def check_order(facts: Facts, certificate: Mapping[str, Any]) -> Iterator[str]:
         yield from _check_schedule(facts, certificate["schedule"], order)
     elif "commits" in certificate and strength <= Strength.PARALLEL:
         txns = [facts.txns[index] for index in certificate["commits"]]
-        yield from _check_commits(facts, txns, strength, certificate.get("writers"))
+        yield from _check_commits(facts, txns, level, certificate.get("writers"))
     elif "versions" in certificate and strength == Strength.PARALLEL:
-        yield from _check_commits(facts, _sort_by_versions(facts, certificate["versions"]), strength, None)
+        yield from _check_commits(facts, _sort_by_versions(facts, certificate["versions"], order), level, None)
     else:
         yield "there is no order for this level."
 
@@ -90,12 +91,14 @@ def _check_schedule(facts: Facts, steps: Iterable[tuple[int, int]], order: str) 
     yield from _check_spans(facts, spans, order)
 
 
-def _check_commits(facts: Facts, txns: Sequence[Txn], strength: Strength, writers: Any) -> Iterator[str]:
+def _check_commits(facts: Facts, txns: Sequence[Txn], level: Level, writers: Any) -> Iterator[str]:
     """Check an order of commits; `writers` are the certificate's [reader, step, key, writer], or None."""
-    dirty_reads = strength == Strength.UNCOMMITTED and writers is None
-    yield from _check_spans(facts, [(txn, i, i) for i, txn in enumerate(txns)], "" if dirty_reads else "session")
-    if dirty_reads:
-        yield from _check_append_order(facts, txns)
+    yield from _check_spans(facts, [(txn, i, i) for i, txn in enumerate(txns)], level.order)
+    if level.strength == Strength.UNCOMMITTED:
+        yield from _check_uncommitted(facts, txns)
+        return
+    if level.strength == Strength.COMMITTED:
+        yield from _check_committed(facts, txns)
         return
     appended = group((key, value) for txn in txns for key in txn.wrote for value in txn.wrote[key])
     named = {(reader, step, json_of(key)): writer for reader, step, key, writer in writers or ()}
@@ -115,13 +118,14 @@ def _check_commits(facts: Facts, txns: Sequence[Txn], strength: Strength, writer
         if read.key in facts.lists and tuple(appended.get(read.key, [])[: len(read.value)]) != read.value:
             yield f"event {txn.invoke} reads a list whose elements are not in the order of commits."
         sources[txn][read] = source
-    yield from _check_visibility(sources, strength)
+    yield from _check_visibility(sources, level)
 
 
-def _check_visibility(sources: Mapping[Txn, Mapping[Read, Any]], strength: Strength) -> Iterator[str]:
+def _check_visibility(sources: Mapping[Txn, Mapping[Read, Any]], level: Level) -> Iterator[str]:
     """Check the axiom of the weak levels. `sources` is in commit order; the source None is the initial state."""
     position = {txn: i for i, txn in enumerate([None, *sources])}
-    previous = _session_predecessors(sources)
+    strength = level.strength
+    previous = _session_predecessors(sources) if level.order else dict.fromkeys(sources)
     writers = defaultdict[bytes, list[Txn]](list)
     past = defaultdict[Any, int](int)  # the causal past of each transaction, with one bit per position
     for txn, reads in sources.items():
@@ -138,27 +142,57 @@ def _check_visibility(sources: Mapping[Txn, Mapping[Read, Any]], strength: Stren
                 if strength >= Strength.CAUSAL:
                     visible = bool(past[txn] >> position[newer] & 1)
                 elif strength == Strength.ATOMIC:
-                    visible = newer.precedes(txn) or newer in reads.values()
+                    visible = (bool(level.order) and newer.precedes(txn)) or newer in reads.values()
                 else:
                     read_before = [reads[other] for other in reads if other.step < read.step]
-                    visible = strength == Strength.COMMITTED and newer in read_before
+                    visible = newer in read_before
                 if visible and newer.wrote[read.key][-1] != read.value:
                     yield f"event {txn.invoke} must see event {newer.invoke}, but reads an older version of a key."
         for key in txn.wrote:
             writers[key].append(txn)
 
 
-def _check_append_order(facts: Facts, txns: Sequence[Txn]) -> Iterator[str]:
-    """Read uncommitted: commits must follow the common prefix of each list, and all other appends come after it."""
-    for key in facts.lists:
-        unseen = {value: position for position, txn in enumerate(txns) for value in txn.wrote.get(key, ())}
-        positions = [unseen.pop(value) for value in facts.common_prefix(key) if value in unseen]
-        if any(first > then for first, then in pairwise(positions + sorted(unseen.values()))):
-            yield f"the order of commits is not that of the elements of key {key.decode()}."
+def _check_uncommitted(facts: Facts, txns: Sequence[Txn]) -> Iterator[str]:
+    """Read uncommitted: each value that was read was written, and acknowledged writes follow the order of commits."""
+    position = {txn: i for i, txn in enumerate(txns)}
+    acknowledged = [txn for txn in txns if txn.kind == "ok"]
+    appended = group((key, value) for txn in acknowledged for key in txn.wrote for value in txn.wrote[key])
+    for txn in acknowledged:
+        checkpoint()
+        for read in txn.reads:
+            versions = [(read.key, element) for element in read.elements]
+            is_written = all(version in facts.writers or version in facts.failed for version in versions)
+            if not is_written and read.value != facts.initial[read.key]:
+                yield f"event {txn.invoke} reads a value that nobody wrote."
+            if isinstance(read.value, tuple):
+                lasting = facts.without_dirty(read.key, read.value)
+                if tuple(appended.get(read.key, [])[: len(lasting)]) != lasting:
+                    yield f"event {txn.invoke} reads a list whose elements are not in the order of commits."
+        if any(position[other] > position[txn] for key in txn.wrote for other in facts.overwritten_by(txn, key)):
+            yield f"event {txn.invoke} overwrites what is committed after it."
 
 
-def _sort_by_versions(facts: Facts, entries: Iterable[Mapping[str, Any]]) -> list[Txn]:
-    """Derive an order of commits from sessions, reads, and the version order of each key.
+def _check_committed(facts: Facts, txns: Sequence[Txn]) -> Iterator[str]:
+    """Read committed: each read returns the initial state, or a state that an earlier commit left."""
+    left: set[tuple[bytes, bytes]] = set()
+    appended = defaultdict[bytes, list[bytes]](list)
+    for txn in txns:
+        checkpoint()
+        if txn.torn:
+            yield f"event {txn.invoke} misses its own writes."
+        for read in txn.reads:
+            is_initial = read.value in ((), facts.initial[read.key])
+            if not is_initial and (read.key, read.elements[-1]) not in left:
+                yield f"event {txn.invoke} reads a value that was not committed before it."
+            if read.key in facts.lists and tuple(appended[read.key][: len(read.value)]) != read.value:
+                yield f"event {txn.invoke} reads a list whose elements are not in the order of commits."
+        for key, values in txn.wrote.items():
+            left.add((key, values[-1]))
+            appended[key] += values
+
+
+def _sort_by_versions(facts: Facts, entries: Iterable[Mapping[str, Any]], order: str) -> list[Txn]:
+    """Derive an order of commits from reads, the version order of each key, and sessions if `order` keeps them.
 
     Raises:
         ValueError: The versions are not those that were written, or the dependencies form a cycle.
@@ -172,6 +206,8 @@ def _sort_by_versions(facts: Facts, entries: Iterable[Mapping[str, Any]]) -> lis
         for first, then in pairwise(orders[key]):
             graph.add(then, first)
     for txn, previous in _session_predecessors(txns).items():
-        before = [previous, *(source for read in txn.reads for source in facts.sources(read))]
+        before = [source for read in txn.reads for source in facts.sources(read)]
+        if order:
+            before.append(previous)
         graph.add(txn.invoke, *(other.invoke for other in before if other is not None))
     return [facts.txns[index] for index in graph.static_order()]

@@ -39,8 +39,12 @@ def _check_anomaly(facts: Facts, anomaly: Anomaly) -> str:
     if not set(certificate["ops"]) >= set(anomaly.ops) or anomaly.culprit not in anomaly.ops:
         confirmed = False
     elif anomaly.rule == "txn-read":
-        claim, (strength, rule) = _Claim(facts, certificate), _RULES[certificate["found"]]
-        happened = facts.happened(claim.txn) if certificate["found"] == "write-order" else claim.txn.kind == "ok"
+        allows_dirty_reads = LEVELS[anomaly.guarantee].strength == Strength.UNCOMMITTED
+        claim = _Claim(facts, certificate, allows_dirty_reads)
+        strength, rule = _RULES[certificate["found"]]
+        happened = claim.txn.kind == "ok"
+        if certificate["found"] == "write-order" and not allows_dirty_reads:
+            happened = facts.happened(claim.txn)
         confirmed = happened and LEVELS[anomaly.guarantee].strength >= strength and rule(claim)
     elif anomaly.rule == "txn-witness":
         confirmed = Witness(facts, certificate, LEVELS[certificate["level"]]).is_confirmed()
@@ -55,7 +59,8 @@ def _check_anomaly(facts: Facts, anomaly: Anomaly) -> str:
 class _Claim:
     """The certificate of a txn-read anomaly: `txn` read `element` from `key`. Each method checks one anomaly."""
 
-    def __init__(self, facts: Facts, certificate: dict[str, Any]) -> None:
+    def __init__(self, facts: Facts, certificate: dict[str, Any], allows_dirty_reads: bool) -> None:
+        self.allows_dirty_reads = allows_dirty_reads
         self.facts, self.key, self.element = facts, json_of(certificate["key"]), json_of(certificate["element"])
         self.txns = [facts.txns[index] for index in certificate["ops"]]
         self.txn = self.txns[-1]
@@ -93,6 +98,9 @@ class _Claim:
     def is_incompatible(self) -> bool:
         """Two transactions read lists of which neither is a prefix of the other."""
         first, second = ([seen for seen in txn.values_read(self.key) if isinstance(seen, tuple)] for txn in self.txns)
+        if self.allows_dirty_reads:
+            first = [self.facts.without_dirty(self.key, seen) for seen in first]
+            second = [self.facts.without_dirty(self.key, seen) for seen in second]
         return any(a[: len(b)] != b[: len(a)] for a, b in product(first, second))
 
     def is_reordered(self) -> bool:
@@ -114,8 +122,8 @@ _RULES: Final[dict[str, tuple[Strength, Callable[[_Claim], bool]]]] = {
     "G1b": (Strength.COMMITTED, _Claim.is_intermediate),
     "dirty-update": (Strength.COMMITTED, _Claim.is_dirty_update),
     "duplicate-elements": (Strength.UNCOMMITTED, _Claim.is_duplicate),
-    "incompatible-order": (Strength.COMMITTED, _Claim.is_incompatible),
-    "write-order": (Strength.COMMITTED, _Claim.is_reordered),
+    "incompatible-order": (Strength.UNCOMMITTED, _Claim.is_incompatible),
+    "write-order": (Strength.UNCOMMITTED, _Claim.is_reordered),
     "future-read": (Strength.COMMITTED, lambda claim: not claim.seen.isdisjoint(claim.txn.wrote.get(claim.key, ()))),
     "lost-start": (Strength.COMMITTED, lambda claim: claim.key in claim.txn.short),
     "internal": (Strength.COMMITTED, lambda claim: claim.key in claim.txn.torn - claim.txn.short),

@@ -137,6 +137,8 @@ MULTI_REGISTER: Final = Model(
 def _step_kv(state: Any, call: Call) -> Any:
     if call.f == "get":
         return state if _string(call.result) == state else IMPOSSIBLE
+    if call.f == "delete":
+        return ""
     if call.f == "put":
         return _string(call.argument)
     return state + call.argument if isinstance(state, str) else IMPOSSIBLE  # nothing can be added to a number
@@ -168,13 +170,13 @@ def _canonicalize_strings(calls: Sequence[Call]) -> Callable[[Any], Any]:
 
 KV: Final = Model(
     "kv",
-    ("put", "append", "get"),
+    ("put", "append", "delete", "get"),
     _step_kv,
     initial=_string,
     interpret=_interpret_kv,
     is_read_only=lambda call: call.f == "get",
     canonicalize=_canonicalize_strings,
-    summary="strings by key: put, append, get",
+    summary="strings by key: put, append, delete, get",
     cost="key by key; search",
     source="Horn, Kroening, FORTE 2015; Lowe, CCPE 2017",
 )

@@ -4,7 +4,8 @@ Start at `checker`. The other modules are, by stage:
 
     parse steps into columns      table, reading, scans, phantoms
     check each read by itself     facts
-    order, unique values          weak, strong; they use dependencies, graph, cycles and solver
+    order, unique values          uncommitted, committed, weak, strong; they use dependencies, dependency_graph, graph,
+                                  cycles and solver
     order, repeated values        registers; it uses possible_writers, precedence, inference, ordering, visibility,
                                   conditions, clause_learning and clingo_search
     explain a violation           wording, witness, witness_wording

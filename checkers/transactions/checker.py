@@ -6,14 +6,13 @@ its versions only where transactions read it before they write it.
 
     T1: append x 1, append y 1 → ok        T2: r x → [1], r y → []       T2 saw only a part of T1: G-single
 
-`facts` first checks each read by itself. Then `weak` (up to causal), `strong` (above causal) or `registers` (if values
-repeat) looks for an order of the transactions. A valid verdict carries that order, an invalid one carries anomalies,
+`facts` first checks each read by itself. Then `uncommitted`, `committed`, `weak` (up to causal), `strong` (above it)
+or `registers` (if values repeat) looks for an order. A valid verdict carries that order, an invalid one has anomalies,
 and `checkers.certificates` re-checks both. If the header says `"order": "session"`, real time is unknown.
 
 Limits: unless a single transaction shows a violation, the answer is "unknown" if a read returns an element that was
 appended twice, if values repeat in a history that also has lists, if a key is both written and appended to, or if the
-search runs out of time (the problem is NP-hard). For registers, read uncommitted forbids only garbage reads. For lists,
-it also forbids duplicate elements and cycles in the order of appends that the longest reads show.
+search runs out of time (the problem is NP-hard).
 """
 
 from __future__ import annotations
@@ -28,6 +27,9 @@ import numpy as np
 
 from splitbrain.checkers.certificates.transactions import verify_transactions
 from splitbrain.checkers.protocol import SEARCH_ENDS, Budget, CheckerInfo
+from splitbrain.checkers.transactions.committed import build_committed_graph
+from splitbrain.checkers.transactions.cycles import Cycle
+from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.kinds import KINDS
 from splitbrain.checkers.transactions.phantoms import allow_phantoms
@@ -35,7 +37,8 @@ from splitbrain.checkers.transactions.reading import LongHistory
 from splitbrain.checkers.transactions.registers import Registers
 from splitbrain.checkers.transactions.strong import Outcome, Strong
 from splitbrain.checkers.transactions.table import Table, table_of
-from splitbrain.checkers.transactions.weak import Weak
+from splitbrain.checkers.transactions.uncommitted import Uncommitted
+from splitbrain.checkers.transactions.weak import Weak, WeakOutcome
 from splitbrain.checkers.transactions.witness import Shrinking
 from splitbrain.checkers.transactions.witness_wording import WitnessWords
 from splitbrain.checkers.transactions.wording import PHANTOM, Words
@@ -45,15 +48,19 @@ from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.levels import (
     CAUSAL,
+    COMMITTED,
     LEVELS,
+    NO_ORDER,
+    PARALLEL,
     REAL_TIME,
+    SERIAL,
     SESSION,
-    SNAPSHOT,
     STRICT,
     STRONG_SESSION,
     UNCOMMITTED,
     Level,
     broken_by,
+    describe_unknown,
     level_of,
     weakest,
 )
@@ -73,6 +80,8 @@ WITNESS_SHARE: Final = 0.3
 WEAKER_WITH_REPEATS_MAX: Final = 300
 WEAKER_MAX: Final = 20_000
 """After a violation, weaker levels are judged too if the history has at most this many transactions."""
+WEAKER_CAUSAL_MAX: Final = 2_000
+"""The same for causal consistency without sessions, whose clocks grow with the square of the transactions."""
 WEAKER_SEARCH_S: Final = 5.0
 """The time for all their searches among repeated values. Without real time, even a short history can take minutes."""
 
@@ -113,15 +122,20 @@ class Transactions:
         level = self.choose_level(history.header)
         with gc_paused():
             table = history.table if isinstance(history, LongHistory) else table_of(history)
-            return _Judge(self.info.name, history.header, table, level, budget).verdict()
+            verdict = _Judge(self.info.name, history.header, table, level, budget).verdict()
+            if verdict.answer != "valid" or not (level.allows_phantoms and table.scans):
+                return verdict
+            # That judged only the rows that scans returned. What they did not return must still be read committed.
+            committed = broken_by(COMMITTED, level.order)[0]
+            absences = _Judge(self.info.name, history.header, table, committed, budget).verdict()
+            return verdict if absences.answer == "valid" else absences
 
     def choose_level(self, header: Header) -> Level:
         """Return the level of the option, else that of the header, else the strongest that can be checked."""
         if self.level:
             chosen = level_of(self.level)
             if chosen is None:
-                names = ", ".join(level.name for level in LEVELS)
-                raise UsageError(f"there is no isolation level {self.level!r}; choose one of {names}.")
+                raise UsageError(f"{describe_unknown(self.level)}.")
             return chosen
         return level_of(header.level) or (STRONG_SESSION if header.order == "session" else STRICT)
 
@@ -147,7 +161,7 @@ class _Judge:
         self.real_time = header.order != "session"
         self.facts = Facts(table, header.initial)
         self.words = Words(self.facts)
-        self.registers = Registers(self.facts, self.real_time, budget.left_s)
+        self.registers = Registers(self.facts, self.real_time, budget)
 
     def verdict(self) -> Verdict:
         facts = self.facts
@@ -174,7 +188,7 @@ class _Judge:
                 self._check_order(result)
             if result.why_not == TIME_IS_UP and facts.repeats:
                 result.why_not = self.registers.advise(TIME_IS_UP)
-        anomalies, why_not = _merge_phantoms(_sort_worst_first(result.anomalies)), result.why_not
+        anomalies, why_not = _merge_repeated(_sort_worst_first(result.anomalies)), result.why_not
         counts = {"anomalies": total + len(anomalies), **counts}
         if anomalies:
             # The level tells the verifier that no anomaly may rely on a phantom.
@@ -235,8 +249,12 @@ class _Judge:
     def _judge(self, level: Level) -> _Answer:
         """Search for an order at one level. `Facts` has already checked single reads."""
         checkable = level if self.real_time or level.order < REAL_TIME else Level(level.name, level.strength, SESSION)
-        if self.facts.repeats and level.strength > UNCOMMITTED:
+        if level.strength == UNCOMMITTED:
+            answer = self._judge_uncommitted(checkable)
+        elif self.facts.repeats:
             answer = self._judge_registers(checkable)
+        elif level.strength == COMMITTED:
+            answer = self._judge_graph(build_committed_graph(self.facts, self.strong.weak_edges), checkable)
         else:
             answer = self._judge_weak(checkable) if checkable.strength <= CAUSAL else self._judge_strong(checkable)
             has_bad_reads = any(finding.strength <= level.strength for finding in self.facts.findings)
@@ -250,6 +268,10 @@ class _Judge:
     def strong(self) -> Strong:
         return Strong(self.facts, self.real_time, self.budget.spent)
 
+    @cached_property
+    def uncommitted(self) -> Uncommitted:
+        return Uncommitted(self.facts)
+
     def _make_certificate(self, **parts: Any) -> dict[str, Any]:
         return {"level": self.level.name, **parts}
 
@@ -257,12 +279,35 @@ class _Judge:
         indices: list[int] = self.table.invoke[rows].tolist()
         return indices
 
+    def _judge_uncommitted(self, level: Level) -> _Answer:
+        answer = self._judge_graph(self.uncommitted.graph, level)
+        for finding in self.uncommitted.findings:
+            answer.anomalies.append(self.words.finding(finding, self._name_guarantee(UNCOMMITTED, NO_ORDER)))
+            answer.broken += LEVELS
+        return answer
+
+    def _judge_graph(self, graph: DependencyGraph, level: Level) -> _Answer:
+        """Judge a level that forbids every cycle of a graph, and nothing else."""
+        commits, parts = graph.serial(level.order)
+        if commits is None:
+            return self._report_cycles(graph.find_cycles(parts, level))
+        return _Answer([], self._make_certificate(commits=self._list_invocations(commits)), [])
+
+    def _find_serial_order(self, order: int) -> Any:
+        """Return the rows in a serial order that keeps `order`, if one is found without a search; else None."""
+        if self.facts.repeats or self.facts.findings or not self.strong.complete:
+            return None
+        return self.strong.serial(order)[0]
+
     def _judge_weak(self, level: Level) -> _Answer:
-        if level.strength > UNCOMMITTED and self.strong.complete and not self.facts.findings:
-            serial, _ = self.strong.serial(SESSION)
-            if serial is not None:
-                return _Answer([], self._make_certificate(order=self._list_invocations(serial)), [])
-        outcome = Weak(self.facts, self.strong.weak_edges, level).judge()
+        serial = self._find_serial_order(level.order)
+        if serial is not None:
+            return _Answer([], self._make_certificate(order=self._list_invocations(serial)), [])
+        outcome = WeakOutcome()
+        if level.strength == CAUSAL and level.order == NO_ORDER:  # with sessions, the clocks are far smaller
+            outcome = Weak(self.facts, self.strong.weak_edges, replace(level, order=SESSION)).judge()
+        if outcome.order is None:
+            outcome = Weak(self.facts, self.strong.weak_edges, level).judge()
         if outcome.order is not None:
             return _Answer([], self._make_certificate(commits=self._list_invocations(outcome.order)), [])
         anomalies = [
@@ -278,14 +323,22 @@ class _Judge:
             return _Answer([], self._make_certificate(order=self._list_invocations(outcome.serial)), [])
         if outcome.pairs is not None:
             return _Answer([], self._certify_snapshots(outcome), [])
-        anomalies = [
-            self.words.cycle(cycle, self._name_guarantee(cycle.strength, cycle.order)) for cycle in outcome.cycles
-        ]
-        broken = [other for cycle in outcome.cycles for other in broken_by(cycle.strength, cycle.order)]
+        answer = self._report_cycles(outcome.cycles)
+        answer.why_not = outcome.why_not
         if outcome.proof is not None:
-            anomalies.append(self.words.proof(outcome.proof, level.name))
-            broken += broken_by(level.strength, level.order)
-        return _Answer(anomalies, {}, broken, outcome.why_not)
+            answer.anomalies.append(self.words.proof(outcome.proof, level.name))
+            answer.broken += broken_by(level.strength, level.order)
+        return answer
+
+    def _report_cycles(self, cycles: Sequence[Cycle]) -> _Answer:
+        answer = _Answer([], {}, [])
+        for cycle in cycles:
+            strength = cycle.strength
+            if any(self.table.status[link.source] != OK for link in cycle.links):
+                strength = max(strength, COMMITTED)  # it may have aborted, and read uncommitted may read it anyway
+            answer.anomalies.append(self.words.cycle(cycle, self._name_guarantee(strength, cycle.order)))
+            answer.broken += broken_by(strength, cycle.order)
+        return answer
 
     def _judge_registers(self, level: Level) -> _Answer:
         """Judge registers by their possible writers, and shrink a violation to a witness."""
@@ -298,20 +351,18 @@ class _Judge:
         shrinking = Shrinking(problem, level, lambda: self.budget.left_s() - end_s)
         witness = shrinking.witness(outcome.broken_by)
         shrinking.seconds_left = self.budget.left_s
-        broken = [other for other in LEVELS if level.implies(other) and shrinking.breaks(witness, other)] or [level]
-        # The weak levels include session order, so plain snapshot isolation implies none of them. They are checked
-        # anyway, because the weakest one that is broken gives the anomaly its name.
-        unasked = [
-            other for other in LEVELS if other.strength < SNAPSHOT == broken[0].strength and not level.implies(other)
-        ]
-        lowest = next((other for other in unasked if shrinking.breaks(witness, other)), broken[0])
-        weakest_broken = WitnessWords(self.words, witness).anomaly(broken[0], lowest.strength)
-        return _Answer([weakest_broken], {}, [each for one in broken for each in broken_by(one.strength, one.order)])
+        lowest: list[Level] = []
+        for other in LEVELS:
+            if level.implies(other) and not any(map(other.implies, lowest)) and shrinking.breaks(witness, other):
+                lowest.append(other)
+        lowest = lowest or [level]
+        anomaly = WitnessWords(self.words, witness).anomaly(lowest[0])
+        return _Answer([anomaly], {}, [each for one in lowest for each in broken_by(one.strength, one.order)])
 
     def _certify_snapshots(self, outcome: Outcome) -> dict[str, Any]:
         """Certify snapshot isolation by starts and commits, and its parallel kind by version orders."""
         assert outcome.pairs is not None
-        if self.level.name == "parallel-snapshot-isolation":
+        if self.level.strength == PARALLEL:
             orders = self.strong.version_orders(outcome.pairs)
             versions = [{"key": self.table.keys[key], "order": self._list_invocations(rows)} for key, rows in orders]
             return self._make_certificate(versions=versions)
@@ -323,14 +374,32 @@ class _Judge:
     def _judge_weaker_levels(self, result: _Answer) -> None:
         """Judge the weaker levels too, to find the weakest ones that are broken."""
         limit = WEAKER_WITH_REPEATS_MAX if self.facts.repeats or self.registers.answers else WEAKER_MAX
-        self.registers.seconds_left = Budget(min(WEAKER_SEARCH_S, self.budget.left_s()), self.budget.now_ns).left_s
-        for level in LEVELS if len(self.table) <= limit else ():
-            is_broken = any(level.implies(other) for other in result.broken)
-            if not self.level.implies(level) or is_broken or self.budget.spent():
-                continue
-            answer = self._judge(level)
-            result.anomalies += answer.anomalies
-            result.broken += answer.broken if answer.anomalies else []
+        self.registers.budget = Budget(min(WEAKER_SEARCH_S, self.budget.left_s()), self.budget.now_ns)
+        if len(self.table) > limit:
+            return
+        serial = [level for level in LEVELS if level.strength == SERIAL and level.order < REAL_TIME]
+        kept = [level for level in serial if self._find_serial_order(level.order) is not None]
+        for strength in range(self.level.strength + 1):
+            # If the form with the most order is kept, so are the others. Otherwise, the weakest broken one is reported.
+            forms = [level for level in LEVELS if level.strength == strength and self.level.implies(level)]
+            weakest_broken = _Answer([], {}, [])
+            try:
+                for level in reversed(forms):
+                    is_broken = level in result.broken or level in weakest_broken.broken
+                    if is_broken or any(other.implies(level) for other in kept) or self._is_too_costly(level):
+                        continue
+                    answer = self._judge(level)
+                    if not answer.anomalies:
+                        break
+                    weakest_broken = answer
+            finally:  # even if the time is up
+                result.anomalies += weakest_broken.anomalies
+                result.broken += weakest_broken.broken
+
+    def _is_too_costly(self, level: Level) -> bool:
+        """Whether to skip a weaker level that nobody asked for."""
+        is_quadratic = level.strength == CAUSAL and level.order == NO_ORDER
+        return self.budget.spent() or (is_quadratic and len(self.table) > WEAKER_CAUSAL_MAX)
 
     def _name_guarantee(self, strength: int, order: int) -> str:
         """Name the weakest level that an anomaly breaks, among those that the requested level implies."""
@@ -347,16 +416,19 @@ def _summarize_broken(levels: list[Level]) -> str:
     return f"Weakest level broken: {', '.join(lowest)}.{more}"
 
 
-def _merge_phantoms(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
-    """Keep the first report of each phantom. The searches at several levels can find the same one."""
-    merged, reported = [], set[int]()
+def _merge_repeated(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
+    """Keep the first report of each anomaly. The searches at several levels can find the same one."""
+    merged = []
+    reported: set[tuple[Any, ...]] = set()
     for anomaly in anomalies:
         if anomaly.name == PHANTOM:
             readers = {read[0] for read in anomaly.certificate.get("reads", ())} or set(anomaly.ops)
-            if readers & reported:
-                continue
-            reported |= readers
-        merged.append(anomaly)
+            marks: set[tuple[Any, ...]] = {(PHANTOM, reader) for reader in readers}
+        else:
+            marks = {(anomaly.name, anomaly.sentence, anomaly.ops)}
+        if marks.isdisjoint(reported):
+            merged.append(anomaly)
+            reported |= marks
     return merged
 
 

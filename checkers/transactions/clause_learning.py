@@ -6,11 +6,15 @@ A condition is a clause: a list of literals, each the number of a variable or it
 The solver uses conflict-driven clause learning (Marques-Silva and Sakallah, 1999), with two watched literals and
 variable activities (Chaff, DAC 2001). A cycle is a conflict like any other: one of its arcs must be false. A variable
 first gets the value that it has in the current order, which is nearly right.
+
+The solver counts its work in steps: each literal, clause and arc that it visits is one. Unlike time, the count is the
+same in every run.
 """
 
 from __future__ import annotations
 
 import heapq
+import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -20,7 +24,7 @@ from splitbrain.harness.base.deadline import checkpoint
 Arc = tuple[int, int]
 DECAY: Final = 1.05
 CONFLICTS_PER_RESTART: Final = 100
-CONFLICTS_PER_CLOCK_CHECK: Final = 32
+STEPS_PER_CLOCK_CHECK: Final = 10_000
 
 
 @dataclass(frozen=True)
@@ -41,15 +45,24 @@ class OutOfTimeError(Exception):
     """The solver ran out of time."""
 
 
+class OutOfStepsError(Exception):
+    """The solver has done all the work that it was granted."""
+
+
 class Search:
     """Solves one part.
 
     Args:
         part: The conditions and arcs.
         likely: The value to try first for each variable.
+
+    Attributes:
+        steps: The work done so far.
     """
 
     def __init__(self, part: Part, likely: Callable[[int], bool]) -> None:
+        self.steps = 0
+        self._next_clock_check = STEPS_PER_CLOCK_CHECK
         self._arcs = part.arcs
         variables = sorted({abs(literal) for condition in part.conditions for literal in condition})
         self._phase = {variable: likely(variable) for variable in variables}
@@ -69,15 +82,16 @@ class Search:
         for condition in part.conditions:
             self._satisfiable &= self._add_clause(list(dict.fromkeys(condition)))
 
-    def solve(self, seconds_left: Callable[[], float]) -> set[int] | None:
+    def solve(self, seconds_left: Callable[[], float], steps_max: float = math.inf) -> set[int] | None:
         """Return the true variables of a solution, or None if there is no solution.
 
         Raises:
-            OutOfTimeError: Time ran out. Another call resumes the search.
+            OutOfTimeError: Time ran out.
+            OutOfStepsError: `steps` has passed `steps_max`. Another call resumes the search.
         """
         conflicts = 0
         while self._satisfiable:
-            conflict = self._propagate()
+            conflict = self._propagate(seconds_left, steps_max)
             if conflict is None:
                 if not self._decide():
                     return {variable for variable, value in self._value.items() if value}
@@ -89,8 +103,6 @@ class Search:
             self._backtrack(0 if conflicts % CONFLICTS_PER_RESTART == 0 else level)
             self._step *= DECAY
             self._satisfiable = self._add_clause(learned)
-            if conflicts % CONFLICTS_PER_CLOCK_CHECK == 0 and seconds_left() <= 0:
-                raise OutOfTimeError
         return None
 
     def _add_clause(self, condition: list[int]) -> bool:
@@ -129,9 +141,10 @@ class Search:
                 return True
         return False
 
-    def _propagate(self) -> Sequence[int] | None:
+    def _propagate(self, seconds_left: Callable[[], float], steps_max: float) -> Sequence[int] | None:
         """Run unit propagation. Return the conflicting clause, if there is one."""
         while self._next < len(self._trail):
+            self._check_limits(seconds_left, steps_max)
             literal = self._trail[self._next]
             self._next += 1
             if literal in self._arcs:
@@ -141,6 +154,7 @@ class Search:
                 source, target = self._arcs[literal]
                 self._after.setdefault(source, []).append((target, literal))
             watching = self._watched.get(-literal, [])
+            self.steps += 1 + len(watching)
             kept: list[list[int]] = []
             self._watched[-literal] = kept
             for number, condition in enumerate(watching):
@@ -162,6 +176,14 @@ class Search:
                     self._assign(condition[0], condition)
         return None
 
+    def _check_limits(self, seconds_left: Callable[[], float], steps_max: float) -> None:
+        if self.steps > steps_max:
+            raise OutOfStepsError
+        if self.steps >= self._next_clock_check:
+            self._next_clock_check = self.steps + STEPS_PER_CLOCK_CHECK
+            if seconds_left() <= 0:
+                raise OutOfTimeError
+
     def _find_cycle(self, closing: int) -> list[int] | None:
         """If an arc closes a cycle, return the clause that forbids this cycle."""
         goal, start = self._arcs[closing]
@@ -176,7 +198,9 @@ class Search:
                     if arc:
                         cycle.append(-arc)
                 return cycle
-            for target, arc in self._after.get(node, ()):
+            outgoing = self._after.get(node, ())
+            self.steps += 1 + len(outgoing)
+            for target, arc in outgoing:
                 if target not in parents:
                     parents[target] = node, arc
                     stack.append(target)

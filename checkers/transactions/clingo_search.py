@@ -5,6 +5,7 @@ It is imported only where a part of a history is too hard for our own search. It
 
 from __future__ import annotations
 
+import math
 from importlib import import_module
 from importlib.util import find_spec
 from typing import Any, Final
@@ -13,6 +14,8 @@ from splitbrain.checkers.transactions.clause_learning import OutOfTimeError, Par
 
 WAIT_S: Final = 0.1
 """The longest single wait for the solver. Python handles Ctrl-C and other signals only between two waits."""
+CONFLICTS_LIMIT_MAX: Final = 1 << 31
+"""clingo takes no larger limit."""
 
 
 def is_installed() -> bool:
@@ -20,17 +23,20 @@ def is_installed() -> bool:
     return find_spec("clingo") is not None
 
 
-def solve_with_clingo(part: Part, seconds: float) -> set[int] | None:
+def solve_with_clingo(part: Part, seconds: float, conflicts_max: float = math.inf) -> set[int] | None:
     """Return the true variables of a solution, or None if there is no solution.
 
     Each part gets a new solver. A solver that is given more edges between calls can wrongly answer "unsatisfiable".
 
     Raises:
-        OutOfTimeError: It found no answer within `seconds`.
+        OutOfTimeError: It found no answer within `seconds`, or within `conflicts_max` conflicts.
     """
     library = "clingo"  # an optional extra, so it is imported by name
     clingo: Any = import_module(library)
-    control = clingo.Control(["--warn=none"])
+    options = ["--warn=none"]
+    if conflicts_max < CONFLICTS_LIMIT_MAX:
+        options.append(f"--solve-limit={math.ceil(conflicts_max)}")
+    control = clingo.Control(options)
     with control.backend() as backend:
         names = sorted({abs(literal) for condition in part.conditions for literal in condition})
         atoms = {name: backend.add_atom() for name in names}

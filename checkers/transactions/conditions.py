@@ -9,20 +9,24 @@ components; conditions about different components, without a common statement, a
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 import numpy as np
 
-from splitbrain.checkers.transactions.clause_learning import Arc, OutOfTimeError, Part, Search
+from splitbrain.checkers.transactions.clause_learning import Arc, OutOfStepsError, OutOfTimeError, Part, Search
 from splitbrain.checkers.transactions.graph import tarjan
 from splitbrain.checkers.transactions.precedence import Precedence
 from splitbrain.checkers.transactions.table import Ints
 
 Statement = tuple[str, int, int]
-OWN_SEARCH_S: Final = 3.0
-"""After this time on one part, clingo takes over if it is installed."""
+OWN_SEARCH_STEPS: Final = 10_000_000
+"""After this many steps of our own search on one part, clingo takes over if it is installed."""
+STEPS_PER_CONDITION: Final = 50
+"""What it counts to write a condition down, and again to sort it into a part."""
+STEPS_PER_CLINGO_CONFLICT: Final = 500
 
 
 class UnsolvableError(Exception):
@@ -47,12 +51,14 @@ class Conditions:
 
     Attributes:
         precedence: The known order of the nodes.
+        steps_left: The work that may still be done; see `clause_learning`.
         about: The read that caused each condition; -1 for a write conflict.
         true: The numbers of the statements that are true in the last solution.
     """
 
     precedence: Precedence
     seconds_left: Callable[[], float]
+    steps_left: float = math.inf
     conditions: list[list[int]] = field(default_factory=list)
     about: list[int] = field(default_factory=list)
     true: set[int] = field(default_factory=set)
@@ -73,6 +79,11 @@ class Conditions:
         """Add a condition, and remember which read caused it."""
         self.conditions.append(list(literals))
         self.about.append(read)
+        self.steps_left -= STEPS_PER_CONDITION
+
+    def is_exhausted(self) -> bool:
+        """Whether the time or the granted work is used up."""
+        return self.steps_left <= 0 or self.seconds_left() <= 0
 
     def describe_open(self, numbers: Sequence[int]) -> str:
         """Say how many conditions, about how many reads, the search did not solve."""
@@ -95,8 +106,9 @@ class Conditions:
 
         Raises:
             UnsolvableError: No solution exists.
-            UndecidedError: Time ran out.
+            UndecidedError: The time or the granted work ran out.
         """
+        self.steps_left -= STEPS_PER_CONDITION * len(self.conditions)
         names = {number: statement for statement, number in self._numbers.items()}
         component, known = self._find_components()
         free = {number for number, (a, b) in self._arcs.items() if component.get(a, -1) != component.get(b, -2)}
@@ -184,26 +196,28 @@ class Conditions:
         part = Part(conditions, arcs, [arc for number in sorted(components) for arc in known.get(number, ())])
         try:
             true = self._solve_part(part, holds)
-        except OutOfTimeError:
+        except (OutOfTimeError, OutOfStepsError):
             raise UndecidedError(self.describe_open(numbers)) from None
         if true is None:
             raise UnsolvableError(numbers)
         return true
 
     def _solve_part(self, part: Part, holds: Callable[[int], bool]) -> set[int] | None:
-        """Run our own search, and hand over to clingo if that takes long."""
-        if self.seconds_left() <= 0:  # an easy part never looks at the clock, but there can be thousands
+        """Run our own search, and hand over to clingo if that takes many steps."""
+        if self.is_exhausted():  # an easy part never looks at the clock, but there can be thousands
             raise OutOfTimeError
         search = Search(part, holds)
-        until = self.seconds_left() - OWN_SEARCH_S
         try:
-            return search.solve(lambda: self.seconds_left() - max(0.0, until))
-        except OutOfTimeError:
+            return search.solve(self.seconds_left, min(OWN_SEARCH_STEPS, self.steps_left))
+        except OutOfStepsError:
             from splitbrain.checkers.transactions.clingo_search import is_installed, solve_with_clingo
 
-            if is_installed() and self.seconds_left() > 0:
-                return solve_with_clingo(part, self.seconds_left())
-            return search.solve(self.seconds_left)
+            if is_installed() and search.steps < self.steps_left:
+                conflicts_max = (self.steps_left - search.steps) / STEPS_PER_CLINGO_CONFLICT
+                return solve_with_clingo(part, self.seconds_left(), conflicts_max)
+            return search.solve(self.seconds_left, self.steps_left)
+        finally:
+            self.steps_left -= search.steps
 
 
 def _try_current_order(conditions: Sequence[Sequence[int]], holds: Callable[[int], bool]) -> set[int] | None:

@@ -37,6 +37,10 @@ class Edges(NamedTuple):
     first: Ints
     then: Ints
 
+    def select(self, chosen: NDArray[np.bool_]) -> Edges:
+        """Keep the edges for which `chosen` is true."""
+        return Edges._make(column[chosen] for column in self)
+
 
 @dataclass
 class Versions:

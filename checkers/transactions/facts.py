@@ -61,7 +61,7 @@ class StepAnomaly(NamedTuple):
 
     @property
     def strength(self) -> int:
-        """The strength of the weakest level that forbids it."""
+        """The strength of the weakest level that certainly forbids it. `uncommitted` judges lists more closely."""
         return STRENGTHS[self.rule]
 
 
@@ -95,6 +95,7 @@ class Facts:
         happened: For each transaction, whether it was acknowledged, or is indeterminate and was read from.
         order: The steps that wrote list versions, key after key. `starts` and `lengths` give each key's slice.
         unseen: One step for each transaction and key with appends that nobody read.
+        whole_list_reads: The reads of lists that begin with the initial elements and end with the reader's own appends.
         counts: The number of findings of each rule.
         why_not: Why the history cannot be judged, or "".
         repeats: Whether some read of a register may have several possible writers.
@@ -281,6 +282,15 @@ class Facts:
         places = np.minimum(np.searchsorted(self._sorted_codes, codes), len(self._sorted_codes) - 1)
         return np.where(known & (self._sorted_codes[places] == codes), self._sorted_steps[places], -1)
 
+    def only_writers(self, keys: NDArray[np.int32], values: Ints) -> Ints:
+        """Return the step that wrote each value; -1 unless exactly one transaction did, counting failed ones."""
+        first = self.writers(keys, values)
+        found = np.flatnonzero(first >= 0)
+        codes, _ = self._encode(keys[found], values[found])
+        last = self._sorted_steps[np.searchsorted(self._sorted_codes, codes, side="right") - 1]
+        first[found[self.table.step_txn[last] != self.table.step_txn[first[found]]]] = -1
+        return first
+
     def _report(self, rule: str, number: int, findings: Iterator[StepAnomaly]) -> None:
         """Count the findings of a rule, and keep up to FOUND_MAX."""
         if number:
@@ -297,6 +307,7 @@ class Facts:
             none = np.zeros(0, np.int64)
             self._order_versions(none, table.step_key[:0])
             self.list_reads = Reads(none, none, none)
+            self.whole_list_reads = none
             return
         of_list = self.is_list[table.step_key]
         steps = np.flatnonzero((table.step_f == READ) & of_list)
@@ -306,6 +317,7 @@ class Facts:
         )
         steps = steps[table.step_len[steps] >= 0]
         steps, base, torn = self._strip_own_appends(steps)
+        self.whole_list_reads = steps
         keys = table.step_key[steps]
         longest_len = np.zeros(self.n_keys, np.int64)
         np.maximum.at(longest_len, keys, base)
@@ -542,7 +554,7 @@ class Facts:
             rows = scan[2] if table.status[txn] == OK and scan[2] else {}
             if strays := {key for key in rows if rows[key] is not None} - select_rows(scan, rows).keys():
                 steps = np.arange(*np.searchsorted(table.step_txn, np.array([txn, txn + 1], np.int32)))
-                steps, key = steps[table.places(steps) == place], min(strays)
+                steps, key = steps[table.places(steps) == place], min(strays, key=str)
                 step = next(step for step in steps.tolist() if table.keys[table.step_key[step]] == key)
                 findings.append(StepAnomaly("stray-row", (step,), rows[key]))
         self._report("stray-row", len(findings), iter(findings))

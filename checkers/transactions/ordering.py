@@ -76,18 +76,20 @@ class Ordering:
 
     Attributes:
         seconds_left: Returns the remaining time.
+        steps_max: The work that the search may do; see `clause_learning`.
         happened: Which transactions take part: the acknowledged ones, and those that a read has as its writer.
     """
 
     inference: Inference
     seconds_left: Callable[[], float]
+    steps_max: float
     conditions: Conditions = field(init=False)
     order: Order = field(init=False)
     happened: Mask = field(init=False)
 
     def __post_init__(self) -> None:
         self.problem, self.precedence = self.inference.problem, self.inference.precedence
-        self.conditions = Conditions(self.precedence, self.seconds_left)
+        self.conditions = Conditions(self.precedence, self.seconds_left, self.steps_max)
         p = self.problem
         self._first_option = np.searchsorted(p.option_read, np.arange(len(p.read_txn) + 1))
         by_key = np.argsort(p.write_key, kind="stable")
@@ -103,7 +105,7 @@ class Ordering:
 
         Raises:
             UnsolvableError: No such order exists.
-            UndecidedError: The search ran out of time or rounds.
+            UndecidedError: The search ran out of time, steps or rounds.
         """
         self.order = Order(self.precedence, np.tile(self.problem.invoke, self.precedence.steps))
         for _ in range(ROUNDS_MAX):
@@ -113,7 +115,7 @@ class Ordering:
             self._replay()
             if len(self.conditions.conditions) == before:
                 return self.order
-            if self.seconds_left() <= 0:
+            if self.conditions.is_exhausted():
                 break
             self.conditions.solve(self._holds)
             self.order.respect(self.conditions.arcs())
@@ -145,7 +147,7 @@ class Ordering:
         value[has] = p.write_value[writes[at[has]]]
         for read in np.flatnonzero(value != p.read_value).tolist():
             self._constrain_read(read)
-            if self.seconds_left() <= 0:  # without real time, each read can add thousands of clauses
+            if self.conditions.is_exhausted():  # without real time, each read can add thousands of clauses
                 raise self._give_up()
         if self.precedence.split:
             earlier, later = p.write_txn[writes[:-1]], p.write_txn[writes[1:]]

@@ -14,6 +14,7 @@ import numpy as np
 from splitbrain.checkers.transactions.facts import Facts, concat_ranges
 from splitbrain.checkers.transactions.precedence import Mask
 from splitbrain.checkers.transactions.table import READ, Ints
+from splitbrain.harness.history.levels import COMMITTED, MONOTONIC, REAL_TIME, Level
 from splitbrain.harness.history.operations import FAIL, NEVER, OK
 
 INITIAL: Final = -1
@@ -66,13 +67,13 @@ class Problem:
         writers: Ints = self.write_txn[same & (self.write_txn != self.read_txn[read])]
         return writers
 
-    def part(self, reads: Ints, txns: Ints, in_real_time: bool) -> Problem:
+    def part(self, reads: Ints, txns: Ints, level: Level) -> Problem:
         """Restrict the problem to some reads and transactions, and find their possible writers again.
 
         Args:
             reads: Indices of reads; each belongs to one of `txns`.
             txns: Indices of transactions, ascending.
-            in_real_time: Whether to omit the writers that real time rules out.
+            level: The level to judge.
         """
         renumbered = np.full(len(self), -1)
         renumbered[txns] = np.arange(len(txns))
@@ -95,15 +96,18 @@ class Problem:
             self.write_value[writes],
             self.initial,
         )
-        part.find_options(in_real_time)
+        part.find_options(level)
         return part
 
-    def find_options(self, in_real_time: bool) -> None:
-        """Fill in the possible writers. With `in_real_time`, omit those that real time rules out.
+    def find_options(self, level: Level) -> None:
+        """Fill in the possible writers. If the level keeps real time, that rules out nearly all of them.
 
         Raises:
             TooManyError: The reads have more than OPTIONS_MAX possible writers in total.
         """
+        if level.strength == COMMITTED:
+            return  # any writer will do there, so `committed` needs no list of them
+        in_real_time = level.order == REAL_TIME
         p = self
         values, codes = np.unique(np.concatenate([p.write_value, p.read_value]), return_inverse=True)
         written, read = codes[: len(p.write_value)], codes[len(p.write_value) :]
@@ -137,13 +141,12 @@ class Problem:
         self.option_read, self.option_writer = reads[order], writers[order]
 
 
-def problem_of(facts: Facts, in_real_time: bool, by_step: bool) -> Problem:
+def problem_of(facts: Facts, level: Level) -> Problem:
     """Collect all reads and writes of registers.
 
     Args:
         facts: The analyzed history.
-        in_real_time: Whether to omit the writers that real time rules out, which is nearly all of them.
-        by_step: Whether to keep repeated equal reads of a key, which read committed judges separately.
+        level: The level to judge.
 
     Raises:
         TooManyError: The reads have more than OPTIONS_MAX possible writers in total.
@@ -155,7 +158,8 @@ def problem_of(facts: Facts, in_real_time: bool, by_step: bool) -> Problem:
     ok = table.status[rows] == OK
     response = np.where(ok, table.response[rows], NEVER)
     reads = np.flatnonzero((table.step_f == READ) & ~facts.is_list[table.step_key] & (facts.own_before == 0))
-    if not by_step and len(reads):
+    # Equal reads of a key are merged, except at monotonic atomic view: there the second one may have to see more.
+    if level.strength != MONOTONIC and len(reads):
         same = np.lexsort((reads, table.step_value[reads], facts.group[reads]))
         group, value = facts.group[reads[same]], table.step_value[reads[same]]
         first = np.ones(len(same), bool)
@@ -180,7 +184,7 @@ def problem_of(facts: Facts, in_real_time: bool, by_step: bool) -> Problem:
         table.step_value[writes],
         facts.state,
     )
-    problem.find_options(in_real_time)
+    problem.find_options(level)
     return problem
 
 

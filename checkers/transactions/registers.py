@@ -6,12 +6,15 @@ easiest to find.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 import numpy as np
 
+from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.transactions.committed import order_commits
 from splitbrain.checkers.transactions.conditions import UndecidedError, UnsolvableError
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.graph import sessions
@@ -30,15 +33,20 @@ from splitbrain.harness.history.levels import (
     ATOMIC,
     CAUSAL,
     COMMITTED,
+    MONOTONIC,
+    NO_ORDER,
     REAL_TIME,
     SESSION,
     SNAPSHOT,
     STRICT,
     STRONG_SESSION,
     Level,
+    broken_by,
 )
 
-_SEES: Final = {COMMITTED: "nothing", ATOMIC: "session"}
+ATTEMPT_STEPS_PER_S: Final = 1_500_000
+"""For each second of the budget, the work that a stronger level gets before the requested one is searched."""
+_SEES: Final = {MONOTONIC: "nothing", ATOMIC: "session"}
 
 
 @dataclass
@@ -50,17 +58,18 @@ class RegisterOutcome:
     why_not: str = ""
 
 
-def find_order(problem: Problem, level: Level, seconds_left: Callable[[], float]) -> Ordering:
+def find_order(problem: Problem, level: Level, seconds_left: Callable[[], float], steps_max: float = math.inf) -> Ordering:
     """Find an order that proves a level.
 
     Args:
         problem: The reads and writes. Possible writers that are ruled out are removed from it.
-        level: Any level above read uncommitted.
+        level: Any level above read committed.
         seconds_left: Returns the remaining time; the search stops at 0.
+        steps_max: The work after which the search stops too; see `clause_learning`.
 
     Raises:
         ImpossibleError: No such order exists.
-        UndecidedError: The search reached a limit of time or size.
+        UndecidedError: The search reached a limit of time, work or size.
     """
     p, strong = problem, level.strength >= SNAPSHOT
     times, arcs = None, None
@@ -79,7 +88,10 @@ def find_order(problem: Problem, level: Level, seconds_left: Callable[[], float]
         raise UndecidedError(f"{len(p):,} transactions are too many to keep track of what precedes what") from None
     inference = Inference(p, precedence, visible, _SEES.get(level.strength, "everything"))
     inference.run()
-    search = Ordering(inference, seconds_left) if strong else Visibility(inference, seconds_left, level.strength)
+    if strong:
+        search = Ordering(inference, seconds_left, steps_max)
+    else:
+        search = Visibility(inference, seconds_left, steps_max, level.strength, keeps_sessions=level.order == SESSION)
     try:
         search.find()
     except UnsolvableError as error:
@@ -98,21 +110,35 @@ def _link_indeterminate(p: Problem) -> tuple[Ints, Ints]:
 class Registers:
     """Judges one history at any level, and caches the answers."""
 
-    def __init__(self, facts: Facts, real_time: bool, seconds_left: Callable[[], float]) -> None:
-        self.facts, self.real_time, self.seconds_left = facts, real_time, seconds_left
+    def __init__(self, facts: Facts, real_time: bool, budget: Budget) -> None:
+        self.facts = facts
+        self.real_time = real_time
+        self.budget = budget
         self.answers: dict[Level, RegisterOutcome] = {}
         self._figures = f"values repeat among {len(facts.table):,} transactions"
 
     def judge(self, level: Level) -> RegisterOutcome:
         """Judge a level, trying stronger ones first."""
+        if level.strength == COMMITTED:
+            return self._judge_committed(level)
         stronger = [STRICT] if self.real_time else []
         stronger.append(STRONG_SESSION)
+        if level.order == NO_ORDER and level.strength < SNAPSHOT:
+            stronger.append(broken_by(level.strength, SESSION)[0])  # the same level with sessions
         for other in [each for each in stronger if each.implies(level) and not level.implies(each)]:
-            # Without real time the stronger level can be the harder one, so it gets only half of the time.
-            reserve_s = 0.0 if other.order == REAL_TIME else self.seconds_left() / 2
-            if (outcome := self._answer(other, reserve_s)).certificate:
+            # Without real time the stronger level can be the harder one, so its work is limited.
+            steps_max = math.inf if other.order == REAL_TIME else ATTEMPT_STEPS_PER_S * self.budget.seconds
+            if (outcome := self._answer(other, steps_max)).certificate:
                 return outcome
-        return self._answer(level, 0.0)
+        return self._answer(level, math.inf)
+
+    def _judge_committed(self, level: Level) -> RegisterOutcome:
+        problem = self.problem(level)
+        try:
+            commits = order_commits(problem, level.order)
+        except ImpossibleError as error:
+            return RegisterOutcome(broken_by=error.txns)
+        return RegisterOutcome(certificate={"commits": problem.invoke[commits].tolist()})
 
     def advise(self, reason: str) -> str:
         """Extend the reason for an inconclusive verdict: how ambiguous the history is, and what would help."""
@@ -129,19 +155,19 @@ class Registers:
         Raises:
             TooManyError: The reads have too many possible writers.
         """
-        return problem_of(self.facts, level.order == REAL_TIME, level.strength == COMMITTED)
+        return problem_of(self.facts, level)
 
-    def _answer(self, level: Level, reserve_s: float) -> RegisterOutcome:
+    def _answer(self, level: Level, steps_max: float) -> RegisterOutcome:
         if level not in self.answers:
-            self.answers[level] = self._find(level, reserve_s)
+            self.answers[level] = self._find(level, steps_max)
         return self.answers[level]
 
-    def _find(self, level: Level, reserve_s: float) -> RegisterOutcome:
+    def _find(self, level: Level, steps_max: float) -> RegisterOutcome:
         try:
             problem = self.problem(level)
             writers = np.bincount(problem.option_read, minlength=1)
             self._figures = f"{np.count_nonzero(writers > 1):,} reads have up to {writers.max():,} possible writers"
-            search = find_order(problem, level, lambda: self.seconds_left() - reserve_s)
+            search = find_order(problem, level, self.budget.left_s, steps_max)
         except ImpossibleError as error:
             return RegisterOutcome(broken_by=error.txns)
         except (UndecidedError, TooManyError) as error:

@@ -3,7 +3,8 @@
     ["rr", ["a", "d"], {"a": 1}]      a is 1, and every other key from a to d is null
     ["rp", [">", 100], {"a": 150}]    a is 150, and no other key is above 100
 
-A scan covers every key that appears anywhere in the history or in its initial state.
+A scan covers every key that appears anywhere in the history or in its initial state. Keys are strings or whole numbers.
+A result is a JSON object, which can only name strings, so there "7" stands for the key 7.
 
 "x is not above 100" is true of many values, but a read has only one. So x gets a *companion*, the key
 `{"key": "x", "is": [">", 100]}`, which is written whenever x is. It has two values: its initial value while the
@@ -12,17 +13,19 @@ predicate gives the same result as at the start, and another one otherwise. Cert
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 from splitbrain.harness.history.op import canonical
-from splitbrain.harness.history.scans import SCANS, matches
+from splitbrain.harness.history.scans import SCANS, is_in_range, matches
 
 STEPS_MAX: Final = 2_000_000
 """The maximum number of steps in a history after the expansion."""
 Step = Sequence[Any]
+_NUMBER: Final = re.compile(r"0|-?[1-9][0-9]{0,99}")
 
 
 def get_initial(initial: Any, key: Any) -> Any:
@@ -39,7 +42,7 @@ class Expansion:
     Attributes:
         steps: The expanded steps of each transaction.
         places: For each expanded step, the position of the original step in its transaction.
-        scans: The original scans, by transaction and position.
+        scans: The original scans, by transaction and position. Their rows are by key, not by its name.
         why_not: Why the history cannot be judged, or "".
     """
 
@@ -67,10 +70,11 @@ def expand_scans(steps: list[Sequence[Step]], initial: Any) -> Expansion:
     expander = _Expander(single, list(scans.values()), initial)
     expanded_steps: list[Sequence[Step]] = []
     places: list[int] = []
-    for original in steps:
+    scans = {place: expander.key_rows(scan) for place, scan in scans.items()}
+    for txn, original in enumerate(steps):
         txn_steps: list[Step] = []
         for at, step in enumerate(original):
-            singles = list(expander.singles(step))
+            singles = list(expander.singles(scans.get((txn, at), step)))
             txn_steps += singles
             places += [at] * len(singles)
         expanded_steps.append(txn_steps)
@@ -85,9 +89,12 @@ def _find_obstacle(single: Sequence[Step], initial: Any) -> str:
     starts = initial.values() if isinstance(initial, dict) else [initial]
     if any(isinstance(start, list) for start in starts) or any(step[0] == "append" for step in single):
         return "ranges are judged only where no key holds a list"
-    for step in single:
-        if not isinstance(step[1], str):  # a result is a JSON object, so it cannot name such a key
-            return f"ranges are judged only where all keys are strings, and {step[1]} is not"
+    texts = {step[1] for step in single if isinstance(step[1], str)}
+    for key in (step[1] for step in single if not isinstance(step[1], str)):
+        if type(key) is not int:
+            return f"ranges are judged only where all keys are strings or whole numbers, and {key} is not"
+        if str(key) in texts:
+            return f'the result of a range cannot tell the key {key} from the key "{key}"'
     return ""
 
 
@@ -100,19 +107,36 @@ class _Expander:
     """Expands steps, given all keys and predicates of a history."""
 
     def __init__(self, single: Sequence[Step], scans: Sequence[Step], initial: Any) -> None:
-        names = {step[1] for step in single if isinstance(step[1], str)}
-        names.update(initial if isinstance(initial, dict) else ())
-        self.names = sorted(names.union(*(step[2] or () for step in scans)))
+        self.used = {step[1] for step in single}
+        bounds = [step[1][0] for step in scans if step[0] == "rr"]
+        self.has_numbers = any(type(key) is int for key in (*self.used, *bounds))
+        names = set(initial if isinstance(initial, dict) else ()).union(*(step[2] or () for step in scans))
+        keys = self.used.union(map(self._parse_name, names))
+        self.numbers = sorted(key for key in keys if not isinstance(key, str))
+        self.texts = sorted(key for key in keys if isinstance(key, str))
         self.initial = initial
         self.unchanged = None if isinstance(initial, dict) else initial  # the initial value of all companions
         self.changed = 1 if self.unchanged is None else None
         self.predicates = list({repr(step[1]): step[1] for step in scans if step[0] == "rp"}.values())
 
+    def key_rows(self, scan: Step) -> Step:
+        """Return a scan with the keys themselves in its result, instead of their names."""
+        f, query, rows = scan
+        if not rows or not self.has_numbers:
+            return scan
+        return [f, query, {self._parse_name(name): value for name, value in rows.items()}]
+
+    def _parse_name(self, name: Any) -> Any:
+        """Return the key that a result or the initial state means by a name."""
+        if self.has_numbers and isinstance(name, str) and name not in self.used and _NUMBER.fullmatch(name):
+            return int(name)
+        return name
+
     def singles(self, step: Step) -> Iterator[Step]:
         """Yield the reads and writes of single keys that a step stands for."""
         if step[0] not in SCANS:
             yield step
-            if step[0] == "w" and isinstance(step[1], str):
+            if step[0] == "w":
                 for predicate in self.predicates:
                     passes = matches(predicate, step[2] if len(step) > 2 else None)
                     yield "w", {"key": step[1], "is": predicate}, self._encode_match(step[1], predicate, passes)
@@ -120,16 +144,18 @@ class _Expander:
         f, query, rows = step
         if rows is None:  # there was no answer
             return
-        names = self.names
         if f == "rr":
+            names = self.texts if isinstance(query[0], str) else self.numbers
             names = names[bisect_left(names, query[0]) : bisect_right(names, query[1])]
-            names += [name for name in rows if rows[name] is not None and not query[0] <= name <= query[1]]
+            names += [name for name in rows if rows[name] is not None and not is_in_range(query, name)]
+        else:
+            names = self.numbers + self.texts
         for name in names:
             if f == "rr" or rows.get(name) is not None:
                 yield "r", name, rows.get(name)
             else:
                 yield "r", {"key": name, "is": query}, self._encode_match(name, query, False)
 
-    def _encode_match(self, name: str, predicate: Sequence[Any], passes: bool) -> Any:
+    def _encode_match(self, name: str | int, predicate: Sequence[Any], passes: bool) -> Any:
         """Return the value of a companion whose key passes the predicate, or doesn't."""
         return self.unchanged if passes == matches(predicate, get_initial(self.initial, name)) else self.changed

@@ -139,4 +139,5 @@ def _list_keys(op: Op) -> Iterator[Any]:
 
 
 def _hash(token: object) -> int:
-    return zlib.crc32(repr(token).encode()) % SLOTS  # unlike `hash`, the same in every process
+    text = str(token)  # a scan returns the key 7 as "7", so both must share a slot
+    return zlib.crc32(repr(text).encode()) % SLOTS  # unlike `hash`, the same in every process

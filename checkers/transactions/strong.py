@@ -7,24 +7,23 @@ searches for one. Under snapshot isolation it also orders unread appends, becaus
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import combinations
 
 import numpy as np
 
-from splitbrain.checkers.transactions.cycles import RT, SO, Cycle, Link, remove_barriers, weakest_cycles
+from splitbrain.checkers.transactions.cycles import RT, SO, Cycle, Link, remove_barriers
 from splitbrain.checkers.transactions.dependencies import RW, THROUGH, Edges, dependencies, final_writes, versions_of
+from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts
-from splitbrain.checkers.transactions.graph import UNIT, barriers, components, converge, sessions
+from splitbrain.checkers.transactions.graph import barriers
 from splitbrain.checkers.transactions.solver import Pair, Problem, Proof
 from splitbrain.checkers.transactions.table import Ints
-from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
+from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.levels import REAL_TIME, SERIAL, SESSION, SNAPSHOT, Level
-from splitbrain.harness.history.operations import NEVER
 
-PARTS_MAX = 100
 NODES_MAX = 12_000
 PAIRS_MAX = 2_000_000
 TIMED_PAIRS_MAX = 100_000
@@ -43,87 +42,33 @@ class Outcome:
     why_not: str = ""
 
 
-class Strong:
+class Strong(DependencyGraph):
     """The dependency graph of one history, which can be judged at several levels."""
 
     def __init__(self, facts: Facts, real_time: bool, spent: Callable[[], bool] = bool) -> None:
-        self.facts, self.table, self.spent = facts, facts.table, spent
+        self.facts = facts
+        self.spent = spent
         self.real_time = real_time
         self.versions = versions_of(facts)
-        self.edges, self.hubs = dependencies(facts, self.versions)
+        edges, hubs = dependencies(facts, self.versions)
+        super().__init__(facts.table, edges, hubs, facts.happened)
         self.complete = bool(self.versions.known.all())
-        self.rows = np.flatnonzero(facts.happened)
-
-    # ── by the graph ─────────────────────────────────────────────────────────────────────────────────────────────────
-
-    def serial(self, order: int) -> tuple[Ints | None, list[Ints]]:
-        """Return a serial order that respects the known edges and `order`, or None and the cyclic components."""
-        n, table = len(self.table), self.table
-        start = np.concatenate([table.invoke * UNIT, np.zeros(self.hubs, np.int64)])
-        source, target = self.edges.source, self.edges.target
-        latest = None
-        if order == REAL_TIME:
-            latest = np.full(n + self.hubs, NEVER)
-            ended = np.flatnonzero(table.response != NEVER)
-            latest[ended] = table.response[ended] * UNIT
-        elif order == SESSION:
-            source, target = (np.concatenate(both) for both in zip((source, target), self._sessions, strict=True))
-        times, settled = converge(source, target, start, latest)
-        if settled:
-            rows = np.argsort(times[:n], kind="stable")
-            return rows[self.facts.happened[rows]], []
-        if order == REAL_TIME:
-            earlier, later, moments = barriers(table.invoke[self.rows], table.response[self.rows])
-            numbers = np.concatenate([self.rows, n + self.hubs + np.arange(len(moments))])
-            source, target = np.concatenate([source, numbers[earlier]]), np.concatenate([target, numbers[later]])
-            start = np.concatenate([start, moments * UNIT - 1])
-            times = start
-        rows, parts = components(source, target, times)
-        if parts:
-            return None, parts
-        rows = rows[rows < n]
-        return rows[self.facts.happened[rows]], []
 
     @cached_property
     def weak_edges(self) -> Edges:
         """The edges that also hold at the weak levels, which allow lost updates."""
         return dependencies(self.facts, versions_of(self.facts, neighbours=False))[0]
 
-    @cached_property
-    def _sessions(self) -> tuple[Ints, Ints]:
-        source, target = sessions(self.table.session[self.rows], self.table.response[self.rows])
-        return self.rows[source], self.rows[target]
-
     def judge(self, level: Level) -> Outcome:
         """Judge one level."""
         serial, parts = self.serial(level.order)
         if parts:
-            cycles = self._find_cycles(parts[:PARTS_MAX], level)
+            cycles = self.find_cycles(parts, level)
             if cycles or level.strength == SERIAL:
                 return Outcome(cycles=cycles)
         elif self.complete:
             return Outcome(serial=serial)
         return self._search(level)
-
-    def _find_cycles(self, parts: Sequence[Ints], level: Level) -> list[Cycle]:
-        """The weakest cycles of the components. If time runs out, those that were found until then."""
-        cycles: list[Cycle] = []
-        try:
-            for part in parts:
-                if cycles:
-                    checkpoint()
-                cycles += weakest_cycles(part, self._select_edges(part), self.table, level.strength, level.order)
-        except TimeIsUp:
-            if not cycles:
-                raise
-        return cycles
-
-    def _select_edges(self, part: Ints) -> Edges:
-        """Return the edges within a component, including those of hubs."""
-        inside = np.zeros(len(self.table) + self.hubs, bool)
-        inside[part[part < len(inside)]] = True
-        chosen = inside[self.edges.source] & inside[self.edges.target]
-        return Edges._make(column[chosen] for column in self.edges)
 
     # ── by search ────────────────────────────────────────────────────────────────────────────────────────────────────
 

@@ -100,7 +100,7 @@ class Table:
 
     def subject_of(self, key: Any) -> tuple[Any, Sequence[Any] | None]:
         """Return the key and the predicate of a companion (see `scans`). For any other key, return it and None."""
-        if self.scans and isinstance(key, dict):  # with scans, the history's own keys are strings
+        if self.scans and isinstance(key, dict):  # with scans, the history's own keys are strings or numbers
             return key["key"], key["is"]
         return key, None
 

@@ -3,7 +3,7 @@
 A history satisfies such a level if there is a commit order, and a writer for each read, such that every *visible* write
 of another value precedes that writer (Biswas and Enea, OOPSLA 2019). Visible to a transaction are:
 
-    read committed                the writers of its earlier reads
+    monotonic atomic view         the writers of its earlier reads
     read atomic                   the writers of all its reads, and its predecessors in the session
     causal                        all transactions that reach it through reads and sessions
     parallel snapshot isolation   as causal, and a writer of a key also sees the earlier writers of that key
@@ -24,7 +24,7 @@ from splitbrain.checkers.transactions.graph import sessions
 from splitbrain.checkers.transactions.ordering import Ordering
 from splitbrain.checkers.transactions.possible_writers import INITIAL
 from splitbrain.harness.base.deadline import checkpoint
-from splitbrain.harness.history.levels import CAUSAL, COMMITTED, PARALLEL
+from splitbrain.harness.history.levels import CAUSAL, MONOTONIC, PARALLEL
 
 
 class Edge(NamedTuple):
@@ -44,10 +44,12 @@ class Visibility(Ordering):
 
     Attributes:
         strength: The strength of the isolation level.
+        keeps_sessions: Whether the level keeps the order of sessions.
         writer: the writer of each read in the last order.
     """
 
     strength: int = CAUSAL
+    keeps_sessions: bool = True
 
     def _replay(self) -> None:
         """Give each read its nearest writer, and add clauses for everything that goes wrong."""
@@ -85,11 +87,11 @@ class Visibility(Ordering):
             checkpoint()
             seen, past[txn] = 0, 0
             for source, by in self._edges[txn]:
-                further = bits[source] | (past[source] if self.strength != COMMITTED else 0)
+                further = bits[source] | (past[source] if self.strength != MONOTONIC else 0)
                 if self.strength >= CAUSAL or by == BY_SESSION:
                     past[txn] |= further
                 seen |= bits[source] if by >= 0 and self.strength < CAUSAL else further
-            if self.strength == COMMITTED:
+            if self.strength == MONOTONIC:
                 seen = 0
             fresh, step = 0, -1
             for read in self._reads[txn]:
@@ -100,7 +102,7 @@ class Visibility(Ordering):
                 latest = (seen & others).bit_length() - 1
                 if latest > (-1 if writer == INITIAL else int(place[writer])):
                     self._forbid(read, writer, int(self.order.nodes[latest]))
-                if self.strength == COMMITTED and writer != INITIAL:
+                if self.strength == MONOTONIC and writer != INITIAL:
                     fresh |= bits[writer]
 
     def _find_edges(self, keys: dict[int, list[int]]) -> None:
@@ -114,7 +116,7 @@ class Visibility(Ordering):
         for txn in self.order.nodes[self.happened[self.order.nodes]].tolist():
             checkpoint()
             edges = [Edge(int(self.writer[read]), read) for read in self._reads[txn] if self.writer[read] != INITIAL]
-            if txn in previous and self.strength > COMMITTED:
+            if self.keeps_sessions and txn in previous and self.strength > MONOTONIC:
                 edges.append(Edge(previous[txn], BY_SESSION))
             if self.strength == PARALLEL:
                 edges += [Edge(writers[key], BY_ORDER) for key in keys.get(txn, ()) if key in writers]
@@ -144,7 +146,7 @@ class Visibility(Ordering):
             target = queue.popleft()
             for edge in self._edges[target]:
                 late = (
-                    self.strength == COMMITTED and self.problem.read_place[edge.read] >= self.problem.read_place[read]
+                    self.strength == MONOTONIC and self.problem.read_place[edge.read] >= self.problem.read_place[read]
                 )
                 # Below causal, a read makes only its own writer visible, and only to its own transaction.
                 through_read = self.strength < CAUSAL and edge.read >= 0 and (target, edge.source) != (txn, other)

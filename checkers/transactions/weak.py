@@ -1,11 +1,13 @@
-"""Decides read committed, read atomic and causal consistency for unique values.
+"""Decides monotonic atomic view, read atomic and causal consistency for unique values.
 
 By Biswas and Enea (OOPSLA 2019), a history satisfies such a level if it has a commit order with this property: if t3
 reads x from t1, and another writer t2 of x is visible to t3, then t2 precedes t1. Visible to t3 are:
 
-    read committed   the writers of its earlier reads
-    read atomic      the writers of all its reads, and its predecessors in the session
-    causal           all transactions that reach it through reads and sessions
+    monotonic atomic view   the writers of its earlier reads (Biswas and Enea call this read committed)
+    read atomic             the writers of all its reads, and its predecessors in the session
+    causal                  all transactions that reach it through reads and sessions
+
+At a level that keeps no order, each transaction is a session of its own.
 
 Each case forces an edge t2 → t1. An order exists exactly if these edges, together with sessions, reads and known
 versions, form no cycle, and none leads to the initial state. For causal, only the last visible writer of x in
@@ -32,13 +34,14 @@ from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.graph import UNIT, components, converge
 from splitbrain.checkers.transactions.table import Ints
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, overtime
-from splitbrain.harness.history.levels import CAUSAL, COMMITTED, UNCOMMITTED, Level
+from splitbrain.harness.history.levels import CAUSAL, MONOTONIC, SESSION, Level
 from splitbrain.harness.history.operations import OK
 
 CM: Final = 6
 """The kind of a forced edge; its steps are a write by t2 and the read by t3."""
 CLOCKS_MAX: Final = 400_000_000
 STARTS_MAX: Final = 64
+CYCLES_MAX: Final = 100
 
 
 class Read(NamedTuple):
@@ -70,14 +73,12 @@ class Weak:
         self.visible: dict[tuple[int, int], Link] = {}
         self.after: dict[int, list[Link]] = {}
         self.outcome = WeakOutcome()
-        wanted = edges.kind == WW
-        if level.strength > UNCOMMITTED:
-            wanted |= edges.kind == WR
+        self.session_of = self.table.session if level.order == SESSION else np.arange(self.n)
+        wanted = (edges.kind == WW) | (edges.kind == WR)
         for source, target, kind, first, then in zip(*(column[wanted].tolist() for column in edges), strict=True):
             self._add(Link(source, target, kind, first, then))
-        if level.strength > UNCOMMITTED:
-            self._index_sessions()
-            self._index_steps()
+        self._index_sessions()
+        self._index_steps()
 
     def _add(self, link: Link) -> None:
         if link.source != link.target:
@@ -91,7 +92,7 @@ class Weak:
         self.before: dict[int, int] = {}
         last: dict[int, int] = {}
         for row in np.flatnonzero(self.facts.happened).tolist():
-            code = int(self.table.session[row])
+            code = int(self.session_of[row])
             if code in last:
                 self.before[row] = last[code]
                 self._add(Link(last[code], row, SO, -1, -1))
@@ -124,9 +125,10 @@ class Weak:
         """Find an order, or cycles."""
         if self.level.strength == CAUSAL:
             self._check_causal()
-        elif self.level.strength > UNCOMMITTED:
+        else:
+            check = self._check_monotonic if self.level.strength == MONOTONIC else self._check_atomic
             for reader in self.reads:
-                (self._check_committed if self.level.strength == COMMITTED else self._check_atomic)(reader)
+                check(reader)
         if not self.outcome.cycles and not self.outcome.why_not:
             self._settle()
         return self.outcome
@@ -137,6 +139,8 @@ class Weak:
         if change is None or seen in (read.writer, reader):
             return
         if read.writer < 0:
+            if len(self.outcome.cycles) >= CYCLES_MAX:
+                return
             path = path or self._find_causal_path(seen, reader)
             self.outcome.cycles.append(Cycle((*path, Link(reader, seen, RW, read.step, change))))
             return
@@ -146,7 +150,7 @@ class Weak:
             if path:
                 self.outcome.ways[link] = path
 
-    def _check_committed(self, reader: int) -> None:
+    def _check_monotonic(self, reader: int) -> None:
         seen: dict[int, Link] = {}
         for read in self.reads[reader]:
             for writer, link in seen.items():
@@ -175,7 +179,7 @@ class Weak:
 
     def _find_last_in_session(self, reader: int, key: int) -> int | None:
         """Return the last writer of a key before the reader in its session."""
-        code = int(self.table.session[reader])
+        code = int(self.session_of[reader])
         rows = self._writers_by_session.get((key, code), [])
         index = bisect_left(rows, reader)
         return rows[index - 1] if index else None
@@ -271,10 +275,14 @@ class Weak:
 
     def _find_causal_path(self, source: int, target: int) -> tuple[Link, ...]:
         """Find a shortest path of reads and session order."""
+        return self._find_path(source, target, self._visible_after, None)
+
+    @cached_property
+    def _visible_after(self) -> dict[int, list[Link]]:
         after: dict[int, list[Link]] = {}
         for link in self.visible.values():
             after.setdefault(link.source, []).append(link)
-        return self._find_path(source, target, after, None)
+        return after
 
     def _find_path(
         self, source: int, target: int, after: dict[int, list[Link]], inside: set[int] | None

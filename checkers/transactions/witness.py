@@ -20,6 +20,7 @@ from typing import Final
 
 import numpy as np
 
+from splitbrain.checkers.transactions.committed import order_commits
 from splitbrain.checkers.transactions.conditions import UndecidedError
 from splitbrain.checkers.transactions.inference import ImpossibleError
 from splitbrain.checkers.transactions.possible_writers import Problem, TooManyError
@@ -27,7 +28,7 @@ from splitbrain.checkers.transactions.precedence import Mask
 from splitbrain.checkers.transactions.registers import find_order
 from splitbrain.checkers.transactions.table import Ints
 from splitbrain.harness.base.deadline import TimeIsUp
-from splitbrain.harness.history.levels import COMMITTED, REAL_TIME, SESSION, UNCOMMITTED, Level
+from splitbrain.harness.history.levels import COMMITTED, MONOTONIC, REAL_TIME, SESSION, UNCOMMITTED, Level
 
 FIRST_WINDOW: Final = 60
 """In a longer history, shrinking starts from a window of this many transactions around the blamed ones."""
@@ -147,8 +148,11 @@ class Shrinking:
         if not len(reads):
             return False
         try:
-            part = self.problem.part(reads, txns, self.level.order == REAL_TIME)
-            find_order(part, self.level, self.seconds_left)
+            part = self.problem.part(reads, txns, self.level)
+            if self.level.strength == COMMITTED:
+                order_commits(part, self.level.order)
+            else:
+                find_order(part, self.level, self.seconds_left)
         except ImpossibleError:
             return True
         except (UndecidedError, TooManyError, TimeIsUp):  # the larger witness stays
@@ -181,6 +185,8 @@ class Shrinking:
         if not len(missing):
             return True
         others = writers[kept[writers] & p.ok[writers] & (writers != reader)]
+        if self.level.strength <= MONOTONIC:
+            others = others[:0]  # a read may return what was overwritten before it began
         if self.level.order == REAL_TIME:
             before = others[p.response[others] < p.invoke[reader]]
             latest = int(p.invoke[before].max(initial=-1))
@@ -188,6 +194,6 @@ class Shrinking:
         if self.level.order == SESSION:
             own = p.session[missing] == p.session[reader]
             before = others[(p.session[others] == p.session[reader]) & (others < reader)]
-            latest = int(before.max(initial=-1)) if self.level.strength > COMMITTED else -1
+            latest = int(before.max(initial=-1))
             return bool((own & (((missing < latest) & p.ok[missing]) | (missing > reader))).all())
         return False

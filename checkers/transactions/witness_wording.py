@@ -43,15 +43,10 @@ class WitnessWords:
         self.words, self.witness, self.table = words, witness, words.table
         self.problem = witness.problem
         self.names = {txn: f"T{number}" for number, txn in enumerate(witness.txns.tolist(), 1)}
-        self._codes = {name: key for key, name in enumerate(self.table.keys) if isinstance(name, str)}
+        self._codes = {name: key for key, name in enumerate(self.table.keys) if isinstance(name, str | int)}
 
-    def anomaly(self, weakest: Level, strength: int) -> Anomaly:
-        """Build the anomaly.
-
-        Args:
-            weakest: The weakest level that the witness breaks, among those that were asked for.
-            strength: The lowest strength that it breaks, asked for or not.
-        """
+    def anomaly(self, weakest: Level) -> Anomaly:
+        """Build the anomaly, given the weakest level that the witness breaks."""
         p = self.problem
         txns, reads = self.witness.txns.tolist(), self.witness.reads.tolist()
         index = {txn: int(p.invoke[txn]) for txn in txns}
@@ -74,7 +69,7 @@ class WitnessWords:
         else:
             sentence = f"{self._explain_single_read() or self._describe_transactions(weakest)} ({legend})"
         return Anomaly(
-            self._name_anomaly(weakest, strength),
+            self._name_anomaly(weakest),
             weakest.name,
             sentence,
             self.table.subject_of(self._get_key(reads[0]))[0],
@@ -85,22 +80,21 @@ class WitnessWords:
             certificate,
         )
 
-    def _name_anomaly(self, level: Level, strength: int) -> str:
+    def _name_anomaly(self, level: Level) -> str:
         """Choose among the names that anomalies have where values are unique."""
         p, reads = self.problem, self.witness.reads
         if any(self.table.is_absence(int(step)) for step in p.read_step[reads]):
             return PHANTOM
-        if strength == COMMITTED and len(reads) == 1:
+        if level.strength == COMMITTED and len(reads) == 1:
             return "G1b" if self._is_intermediate(int(reads[0])) else "future-read"
-        if strength == COMMITTED and len(set(p.read_txn[reads])) == len(reads):  # nobody read twice
-            return NAMES[COMMITTED]
+        if level.strength == COMMITTED:
+            return NAMES[COMMITTED] + SUFFIXES[level.order]
         if level.strength <= CAUSAL:
             return WEAK_NAMES[level.strength]
         if level.strength < SERIAL and self._is_lost_update():
             return "lost-update"
-        if level.strength == PARALLEL:
-            return NAMES[PARALLEL]
-        is_single = level.strength == SNAPSHOT and (strength <= PARALLEL or level.order == REAL_TIME)
+        # No weaker level than snapshot isolation makes a read respect real time, so a stale read is found only there.
+        is_single = level.strength == SNAPSHOT and level.order == REAL_TIME
         return NAMES[PARALLEL if is_single else level.strength] + SUFFIXES[level.order]
 
     def _is_intermediate(self, read: int) -> bool:

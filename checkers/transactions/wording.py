@@ -22,14 +22,14 @@ from splitbrain.checkers.transactions.solver import Proof
 from splitbrain.checkers.transactions.table import APPEND, READ
 from splitbrain.checkers.transactions.weak import CM
 from splitbrain.checkers.wording import maybe_retried
-from splitbrain.harness.history.levels import ATOMIC, CAUSAL, COMMITTED, Level
+from splitbrain.harness.history.levels import ATOMIC, CAUSAL, MONOTONIC, Level
 from splitbrain.harness.history.verdict import Anomaly
 
 SHOWN_MAX: Final = 12
 """Elements of a list that a sentence shows."""
 PHANTOM: Final = "phantom"
 """A read of a range or by a predicate misses a key that it should have found."""
-WEAK_NAMES: Final = {COMMITTED: "non-monotonic-read", ATOMIC: "fractured-read", CAUSAL: "causality-violation"}
+WEAK_NAMES: Final = {MONOTONIC: "non-monotonic-read", ATOMIC: "fractured-read", CAUSAL: "causality-violation"}
 
 
 def text(value: Any) -> str:

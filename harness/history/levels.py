@@ -1,14 +1,18 @@
 """Isolation levels, and which of them implies which.
 
 A level is a strength (which anomalies it rules out) and an order that it must also respect: none, the order of
-each session, or real time. One level implies another if it is at least as strong and keeps at least as much order, so
+each session, or real time. One level implies another if it is at least as strong and keeps at least as much order.
+Strongest first, the strengths are:
 
-    strict-serializable → strong-session-serializable → serializable → snapshot-isolation → read-uncommitted
-    strong-session-snapshot-isolation → parallel-snapshot-isolation → causal → read-atomic → read-committed
+    serializable → snapshot-isolation → parallel-snapshot-isolation → causal-cerone → read-atomic
+                 → monotonic-atomic-view → read-committed → read-uncommitted
 
-A plain `serializable` system may forget what a session did before; so it is not causal. Read committed, read atomic,
-causal and parallel snapshot isolation keep the order of sessions by definition (Biswas and Enea, OOPSLA 2019; Cerone,
-Bernardi and Gotsman, CONCUR 2015); the others are those of Adya (2000), with the names that Elle and Jepsen use.
+These are Elle's names, for the levels of Adya (2000), Bailis et al. (VLDB 2014), and Cerone, Bernardi and Gotsman
+(CONCUR 2015). None of them keeps an order: even a `serializable` system may forget what a session did before.
+The prefix `strong-session-` adds the order of sessions, and `strong-` adds real time.
+
+Biswas and Enea (OOPSLA 2019), and after them dbcop and AWDIT, make sessions a part of every level. Their read committed
+is `monotonic-read-committed` here, their read atomic is `strong-session-read-atomic`, and their causal is `causal`.
 
 Repeatable read is serializability that allows phantoms. The two differ only where transactions read ranges or
 predicates, so it is judged on request and is not one of `LEVELS`.
@@ -21,7 +25,7 @@ from dataclasses import dataclass
 from typing import Final
 
 NO_ORDER, SESSION, REAL_TIME = 0, 1, 2
-UNCOMMITTED, COMMITTED, ATOMIC, CAUSAL, PARALLEL, SNAPSHOT, SERIAL = range(7)
+UNCOMMITTED, COMMITTED, MONOTONIC, ATOMIC, CAUSAL, PARALLEL, SNAPSHOT, SERIAL = range(8)
 
 
 @dataclass(frozen=True)
@@ -35,8 +39,8 @@ class Level:
 
     def implies(self, other: Level) -> bool:
         """Whether every history that satisfies this level also satisfies the other."""
-        if self.allows_phantoms and not other.allows_phantoms:
-            return other.strength == UNCOMMITTED
+        if self.allows_phantoms and not other.allows_phantoms and other.strength > COMMITTED:
+            return False
         return self.strength >= other.strength and self.order >= other.order
 
 
@@ -44,10 +48,19 @@ LEVELS: Final = tuple(
     Level(*row)
     for row in (
         ("read-uncommitted", UNCOMMITTED, NO_ORDER),
-        ("read-committed", COMMITTED, SESSION),
-        ("read-atomic", ATOMIC, SESSION),
+        ("strong-session-read-uncommitted", UNCOMMITTED, SESSION),
+        ("strong-read-uncommitted", UNCOMMITTED, REAL_TIME),
+        ("read-committed", COMMITTED, NO_ORDER),
+        ("strong-session-read-committed", COMMITTED, SESSION),
+        ("strong-read-committed", COMMITTED, REAL_TIME),
+        ("monotonic-atomic-view", MONOTONIC, NO_ORDER),
+        ("monotonic-read-committed", MONOTONIC, SESSION),
+        ("read-atomic", ATOMIC, NO_ORDER),
+        ("strong-session-read-atomic", ATOMIC, SESSION),
+        ("causal-cerone", CAUSAL, NO_ORDER),
         ("causal", CAUSAL, SESSION),
-        ("parallel-snapshot-isolation", PARALLEL, SESSION),
+        ("parallel-snapshot-isolation", PARALLEL, NO_ORDER),
+        ("strong-session-parallel-snapshot-isolation", PARALLEL, SESSION),
         ("snapshot-isolation", SNAPSHOT, NO_ORDER),
         ("strong-session-snapshot-isolation", SNAPSHOT, SESSION),
         ("strong-snapshot-isolation", SNAPSHOT, REAL_TIME),
@@ -61,23 +74,60 @@ BY_NAME: Final = {level.name: level for level in LEVELS}
 REPEATABLE: Final = (
     Level("repeatable-read", SERIAL, NO_ORDER, allows_phantoms=True),
     Level("strong-session-repeatable-read", SERIAL, SESSION, allows_phantoms=True),
+    Level("strong-repeatable-read", SERIAL, REAL_TIME, allows_phantoms=True),
 )
-OTHER_NAMES: Final = {
-    "strong-serializable": BY_NAME["strict-serializable"],
-    "causal-cerone": BY_NAME["causal"],
-    **{level.name: level for level in REPEATABLE},
+_JUDGED: Final = {level.name: level for level in (*LEVELS, *REPEATABLE)}
+SYNONYMS: Final = {
+    "strong-session-monotonic-atomic-view": "monotonic-read-committed",
+    "strong-session-causal": "causal",
+    "strong-session-causal-cerone": "causal",
+    "consistent-view": "parallel-snapshot-isolation",
+    "strong-session-consistent-view": "strong-session-parallel-snapshot-isolation",
+    "conflict-serializable": "serializable",
+    "strong-serializable": "strict-serializable",
+    "PL-1": "read-uncommitted",
+    "strong-session-PL-1": "strong-session-read-uncommitted",
+    "strong-PL-1": "strong-read-uncommitted",
+    "PL-2": "read-committed",
+    "strong-session-PL-2": "strong-session-read-committed",
+    "strong-PL-2": "strong-read-committed",
+    "PL-2+": "parallel-snapshot-isolation",
+    "PL-2.99": "repeatable-read",
+    "PL-SI": "snapshot-isolation",
+    "PL-3": "serializable",
+    "PL-SS": "strict-serializable",
 }
+NEXT_WEAKER: Final = {
+    "cursor-stability": "read-committed",
+    "monotonic-view": "read-committed",
+    "monotonic-snapshot-read": "read-committed",
+    "update-atomic": "read-atomic",
+    "ROLA": "read-atomic",
+    "prefix": "causal-cerone",
+    "forward-consistent-view": "consistent-view",
+    "update-serializable": "consistent-view",
+    "view-serializable": "serializable",
+    "session-serializable": "serializable",
+}
+"""Elle's levels that no checker here decides, each with the strongest level that it implies and that one does."""
 STRICT: Final = BY_NAME["strict-serializable"]
 STRONG_SESSION: Final = BY_NAME["strong-session-serializable"]
 
 
 def level_of(names: str | Iterable[str]) -> Level | None:
-    """Return the level for the first known name or alias, or None."""
+    """Return the level for the first known name or synonym, or None."""
     for name in (names,) if isinstance(names, str) else names:
-        level = BY_NAME.get(name) or OTHER_NAMES.get(name)
+        level = _JUDGED.get(SYNONYMS.get(name, name))
         if level is not None:
             return level
     return None
+
+
+def describe_unknown(name: str) -> str:
+    """Say why a name is no level that can be judged, and what to choose. The text is a clause without a full stop."""
+    if name in NEXT_WEAKER:
+        return f"splitbrain cannot decide the isolation level {name}; it implies {NEXT_WEAKER[name]}, so choose that"
+    return f"there is no isolation level {name!r}; choose one of {', '.join(_JUDGED)}"
 
 
 def broken_by(strength: int, order: int) -> list[Level]:

@@ -29,9 +29,14 @@ def matches(predicate: Sequence[Any], value: Any) -> bool:
     return is_number and bool(COMPARISONS[predicate[0]](value, predicate[1]))
 
 
-def select_rows(scan: Sequence[Any], rows: Mapping[str, Any]) -> dict[str, Any]:
+def is_in_range(bounds: Sequence[Any], key: Any) -> bool:
+    """Whether a key lies between two bounds, inclusive. A range of strings holds no number, and the reverse."""
+    return isinstance(key, str) == isinstance(bounds[0], str) and bool(bounds[0] <= key <= bounds[1])
+
+
+def select_rows(scan: Sequence[Any], rows: Mapping[Any, Any]) -> dict[Any, Any]:
     """Return the rows that a scan finds. A key whose value is null counts as absent."""
     f, query = scan[:2]
     if f == "rp":
         return {key: value for key, value in rows.items() if matches(query, value)}
-    return {key: value for key, value in rows.items() if value is not None and query[0] <= key <= query[1]}
+    return {key: value for key, value in rows.items() if value is not None and is_in_range(query, key)}

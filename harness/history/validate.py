@@ -112,11 +112,10 @@ def check_header(header: Header) -> None:
             f"the initial state of a {header.model} must be {initial.text}, not {shown(header.initial)}"
         )
     if header.level not in ("", (), "none"):
-        from splitbrain.harness.history.levels import LEVELS, level_of
+        from splitbrain.harness.history.levels import describe_unknown, level_of
 
         if level_of(header.level) is None:
-            known = ", ".join(level.name for level in LEVELS)
-            raise MalformedError(f"there is no isolation level {shown(header.level)}; there are {known}")
+            raise MalformedError(describe_unknown(header.level if isinstance(header.level, str) else header.level[0]))
 
 
 def event_of(fields: Any) -> Event:
@@ -256,7 +255,7 @@ def _is_scan(step: list[Any], answered: bool) -> bool:
         return False
     first, second = step[1]
     if step[0] == "rr":
-        fits = isinstance(first, str) and isinstance(second, str)
+        fits = type(first) is type(second) and type(first) in (str, int)
     else:
         fits = isinstance(first, str) and first in COMPARISONS and _is_number(second)
     return fits and (isinstance(step[2], dict) or (step[2] is None and not answered))
@@ -335,7 +334,7 @@ MODELS: Final[Mapping[str, Functions]] = {
     "fenced-lock": _LOCK,
     "grow-set": _SET,
     "kafka": _KAFKA,
-    "kv": {"put": (ANYTHING, None), "append": (_TEXT, None), "get": (None, ANYTHING)},
+    "kv": {"put": (ANYTHING, None), "append": (_TEXT, None), "delete": (None, None), "get": (None, ANYTHING)},
     "list": _LIST,
     "list-append": _TRANSACTIONS,
     "lock": _LOCK,

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, nearest
-from splitbrain.harness.history.levels import LEVELS, STRICT, level_of
+from splitbrain.harness.history.levels import LEVELS, STRICT, describe_unknown, level_of
 from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.plan import Plan, Setting
@@ -170,7 +170,7 @@ def check_names(plan: Plan) -> None:
     """Raise `PlanError` if the plan's level or one of its promises does not exist."""
     level_names = [level.name for level in LEVELS]
     if plan.level and level_of(plan.level) is None:
-        raise PlanError(f"There is no isolation level {plan.level!r}; choose one of {', '.join(level_names)}.")
+        raise PlanError(f"--level: {describe_unknown(plan.level)}.")
     for name in plan.promises:
         if name not in OF_OBJECTS and not _is_level(name) and name not in registry.names("checkers"):
             known = [*OF_OBJECTS, *level_names]

@@ -195,12 +195,10 @@ def suite_of(header: Header, level: str = "", asked: Collection[str] = ()) -> li
     """
     if header.model in TRANSACTIONS and level:
         from splitbrain.checkers.transactions import Transactions
-        from splitbrain.harness.history.levels import LEVELS, level_of
+        from splitbrain.harness.history.levels import describe_unknown, level_of
 
         if level_of(level) is None:
-            raise PlanError(
-                f"There is no isolation level {level!r}; wanted one of {', '.join(one.name for one in LEVELS)}."
-            )
+            raise PlanError(f"--level: {describe_unknown(level)}.")
         return [Transactions(level)]
     if header.order == "session" and header.model in _REGISTERS:
         return _built_in("sessions", "Sequential")(header)

@@ -83,7 +83,7 @@ def _name_level(broken: Sequence[str]) -> str:
     if "long-fork" in broken:
         return "snapshot-isolation"
     if broken[0] == "causal":
-        return "causal-cerone"
+        return "strong-session-causal"
     return broken[0] if level_of(broken[0]) else TRANSACTIONS
 
 

@@ -83,7 +83,4 @@ def is_forbidden(level: levels.Level, broken: levels.Level, anomaly: str) -> boo
     """Whether an isolation level forbids an anomaly, for which a checker has named the level `broken`."""
     if anomaly in _STRENGTHS:
         return level.strength >= _STRENGTHS[anomaly]
-    if anomaly == "G-single" and broken.strength == levels.PARALLEL:
-        # Parallel snapshot isolation includes the order of sessions, which this cycle does not need.
-        return level.strength >= levels.PARALLEL
     return level.implies(broken)

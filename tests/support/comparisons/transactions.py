@@ -10,6 +10,7 @@ from tests.support.oracle.made_transactions import made
 from tests.support.oracle.rechecked import verify
 
 LEVELS = tuple(oracle.JUDGES)
+UNCOMMITTED = tuple(f"{prefix}read-uncommitted" for prefix in oracle.ORDERS)
 
 
 def judge(events, level, initial=None):

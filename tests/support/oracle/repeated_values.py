@@ -4,27 +4,39 @@ Everything is tried out: which indeterminate transactions took part, every order
 of every read. Works on the events, and shares no code with the checkers.
 
     serializable         an order in which each transaction reads what is there
-    repeatable read      the same, but a key that a scan did not return may be missing from any committed state
+    repeatable read      the same, but a key that a scan did not return may be missing from any earlier commit
     snapshot isolation   an interleaving of starts and commits; no two that write a common key overlap
     weak levels          an order of commits and a writer for each read: of all that the reader could see, none that
                          wrote the key comes after that writer (Biswas and Enea, OOPSLA 2019)
-    read uncommitted     every value that was read is the initial one, or some transaction tried to write it
+    read committed       an order of commits in which each read is of the initial state or of an earlier commit
+    read uncommitted     every value that was read is the initial one, or some transaction tried to write it; and
+                         whoever reads what one transaction alone wrote, and then writes that key, commits after it
 """
 
 from itertools import combinations, permutations, product
 
 ENDLESS = 1 << 40
-WEAK = {"read-committed": 1, "read-atomic": 2, "causal": 3, "parallel-snapshot-isolation": 4}
 ORDERS = {"": 0, "strong-session-": 1, "strong-": 2}
+UNCOMMITTED = {f"{prefix}read-uncommitted": order for prefix, order in ORDERS.items()}
+WEAK = {
+    **{f"{prefix}read-committed": (0, order) for prefix, order in ORDERS.items()},
+    "monotonic-atomic-view": (1, 0),
+    "monotonic-read-committed": (1, 1),
+    "read-atomic": (2, 0),
+    "strong-session-read-atomic": (2, 1),
+    "causal-cerone": (3, 0),
+    "causal": (3, 1),
+    "parallel-snapshot-isolation": (4, 0),
+    "strong-session-parallel-snapshot-isolation": (4, 1),
+}
 STRONG = {
     **{f"{prefix}snapshot-isolation": (5, order) for prefix, order in ORDERS.items()},
     "serializable": (6, 0),
     "strong-session-serializable": (6, 1),
     "strict-serializable": (6, 2),
-    "repeatable-read": (6, 0),
-    "strong-session-repeatable-read": (6, 1),
+    **{f"{prefix}repeatable-read": (6, order) for prefix, order in ORDERS.items()},
 }
-LEVELS = ("read-uncommitted", *WEAK, *STRONG)
+LEVELS = (*UNCOMMITTED, *WEAK, *STRONG)
 
 
 class Txn:
@@ -36,6 +48,7 @@ class Txn:
     def __init__(self, start, end, kind, process, steps, keys):
         self.start, self.end, self.kind, self.process = start, end, kind, process
         self.finds, self.left, self.broken = [], {}, False
+        self.steps = steps
         self.absences, self.stray = set(), False
         for step, (f, key, value) in enumerate(steps):
             if f == "w":
@@ -98,23 +111,41 @@ def holds(events, level, initial=None):
     if not isinstance(initial, dict):
         initial = {key: initial for txn in txns for _, key, _ in txn.finds}
     if level.endswith("repeatable-read"):
+        if not holds(events, level.replace("repeatable-read", "read-committed"), initial):
+            return False
         allow_phantoms(txns, initial)
-    if level == "read-uncommitted":
-        writes = [(key, value) for op in events for f, key, value in op.value if f == "w"]
-        return all(
-            test(initial.get(key)) or any(test(value) for name, value in writes if name == key)
-            for txn in txns
-            for _, key, test in txn.finds
-        )
+    if level in UNCOMMITTED:
+        return keeps_uncommitted(events, txns, initial, UNCOMMITTED[level])
     if any(txn.broken for txn in txns):
         return False
     indeterminate = [txn for txn in txns if txn.kind == "info"]
-    judge = weak(WEAK[level]) if level in WEAK else strong(*STRONG[level])
+    judge = weak(*WEAK[level]) if level in WEAK else strong(*STRONG[level])
     return any(
         judge([txn for txn in txns if txn.kind == "ok" or txn in chosen], initial)
         for count in range(len(indeterminate) + 1)
         for chosen in combinations(indeterminate, count)
     )
+
+
+def keeps_uncommitted(events, txns, initial, order):
+    """Whether every read was written, and the acknowledged transactions have an order that their overwrites follow."""
+    attempts = [op.value for op in events if op.type == "invoke"]
+    txns = [txn for txn in txns if txn.kind == "ok"]
+
+    def wrote(steps, key, test):
+        return any(test(value) for f, name, value in steps if (f, name) == ("w", key))
+
+    pairs = pairs_of(txns, order)
+    for number, txn in enumerate(txns):
+        for _, key, test in txn.finds:
+            if test(initial.get(key)):
+                continue
+            writers = sum(wrote(steps, key, test) for steps in attempts)
+            if writers == 0:
+                return False
+            if writers == 1 and key in txn.left:
+                pairs |= {(w, number) for w, other in enumerate(txns) if w != number and wrote(other.steps, key, test)}
+    return any(all(place[a] < place[b] for a, b in pairs) for place in permutations(range(len(txns))))
 
 
 def allow_phantoms(txns, initial):
@@ -169,9 +200,9 @@ def strong(strength, order):
     return judge
 
 
-def weak(strength):
+def weak(strength, kept_order):
     def judge(txns, initial):
-        sessions = pairs_of(txns, 1)
+        sessions = pairs_of(txns, kept_order)
         reads = [(txn, step, key, test) for txn, each in enumerate(txns) for step, key, test in each.finds]
         writers = [
             [w for w, other in enumerate(txns) if w != txn and key in other.left and test(other.left[key])]
@@ -194,6 +225,8 @@ def fits(txns, strength, place, reads, sessions):
     sources = {(writer, read[0]) for read, writer in reads if writer >= 0}
     if any(place[a] >= place[b] for a, b in sources):
         return False
+    if strength == 0:
+        return True
     sees = sources | sessions
     if strength == 4:
         both = combinations(sorted(range(len(txns)), key=place.__getitem__), 2)

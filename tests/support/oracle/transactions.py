@@ -4,16 +4,17 @@
     snapshot isolation, likewise                     some interleaving of starts and commits: a transaction reads what
                                                      was committed at its start, and nobody changed its keys since
     parallel snapshot isolation                      some order of the versions of each key without the cycles forbidden
-    causal, read atomic, read committed              some order of commits by the axioms of Biswas and Enea (2019)
-    read uncommitted                                 some order of commits in which the longest lists of each key show
-                                                     what was not undone; see `keeps_uncommitted`
+    causal, read atomic, monotonic atomic view       some order of commits by the axioms of Biswas and Enea (2019)
+    read committed                                   some order of commits in which each read is of an earlier commit
+    read uncommitted                                 some order of the acknowledged commits that all reads fit, apart
+                                                     from what was undone; see `keeps_uncommitted`
 
 Every subset of the indeterminate transactions is tried. Shares no code with the checkers; works on the events.
 """
 
 from __future__ import annotations
 
-from functools import cache
+from functools import cache, partial
 from itertools import combinations, permutations, product
 
 ENDLESS = 1 << 40
@@ -73,6 +74,8 @@ def before(one, other, order):
 
 def holds(events, level, lists=frozenset()):
     """Whether a history keeps a level; keys in `lists` hold lists, all others registers that start as None."""
+    if level.endswith("read-uncommitted"):
+        return keeps_uncommitted(events, lists, ORDERS[level.removesuffix("read-uncommitted")])
     everything = transactions(events, lists)
     committed = [txn for txn in everything if txn.kind == "ok"]
     indeterminate = [txn for txn in everything if txn.kind == "info"]
@@ -189,9 +192,9 @@ def closure(pairs, txns):
     return reachable
 
 
-def parallel(txns, lists):
+def parallel(kept_order, txns, lists):
     keys = sorted({key for txn in txns for key in txn.wrote})
-    session = {(a.number, b.number) for a in txns for b in txns if before(a, b, 1)}
+    session = {(a.number, b.number) for a in txns for b in txns if before(a, b, kept_order)}
     for chosen in product(*(permutations([txn for txn in txns if key in txn.wrote]) for key in keys)):
         orders = dict(zip(keys, chosen, strict=True))
         sources = read_sources(txns, lists, orders)
@@ -215,9 +218,11 @@ def parallel(txns, lists):
     return False
 
 
-def weak(strength):
+def weak(strength, kept_order):
+    """Strength 0 is read committed, 1 monotonic atomic view, 2 read atomic, 3 causal."""
+
     def judge(txns, lists):
-        session = {(a.number, b.number) for a in txns for b in txns if before(a, b, 1)}
+        session = {(a.number, b.number) for a in txns for b in txns if before(a, b, kept_order)}
         by_number = {txn.number: txn for txn in txns}
         for order in permutations(txns):
             place = {txn.number: i for i, txn in enumerate(order)}
@@ -237,6 +242,8 @@ def commits(txns, by_number, place, sources, session, strength):
     read = {(m.number, n) for n, rows in sources.items() for _, _, m, _ in rows if m is not None}
     if any(place[a] > place[b] for a, b in read):
         return False
+    if strength == 0:
+        return True
     reachable = closure(read | session, txns)
     for number, rows in sources.items():
         for at, key, source, _ in rows:
@@ -254,10 +261,15 @@ def commits(txns, by_number, place, sources, session, strength):
 
 
 JUDGES = {
-    "read-committed": weak(1),
-    "read-atomic": weak(2),
-    "causal": weak(3),
-    "parallel-snapshot-isolation": parallel,
+    **{f"{prefix}read-committed": weak(0, order) for prefix, order in ORDERS.items()},
+    "monotonic-atomic-view": weak(1, 0),
+    "monotonic-read-committed": weak(1, 1),
+    "read-atomic": weak(2, 0),
+    "strong-session-read-atomic": weak(2, 1),
+    "causal-cerone": weak(3, 0),
+    "causal": weak(3, 1),
+    "parallel-snapshot-isolation": partial(parallel, 0),
+    "strong-session-parallel-snapshot-isolation": partial(parallel, 1),
     **{f"{prefix}snapshot-isolation": snapshot(order) for prefix, order in ORDERS.items()},
     "serializable": serial(0),
     "strong-session-serializable": serial(1),
@@ -265,37 +277,33 @@ JUDGES = {
 }
 
 
-def keeps_uncommitted(events, lists):
-    """Whether a history keeps read uncommitted: no list shows an element twice, and an order of commits fits the rest.
+def keeps_uncommitted(events, lists, kept_order):
+    """Whether a history keeps read uncommitted: what is read was written once, and an order of commits fits the rest.
 
-    The longest lists of a key show the order of its changes, without those undone; where they differ, as far as they
-    agree. All other changes of the key came later.
+    All but the acknowledged transactions are undone in the end. Without their elements, each list that was read is
+    the beginning of the final one. Whoever reads a register and then writes it follows the writer of what it read.
     """
-    txns = transactions(events, lists)
+    txns = [txn for txn in transactions(events, lists) if txn.kind == "ok"]
     asked = [op.value for op in events if op.type == "invoke"]
-    written = {(key, value) for steps in asked for f, key, value in steps if f != "r"}
-    reads = [(key, value) for txn in txns for _, key, value in txn.finds]
-    shown = {(key, element) for key, held in reads for element in (held if key in lists else (held,))}
+    written = [change for steps in asked for change in {(key, value) for f, key, value in steps if f != "r"}]
+    reads = [(txn, key, value) for txn in txns for _, key, value in txn.finds]
+    shown = {(key, element) for _, key, held in reads for element in (held if key in lists else (held,))}
     if any(change not in written and (change[0] in lists or change[1] is not None) for change in shown):
         return False
     if any(txn.doubled for txn in txns):
         return False
-    happened = [t for t in txns if t.kind == "ok" or shown & {(k, v) for k, vs in t.wrote.items() for v in vs}]
-    orders = []
-    for key in lists:
-        writer_of = {value: txn.number for txn in happened for value in txn.wrote.get(key, ())}
-        longest = max((len(held) for k, held in reads if k == key), default=0)
-        lasting = {tuple(v for v in held if v in writer_of) for k, held in reads if k == key and len(held) == longest}
-        agreed = []
-        for values in zip(*lasting, strict=False):
-            if len(set(values)) > 1:
-                break
-            agreed.append(values[0])
-        orders.append(
-            ([writer_of[v] for v in agreed], {number for value, number in writer_of.items() if value not in agreed})
-        )
+
+    def fits(order, reader, key, held):
+        if key in lists:
+            final = [value for txn in order for value in txn.wrote.get(key, ())]
+            lasting = [value for value in held if value in final]
+            return lasting == final[: len(lasting)]
+        if key not in reader.wrote or held is None or written.count((key, held)) > 1:
+            return True
+        return not any(held in txn.wrote.get(key, ()) for txn in order[order.index(reader) + 1 :])
+
     return any(
-        all(list(map(place.__getitem__, seen)) == sorted(map(place.__getitem__, seen)) for seen, _ in orders)
-        and all(place[n] >= place[seen[-1]] for seen, unseen in orders if seen for n in unseen)
-        for place in ({n: i for i, n in enumerate(order)} for order in permutations([t.number for t in happened]))
+        not any(before(later, earlier, kept_order) for earlier, later in combinations(order, 2))
+        and all(fits(order, *read) for read in reads)
+        for order in permutations(txns)
     )

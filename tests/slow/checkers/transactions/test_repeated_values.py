@@ -49,7 +49,7 @@ def draw_cases(seeds, levels, most):
         yield seed, level, History(Header(1, "transactions", initial_for(seed), level=level), events)
 
 
-ORDERED = [level for level in oracle.LEVELS[1:] if not level.endswith("repeatable-read")]
+ORDERED = [level for level in oracle.LEVELS if not level.endswith(("read-uncommitted", "repeatable-read"))]
 
 
 @some_and_many(400)

@@ -9,7 +9,7 @@ from random import Random
 
 import msgspec
 
-from tests.support.comparisons.transactions import LEVELS, by_answer, compare, compare_levels, judge
+from tests.support.comparisons.transactions import LEVELS, UNCOMMITTED, by_answer, compare, compare_levels, judge
 from tests.support.oracle import transactions as oracle
 from tests.support.oracle.made_transactions import made
 from tests.support.torture import some_and_many
@@ -42,8 +42,9 @@ def test_read_uncommitted_allows_aborted_reads_but_no_write_cycles(seeds):
     answers = Count()
     for seed in seeds:
         events, lists = with_aborts(seed)
-        kept = oracle.keeps_uncommitted(events, lists)
-        verdict = judge(events, "read-uncommitted")
+        level = UNCOMMITTED[seed % len(UNCOMMITTED)]
+        kept = oracle.holds(events, level, lists)
+        verdict = judge(events, level)
         assert verdict.answer == ("valid" if kept else "invalid"), (seed, verdict)
         answers[kept] += 1
     seeds.note(answers[False])

@@ -1,0 +1,94 @@
+"""Decides read committed (Adya's PL-2), which forbids only cycles of writes and reads (G0 and G1c).
+
+A read may be as stale as it likes, so it makes no edge to the writers that it missed. The transactions need an order
+in which each value is committed before it is read, and in which lists grow as the reads show.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections import defaultdict
+
+import numpy as np
+
+from splitbrain.checkers.transactions.dependencies import WR, WW, Edges
+from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
+from splitbrain.checkers.transactions.facts import Facts
+from splitbrain.checkers.transactions.graph import barriers, sessions
+from splitbrain.checkers.transactions.inference import ImpossibleError
+from splitbrain.checkers.transactions.possible_writers import Problem
+from splitbrain.checkers.transactions.table import Ints
+from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.harness.history.levels import REAL_TIME, SESSION
+
+
+def build_committed_graph(facts: Facts, edges: Edges) -> DependencyGraph:
+    """Return the graph of a history with unique values. `edges` must not assume that no update is lost."""
+    chosen = (edges.kind == WW) | (edges.kind == WR)
+    return DependencyGraph(facts.table, edges.select(chosen), hubs=0, happened=facts.happened)
+
+
+def order_commits(problem: Problem, order: int) -> Ints:
+    """Order transactions on registers whose values repeat.
+
+    A commit never prevents another one. So it is safe to commit any transaction whose predecessors have committed and
+    whose reads some committed transaction explains, and no search is needed.
+
+    Args:
+        problem: The reads and writes; their possible writers are not used.
+        order: NO_ORDER, SESSION or REAL_TIME.
+
+    Returns:
+        All transactions of the problem, by their index in it.
+
+    Raises:
+        ImpossibleError: Some transactions wait for each other, or for a value that nobody committed.
+    """
+    sources, targets, barrier_count = _list_required_edges(problem, order)
+    successors = defaultdict[int, list[int]](list)
+    awaited = [0] * (len(problem) + barrier_count)
+    for source, target in zip(sources.tolist(), targets.tolist(), strict=True):
+        successors[source].append(target)
+        awaited[target] += 1
+
+    readers = defaultdict[tuple[int, int], list[int]](list)
+    written = problem.read_value != problem.initial[problem.read_key]
+    reads = (column[written].tolist() for column in (problem.read_txn, problem.read_key, problem.read_value))
+    for txn, key, value in zip(*reads, strict=True):
+        readers[key, value].append(txn)
+        awaited[txn] += 1
+
+    versions = defaultdict[int, list[tuple[int, int]]](list)
+    writes = (column.tolist() for column in (problem.write_txn, problem.write_key, problem.write_value))
+    for txn, key, value in zip(*writes, strict=True):
+        versions[txn].append((key, value))
+
+    commits = []
+    ready = [node for node, count in enumerate(awaited) if count == 0]
+    while ready:
+        checkpoint()
+        node = heapq.heappop(ready)
+        if node < len(problem):
+            commits.append(node)
+        released = successors[node]
+        for version in versions[node]:
+            released += readers.pop(version, ())
+        for other in released:
+            awaited[other] -= 1
+            if awaited[other] == 0:
+                heapq.heappush(ready, other)
+    if len(commits) < len(problem):
+        raise ImpossibleError(np.flatnonzero(awaited[: len(problem)]))
+    return np.array(commits, np.int64)
+
+
+def _list_required_edges(problem: Problem, order: int) -> tuple[Ints, Ints, int]:
+    """Return the sources and targets of the edges of an order, and how many barriers they use."""
+    if order == REAL_TIME:
+        sources, targets, moments = barriers(problem.invoke, problem.response)
+        return sources, targets, len(moments)
+    if order == SESSION:
+        sources, targets = sessions(problem.session.astype(np.int32), problem.response)
+        return sources, targets, 0
+    none = np.zeros(0, np.int64)
+    return none, none, 0
