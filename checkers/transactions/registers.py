@@ -58,7 +58,9 @@ class RegisterOutcome:
     why_not: str = ""
 
 
-def find_order(problem: Problem, level: Level, seconds_left: Callable[[], float], steps_max: float = math.inf) -> Ordering:
+def find_order(
+    problem: Problem, level: Level, seconds_left: Callable[[], float], steps_max: float = math.inf
+) -> Ordering:
     """Find an order that proves a level.
 
     Args:

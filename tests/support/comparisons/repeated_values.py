@@ -2,9 +2,12 @@
 
 from collections import Counter
 
+from msgspec.structs import replace
+
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.harness.history import Header, History
+from tests.support.comparisons.transactions import require_both_answers
 from tests.support.oracle import repeated_values as oracle
 from tests.support.oracle.made_registers import initial_for, made
 from tests.support.oracle.rechecked import verify
@@ -17,6 +20,23 @@ def judge(events, level, initial=None):
     return verdict.answer
 
 
+def with_number_keys(events, initial):
+    """Rename the keys to numbers in the same order, which is not the order of their digits."""
+    numbers = {"x": -1, "y": 9, "z": 10}
+
+    def rename_rows(rows):
+        return {str(numbers[key]): value for key, value in rows.items()} if isinstance(rows, dict) else rows
+
+    def rename(f, key, value):
+        if f == "rr":
+            return [f, [numbers[bound] for bound in key], rename_rows(value)]
+        if f == "rp":
+            return [f, key, rename_rows(value)]
+        return [f, numbers[key], value]
+
+    return [replace(op, value=[rename(*step) for step in op.value]) for op in events], rename_rows(initial)
+
+
 def compare(seeds, **options):
     """Compare each history with the oracle, cycling through the levels. Returns counts by (level, answer)."""
     answers = Counter()
@@ -25,6 +45,8 @@ def compare(seeds, **options):
         events = made(seed, initial=initial, **options)
         level = oracle.LEVELS[seed % len(oracle.LEVELS)]
         expected = "valid" if oracle.holds(events, level, initial) else "invalid"
+        if seed % 3 == 0:
+            events, initial = with_number_keys(events, initial)
         assert judge(events, level, initial) == expected, (seed, level)
         answers[level, expected] += 1
     seeds.note(sum(count for (_, answer), count in answers.items() if answer == "invalid"))
@@ -33,11 +55,9 @@ def compare(seeds, **options):
 
 def compare_items(seeds):
     answers = compare(seeds)
-    for level in oracle.LEVELS:
-        assert min(answers[level, "valid"], answers[level, "invalid"]) > len(seeds) / len(oracle.LEVELS) / 20, answers
+    require_both_answers(answers, oracle.LEVELS)
 
 
 def compare_ranges(seeds):
     answers = compare(seeds, ranges=True)
-    for level in oracle.LEVELS:
-        assert min(answers[level, "valid"], answers[level, "invalid"]) > len(seeds) / len(oracle.LEVELS) / 20, answers
+    require_both_answers(answers, oracle.LEVELS)

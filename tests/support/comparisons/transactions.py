@@ -4,7 +4,8 @@ from collections import Counter as Count
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
-from splitbrain.harness.history import Header, History
+from splitbrain.harness.history import Header, History, levels
+from tests.support.oracle import made_registers
 from tests.support.oracle import transactions as oracle
 from tests.support.oracle.made_transactions import made
 from tests.support.oracle.rechecked import verify
@@ -46,5 +47,31 @@ def by_answer(answers):
 def compare_levels(seeds):
     answers = compare(seeds, made)
     assert by_answer(answers)["unknown"] == 0
-    for level in LEVELS:
-        assert min(answers[level, "valid"], answers[level, "invalid"]) > len(seeds) / len(LEVELS) / 20, answers
+    require_both_answers(answers, LEVELS)
+
+
+def require_both_answers(answers, names):
+    """Both answers are common, and most levels got both. In a small sample, a weak level may never be broken."""
+    total = by_answer(answers)
+    assert min(total["valid"], total["invalid"]) > total.total() / 20, answers
+    assert sum(answers[name, "valid"] > 0 and answers[name, "invalid"] > 0 for name in names) > len(names) * 2 / 3
+
+
+def compare_implications(seeds):
+    """Judge each history at every level: a level that is kept implies no broken one, and neither does a report."""
+    every = (*levels.LEVELS, *levels.REPEATABLE)
+    mixed = 0
+    for seed in seeds:
+        events = made(seed)[0] if seed % 3 else made_registers.made(seed, ranges=seed % 2 == 0)
+        verdicts = {level: judge(events, level.name) for level in every}
+        kept = [level for level, verdict in verdicts.items() if verdict.answer == "valid"]
+        for level in every:
+            if any(stronger.implies(level) for stronger in kept):
+                assert verdicts[level].answer == "valid", (seed, level.name)
+        for verdict in verdicts.values():
+            assert all(verdict.guarantees.get(level.name) != "invalid" for level in kept if level in levels.LEVELS), (
+                seed
+            )
+        mixed += 0 < len(kept) < len(every)
+    seeds.note(mixed)
+    assert mixed > len(seeds) / 10

@@ -92,13 +92,15 @@ def lie_txn(random: Random, _: str, argument: Any) -> Any:
 
 
 def ask_kv(random: Random, fresh: int) -> tuple[str, Any]:
-    f = random.choice(("put", "append", "get", "get"))
-    return f, None if f == "get" else random.choice("ab")
+    f = random.choice(("put", "append", "get", "get", "put", "append", "get", "delete"))
+    return f, None if f in ("get", "delete") else random.choice("ab")
 
 
 def do_kv(state: Any, f: str, argument: Any) -> Transition:
     if f == "get":
         return state, state
+    if f == "delete":
+        return "", None
     after = argument if f == "put" else state + argument
     return after, argument
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.transactions import Transactions, registers, stream
+from splitbrain.checkers.transactions import Transactions, clingo_search, conditions, registers, stream
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.table import table_of
 from splitbrain.harness.history import Header, History
@@ -24,13 +24,13 @@ HEADER = Header(1, "transactions")
 CASES = {
     "the same value twice": ("0 ok wx1; 0 ok wx1; 1 ok rx1", ""),
     "overwritten twice": ("0 ok wx1; 0 ok wx2; 1 ok wx2; 2 ok rx1", "strong-snapshot-isolation"),
-    "an own write hides others": ("0 ok wx1; 1 ok wx1 rx1; 2 ok wx2 rx1", "read-committed snapshot-isolation"),
+    "an own write hides others": ("0 ok wx1; 1 ok wx1 rx1; 2 ok wx2 rx1", "read-committed"),
     "indeterminate and late": ("0 info wx1 wy1; 1 ok wx2; 2 ok rx1; 2 ok ry1", ""),
     "indeterminate and seen in part": ("0 info wx1 wy1; 2 ok rx1; 2 ok ry", "causal"),
     "failed, but another wrote the same": ("0 fail wx1; 1 ok wx1; 2 ok rx1", ""),
     "write skew": ("0 ok rx wy1 | 1 ok ry wx1", "serializable"),
-    "lost update": ("0 ok rx wx1 | 1 ok rx wx1", "parallel-snapshot-isolation snapshot-isolation"),
-    "fractured read": ("0 ok wx1 wy1; 1 ok wx2 wy2; 2 ok rx2 ry1", "read-atomic snapshot-isolation"),
+    "lost update": ("0 ok rx wx1 | 1 ok rx wx1", "parallel-snapshot-isolation"),
+    "fractured read": ("0 ok wx1 wy1; 1 ok wx2 wy2; 2 ok rx2 ry1", "read-atomic"),
     "fractured read, healed by a third": ("0 ok wx1 wy1; 1 ok wx2 wy2; 3 ok wy1; 2 ok rx2 ry1", ""),
     "long fork": ("0 ok wx1 | 1 ok wy1 | 2 ok rx1 ry | 3 ok rx ry1", "snapshot-isolation"),
 }
@@ -119,7 +119,7 @@ def test_an_indeterminate_transaction_does_not_see_later_ones_of_its_session(lev
 def test_read_atomic_follows_the_session_through_a_transaction_that_was_also_read():
     session = "0 ok wz1; 0 ok wz1; 0 ok wx2; 0 ok wy1; 0 ok ry1 rx1"
     events = parse(f"1 ok wx1; 2 ok wx1; {session}; 3 ok ra wb1 | 4 ok rb wa1")
-    assert judge(events, "read-atomic").answer == "valid"
+    assert judge(events, "strong-session-read-atomic").answer == "valid"
 
 
 REPEATS = "9 ok wq1; 9 ok wq1; 9 ok rq1;"
@@ -133,7 +133,7 @@ REPEATS = "9 ok wq1; 9 ok wq1; 9 ok rq1;"
         ("0 ok wx1 wx2; 1 ok rx1", "serializable", "G1b"),
         ("0 ok wx1 ry1 | 1 ok wy1 rx1", "serializable", "G1c"),
         ("0 ok wx1 wy1 | 1 ok rx1 ry", "", "non-monotonic-read"),
-        ("0 ok wx1 wy1 | 1 ok rx1 ry", "serializable", "G-single"),
+        ("0 ok wx1 wy1 | 1 ok rx1 ry", "serializable", "non-monotonic-read"),
         ("0 ok rx wx1 | 1 ok rx wx2", "serializable", "lost-update"),
         ("0 ok rx wx1 | 1 ok rx wx2", "", "lost-update"),
         (CASES["long fork"][0], "serializable", "G-nonadjacent"),
@@ -144,7 +144,7 @@ def test_a_repeated_value_elsewhere_does_not_rename_an_anomaly(text, level, name
 
 
 def test_a_witness_lists_reads_in_the_order_in_which_they_ran():
-    (anomaly,) = judge(parse(REPEATS + "0 ok wx1 wy1 | 1 ok ry1 rx"), "read-committed").anomalies
+    (anomaly,) = judge(parse(REPEATS + "0 ok wx1 wy1 | 1 ok ry1 rx"), "monotonic-atomic-view").anomalies
     assert "T2 read y = 1 and read x = null." in anomaly.sentence
 
 
@@ -236,14 +236,29 @@ def test_a_null_row_means_the_same_as_no_row(f, query, answer):
     assert judge(in_turn(["w", "x", 1], [f, query, {"x": None}])).answer == answer
 
 
-@pytest.mark.parametrize("rows", [{}, {"1": 5}])
-def test_a_scan_is_not_judged_if_its_result_cannot_name_a_key(rows):
-    verdict = judge(in_turn(["w", 1, 5], ["rp", [">", 3], rows]))
+@pytest.mark.parametrize(
+    ("scan", "answer"),
+    [
+        (["rp", [">", 3], {"9": 5, "10": 6, "a": 7}], "valid"),
+        (["rp", [">", 3], {"9": 5, "a": 7}], "invalid"),
+        (["rr", [2, 10], {"9": 5, "10": 6}], "valid"),
+        (["rr", [2, 10], {"10": 6}], "invalid"),
+        (["rr", [2, 9], {"9": 5, "10": 6}], "invalid"),
+        (["rr", ["0", "z"], {"a": 7}], "valid"),
+    ],
+)
+def test_scans_find_number_keys_by_their_names_and_compare_them_as_numbers(scan, answer):
+    assert judge(in_turn(["w", 9, 5], ["w", 10, 6], ["w", "a", 7], scan)).answer == answer
+
+
+@pytest.mark.parametrize(("key", "reason"), [("1", 'the key 1 from the key "1"'), (1.5, "and 1.5 is not")])
+def test_a_scan_is_not_judged_if_its_result_cannot_name_a_key(key, reason):
+    verdict = judge(in_turn(["w", 1, 5], ["w", key, 5], ["rp", [">", 3], {}]))
     assert verdict.answer == "unknown"
-    assert "all keys are strings, and 1 is not" in verdict.reason
+    assert reason in verdict.reason
 
 
-@pytest.mark.parametrize("obstacle", [["w", 1, 5], ["append", "y", 1]])
+@pytest.mark.parametrize("obstacle", [["w", 1.5, 5], ["append", "y", 1]])
 def test_a_scan_that_cannot_be_judged_does_not_hide_a_garbage_read(obstacle):
     (anomaly,) = judge(in_turn(["w", "x", 1], obstacle, ["rr", ["a", "b"], {}], ["r", "x", 7])).anomalies
     assert anomaly.name == "garbage-read"
@@ -275,9 +290,9 @@ def test_an_inconclusive_verdict_has_figures_and_advice():
 def test_weaker_levels_do_not_get_the_whole_budget_once_a_violation_is_known(monkeypatch):
     granted_s, find_order = [], registers.find_order
 
-    def record_time(problem, level, seconds_left):
+    def record_time(problem, level, seconds_left, steps_max):
         granted_s.append(seconds_left())
-        return find_order(problem, level, seconds_left)
+        return find_order(problem, level, seconds_left, steps_max)
 
     monkeypatch.setattr(registers, "find_order", record_time)
     history = History(HEADER, parse(REPEATS + "0 ok wx1; 1 ok rx"))
@@ -286,9 +301,26 @@ def test_weaker_levels_do_not_get_the_whole_budget_once_a_violation_is_known(mon
     assert max(granted_s[1:]) <= 5
 
 
+def test_the_search_hands_over_to_clingo_after_counted_work_even_if_the_clock_stands_still(monkeypatch):
+    parts = []
+    solve = clingo_search.solve_with_clingo
+
+    def record_part(part, *limits):
+        parts.append(part)
+        return solve(part, *limits)
+
+    monkeypatch.setattr(clingo_search, "solve_with_clingo", record_part)
+    history = History(HEADER, simulate(1, 200, 0.1))
+    answer = Transactions().check(history, Budget(600, lambda: 0)).answer
+    assert not parts
+    monkeypatch.setattr(conditions, "OWN_SEARCH_STEPS", 1)
+    assert Transactions().check(history, Budget(600, lambda: 0)).answer == answer
+    assert parts
+
+
 def test_the_search_looks_at_the_clock_after_each_read_that_it_constrains():
     facts = Facts(table_of(History(HEADER, simulate(1, 60, 0))))
-    outcome = registers.Registers(facts, False, lambda: 0).judge(BY_NAME["serializable"])
+    outcome = registers.Registers(facts, False, Budget(0, lambda: 0)).judge(BY_NAME["serializable"])
     assert " about 1 read" in outcome.why_not
 
 

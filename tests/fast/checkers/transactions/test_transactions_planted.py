@@ -11,6 +11,7 @@ from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.history import Header, History
+from splitbrain.harness.history.levels import BY_NAME, LEVELS, NEXT_WEAKER, SYNONYMS
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 from tests.support.oracle.rechecked import verify
@@ -122,7 +123,7 @@ PLANTED = {
         4,
         "3 x=1,2",
         "incompatible-order",
-        "read-committed",
+        "read-uncommitted",
         2,
         "Neither is the beginning",
     ),
@@ -131,7 +132,7 @@ PLANTED = {
         1,
         "1 x=1,2",
         "write-order",
-        "read-committed",
+        "read-uncommitted",
         1,
         "does not come before",
     ),
@@ -158,7 +159,7 @@ PLANTED = {
         3,
         "1> y->3 x->2",
         "non-monotonic-read",
-        "read-committed",
+        "monotonic-read-committed",
         2,
         "could see that (wr)",
     ),
@@ -167,7 +168,7 @@ PLANTED = {
         2,
         "2 y=2 x=1",
         "causality-violation",
-        "causal",
+        "causal-cerone",
         3,
         "which T",
     ),
@@ -222,7 +223,7 @@ PLANTED = {
         3,
         "3 y=3,4",
         "G0",
-        "read-uncommitted",
+        "read-committed",
         2,
         "after it",
     ),
@@ -285,8 +286,6 @@ def test_the_verifier_refuses_to_call_a_planted_mistake_valid(name):
 def test_a_history_that_breaks_a_level_breaks_all_stronger_ones(name):
     history = history_of(PLANTED[name][0])
     level = PLANTED[name][4]
-    from splitbrain.harness.history.levels import BY_NAME, LEVELS
-
     for stronger in LEVELS:
         if stronger.implies(BY_NAME[level]):
             assert judge(history, stronger.name).answer == "invalid", stronger
@@ -330,25 +329,59 @@ def test_the_verifier_refuses_a_reversed_order(part):
     ("reads", "answer"),
     [
         (["2 x=1,2", "3 y=4,3"], "invalid"),
-        (["2 x=1,2", "3 x=2,1", "4 y=4,3"], "valid"),
-        (["2 x=2,1", "3 x=1,2", "4 y=4,3"], "valid"),
+        (["2 x=1,2", "3 x=2,1"], "invalid"),
+        (["2 x=1", "3 x=2"], "invalid"),
         (["2 x=2,1", "3 x=1", "4 y=3,4"], "invalid"),
         (["2 x=5,1,2", "3 x=1,6,2", "4 y=4,3"], "invalid"),
-        (["2 x=1,2,5", "3 x=1,2,7", "4 y=4,3"], "invalid"),
+        (["2 x=5,1,2", "3 x=1,6,2", "4 y=3,4"], "valid"),
+        (["2 x=1,5,6", "3 x=1,2", "4 y=3,4"], "valid"),
+        (["2 x=7,1", "3 x=1,7"], "valid"),
     ],
 )
-def test_the_common_prefix_of_the_longest_lists_without_aborted_appends_gives_the_order(reads, answer):
-    story = ["0 x+1 y+3", "1 x+2 y+4", "9! x+5", "8! x+6", "7 x+7", *reads]
-    history = history_of(story)
-    verdict = judge(history, "read-uncommitted")
-    assert verdict.answer == answer
+def test_lists_without_the_appends_that_may_have_been_undone_must_fit_one_order(reads, answer):
+    history = history_of(["0 x+1 y+3", "1 x+2 y+4", "9! x+5", "8! x+6", "7? x+7", *reads])
+    assert judge(history, "read-uncommitted").answer == answer
     strict = judge(history)
     assert (strict.anomalies[0].guarantee == "read-uncommitted") is (answer == "invalid")
     if answer == "valid":
-        cycle = judge(
-            history_of(["0 x+1 y+3", "1 x+2 y+4", "7 x+7", "2 x=1,2", "3 y=4,3"]), "read-uncommitted"
-        ).anomalies
-        assert verify(history, Verdict("transactions", "invalid", anomalies=cycle)) != []
+        claims = [msgspec.structs.replace(anomaly, guarantee="read-uncommitted") for anomaly in strict.anomalies]
+        for claim in (claim for claim in claims if claim.rule == "txn-read"):
+            assert verify(history, Verdict("transactions", "invalid", anomalies=(claim,))) != []
+
+
+# ── the levels of Adya and Elle ──────────────────────────────────────────────────────────────────────────────────────
+
+
+@pytest.mark.parametrize(
+    ("story", "weakest_broken"),
+    [
+        (["0 x:=1 y->2 y:=1", "1 y:=2 x->1 x:=2"], "read-uncommitted"),
+        (["0 x+1", "0 x+2", "1 x=2,1"], "strong-session-read-uncommitted"),
+        (["0 x+1", "1 x+2", "2 x=2,1"], "strong-read-uncommitted"),
+        (["0 x=1", "0? x+1"], "strong-session-read-committed"),
+        (["0 x=1", "1 x+1"], "strong-read-committed"),
+        (["0 x+1 y+1", "1 x=1 y="], "monotonic-atomic-view"),
+        (["0 x+1 y+1", "1 y= x=1"], "read-atomic"),
+        (["0 x+1", "0 x="], "strong-session-read-atomic"),
+        (["0 x+1", "1 x="], "strong-snapshot-isolation"),
+    ],
+)
+def test_a_history_breaks_exactly_the_levels_that_imply_its_weakest(story, weakest_broken):
+    history = history_of(story)
+    for level in LEVELS:
+        expected = "invalid" if level.implies(BY_NAME[weakest_broken]) else "valid"
+        assert judge(history, level.name).answer == expected, level.name
+    assert judge(history).summary.startswith(f"Weakest level broken: {weakest_broken}.")
+
+
+def test_every_other_name_of_a_level_leads_to_one_that_is_judged():
+    for name in (*SYNONYMS, *NEXT_WEAKER.values()):
+        assert judge(history_of(["0 x+1"]), name).answer == "valid"
+
+
+def test_a_level_of_elle_that_cannot_be_decided_is_refused_with_the_next_weaker_one():
+    with pytest.raises(UsageError, match="cannot decide the isolation level cursor-stability; it implies read-comm"):
+        Transactions("cursor-stability").check(history_of(["0 x+1"]), Budget(1))
 
 
 # ── undecidable histories ────────────────────────────────────────────────────────────────────────────────────────────
@@ -408,7 +441,7 @@ def test_the_verdict_is_unknown_if_the_budget_is_spent():
 
 
 def test_an_unknown_level_is_refused_with_a_list_of_the_known_ones():
-    with pytest.raises(UsageError, match="read-committed, read-atomic"):
+    with pytest.raises(UsageError, match="read-committed, strong-session-read-committed"):
         Transactions("best").check(history_of(["0 x+1"]), Budget(1))
 
 

@@ -80,7 +80,7 @@ def test_an_event_that_lacks_what_its_operation_needs_is_refused_with_its_line(t
     [
         ({"model": "stack", "initial": 5}, "the initial state of a stack must be a list, not 5"),
         ({"model": "transactions", "level": "snapshot-isolatoin"}, "there is no isolation level"),
-        ({"model": "transactions", "level": ["x", "y"]}, 'there is no isolation level ["x","y"]'),
+        ({"model": "transactions", "level": ["x", "y"]}, "there is no isolation level 'x'"),
     ],
 )
 def test_an_invalid_header_is_refused(tmp_path, header, problem):

@@ -61,7 +61,7 @@ def test_a_setting_excuses_only_the_anomalies_that_it_explains(
 @pytest.mark.parametrize(
     ("arguments", "level"),
     [
-        ("postgres -w txn", "read-committed"),
+        ("postgres -w txn", "monotonic-read-committed"),
         ("postgres -w txn --isolation repeatable-read", "snapshot-isolation"),
         ("postgres -w txn --isolation serializable", ""),
         ("postgres --isolation repeatable-read --level serializable", "serializable"),

@@ -9,7 +9,15 @@ from random import Random
 
 import msgspec
 
-from tests.support.comparisons.transactions import LEVELS, UNCOMMITTED, by_answer, compare, compare_levels, judge
+from tests.support.comparisons.transactions import (
+    LEVELS,
+    UNCOMMITTED,
+    by_answer,
+    compare,
+    compare_implications,
+    compare_levels,
+    judge,
+)
 from tests.support.oracle import transactions as oracle
 from tests.support.oracle.made_transactions import made
 from tests.support.torture import some_and_many
@@ -18,6 +26,11 @@ from tests.support.torture import some_and_many
 @some_and_many(1_500, least=1_500)
 def test_levels_match_their_definitions(seeds):
     compare_levels(seeds)
+
+
+@some_and_many(60, least=60)
+def test_each_level_implies_the_weaker_ones(seeds):
+    compare_implications(seeds)
 
 
 def with_aborts(seed):

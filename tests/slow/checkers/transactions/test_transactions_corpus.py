@@ -28,6 +28,8 @@ DIFFERENT = {
     "elle-test-rw-register-038.jsonl": "garbage-read",
 }
 """Files that we judge otherwise, and what we see there."""
+AWDIT_LEVELS = {"read-committed": "monotonic-read-committed", "read-atomic": "strong-session-read-atomic"}
+"""AWDIT means the levels of Biswas and Enea, which keep the order of sessions."""
 OUR_NAMES = {
     "G0": {"G0"},
     "G1a": {"G1a"},
@@ -73,6 +75,8 @@ def test_every_recorded_history_gets_its_known_verdict_at_every_level(corpus: Pa
         assert isinstance(levels_of, dict)
         # "snapshot-isolation (Elle rw-register)" is Elle's word for what it did not refute.
         wanted = {name.split(" ")[0]: "valid" if holds else "invalid" for name, holds in levels_of.items()}
+        if path.name.startswith("awdit-"):
+            wanted = {AWDIT_LEVELS.get(name, name): answer for name, answer in wanted.items()}
         for level, answer in {"": expected, **wanted}.items():
             levels += 1
             if not answer or (own == level and wanted[level] == expected) or (level == "" and path.name in DIFFERENT):
