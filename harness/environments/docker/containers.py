@@ -211,7 +211,7 @@ def choose_data_folder(client: DockerClient, images: Sequence[str], wanted: str)
     It would also hide that folder behind a new, empty volume at every restart.
     """
     for image in images:
-        settings = client.api.inspect_image(image).get("Config") or {}
+        settings = client.images.get(image).attrs.get("Config") or {}
         claimed = [*(settings.get("Volumes") or ()), settings.get("WorkingDir") or "/"]
         if any(PurePosixPath(wanted) in PurePosixPath("/", path).parents for path in claimed):
             return SPARE_DATA_FOLDER
@@ -220,7 +220,7 @@ def choose_data_folder(client: DockerClient, images: Sequence[str], wanted: str)
 
 def _find_path(client: DockerClient, image: str) -> str:
     """The PATH that the image's programs get."""
-    settings = client.api.inspect_image(image).get("Config") or {}
+    settings = client.images.get(image).attrs.get("Config") or {}
     for variable in settings.get("Env") or ():
         name, _, value = variable.partition("=")
         if name == "PATH":
