@@ -239,7 +239,6 @@ class Kubernetes(sb.KeyValue):
         sb.Break(
             guarantees="unique-ids",
             reason="a manager can lose the Lease before it knows, and the API server still takes its writes",
-            faults="pause partition",
             anomalies="duplicate-id",
         ),
         guarantees=("linearizability", "durability", "read-your-writes", "monotonic-reads", "unique-ids"),

@@ -7,7 +7,6 @@ import subprocess
 import sys
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -18,6 +17,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.client_program import Answer, complete, lacks_result
 from splitbrain.harness.products.client_programs import ClientPrograms, ProgramClient
+from splitbrain.workloads.protocol import Workload
 from tests.support import idle_time
 from tests.support.clusters import ClusterAt
 
@@ -57,6 +57,12 @@ OPTIONS = {"deadline_s": 1.1}
 PATIENT = {"deadline_s": 30.1}
 
 
+def needing(*operations: str) -> Workload:
+    workload = Workload()
+    workload.operations = frozenset(operations)
+    return workload
+
+
 def run(
     command: str, test: Callable[[ClientPrograms], Awaitable[None]], operations: tuple[str, ...] = ("read",)
 ) -> None:
@@ -64,7 +70,7 @@ def run(
 
     async def run_test() -> None:
         plan = Plan(concurrency=1, options={"client": command})
-        programs = ClientPrograms(plan, SimpleNamespace(operations=frozenset(operations)))
+        programs = ClientPrograms(plan, needing(*operations))
         try:
             await programs.prepare(CLUSTER, OPTIONS)
             await test(programs)
@@ -238,7 +244,7 @@ asyncio.run(main())
 def test_a_program_that_ignores_short_timeouts_is_not_started_without_end(command: str) -> None:
     async def run_test() -> None:
         plan = Plan(concurrency=1, op_timeout_s=50, options={"client": command})
-        programs = ClientPrograms(plan, SimpleNamespace(operations=frozenset({"write"})))
+        programs = ClientPrograms(plan, needing("write"))
         try:
             await programs.prepare(CLUSTER, OPTIONS)
             errors = []
