@@ -122,11 +122,15 @@ class System:
             names that node, for the target "lease-holder".
         events: Regular expressions of log lines, by the name of the event that they announce ("elected", "deposed").
             Triggers wait for them, and reports show them (`reports/story/logs.py`).
+        kept_folders: Folders below `Node.data` that a run keeps beside the node's logs. Copying needs the programs
+            test, find and base64 on the node.
         options: The system's own options.
         varies: The values that `splitbrain hunt` tries for some of these options, by name; the most promising first.
         operations: The `f` values that its clients understand; a family sets this.
         follows_node: Whether its client sends an operation to the node that the operation names. If not, the final
             reads open a client for each node.
+        compares_by_reading: Whether its client learns from a read that a compare-and-set must fail. Where reads may be
+            stale, so may that answer.
         reads_ranges: Whether its transactions can read ranges of keys.
         promises: What it promises in which configuration; None if it does not say.
         nodes: The default number of nodes.
@@ -157,10 +161,12 @@ class System:
     only_leader_answers: bool = False
     has_lease: bool = False
     events: Mapping[str, str] = EMPTY
+    kept_folders: Sequence[str] = ()
     options: tuple[Option, ...] = ()
     varies: Mapping[str, Sequence[Setting]] = EMPTY
     operations: frozenset[str] = frozenset()
     follows_node: bool = False
+    compares_by_reading: bool = False
     reads_ranges: bool = False
     promises: Promises | None = None
     nodes: int = 3

@@ -296,6 +296,7 @@ def with_client_programs(system: System, plan: Plan, workload: NamesOperations) 
     vars(changed).update(
         operations=workload.operations,
         follows_node=True,
+        compares_by_reading=False,
         reads_ranges=True,
         client=client,
         wait_ready=wait_ready,

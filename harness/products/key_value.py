@@ -67,6 +67,7 @@ class KeyValue(System):
 
     operations = frozenset({"read", "write", "cas", "append", "add", "remove", "contains", "increment"})
     follows_node = True
+    compares_by_reading = True
     has_versions: bool = True
 
     def connect(self, node: Any, options: Mapping[str, Any], deadline_s: float) -> Any:

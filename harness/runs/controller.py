@@ -67,6 +67,7 @@ from splitbrain.harness.randomness.streams import Streams
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
 from splitbrain.harness.runs.default_faults import without_clock_faults
 from splitbrain.harness.runs.interpreter import Interpreter
+from splitbrain.harness.runs.kept_files import copy_folders
 from splitbrain.harness.runs.observer import Observer, find_steering
 from splitbrain.harness.runs.quiet import ask_node, wait_until_caught_up
 from splitbrain.harness.runs.scenario.language import Scenario
@@ -548,6 +549,8 @@ class Controller:
         try:
             async with asyncio.timeout(HASTY_LOGS_S if self.abandoned else DEADLINES_S["collect logs"]):
                 await cluster.collect_logs(self.run.path / "nodes")
+                if self.system.kept_folders and cluster.members is not None:
+                    await copy_folders(cluster.members.nodes, self.system.kept_folders, self.run.path / "nodes")
         except (InfrastructureError, OSError, TimeoutError) as error:  # must not hide an error of the run itself
             self.run.log("logs-missing", reason=str(error) or type(error).__name__)
 

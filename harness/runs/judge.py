@@ -207,7 +207,8 @@ def with_promises(history: History, result: Result, test: Test, budget: Budget) 
 
     if any(classify_anomalies(test, result).values()):
         return result
-    if (updates := judge_updates(history, test.checkers, budget)) is not None:
+    updates = judge_updates(history, test.checkers, budget, compares_by_reading=test.system.compares_by_reading)
+    if updates is not None:
         extended = msgspec.structs.replace(result, verdicts=(*result.verdicts, updates))
         if any(classify_anomalies(test, extended).values()):
             return extended

@@ -30,12 +30,25 @@ KIND: Final = AnomalyKind(
 )
 
 
-def judge_updates(history: History, checkers: Sequence[Checker], budget: Budget) -> Verdict | None:
-    """The violation that the checkers of linearizability or transactions find without reads; None if there is none."""
+def judge_updates(
+    history: History, checkers: Sequence[Checker], budget: Budget, *, compares_by_reading: bool
+) -> Verdict | None:
+    """The violation that the checkers of linearizability or transactions find without reads; None if there is none.
+
+    If the system `compares_by_reading`, a compare-and-set that found another value is a read too.
+    """
     fitting = [checker for checker in checkers if checker.info.judged in (("linearizability",), ("transactions",))]
     if not fitting:
         return None
-    updates = replace(history, events=[_without_answer(op) if _is_read(op) else op for op in history.events])
+    events = []
+    for op in history.events:
+        if _is_read(op):
+            events.append(_without_answer(op))
+        elif compares_by_reading and op.f == "cas" and op.error == "mismatch":
+            events.append(msgspec.structs.replace(_without_answer(op), value=op.value[:2], version=None))
+        else:
+            events.append(op)
+    updates = replace(history, events=events)
     for checker in fitting:
         verdict = checked(updates, checker, budget)
         if verdict.answer != "invalid":
