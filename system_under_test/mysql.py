@@ -13,16 +13,13 @@ import asyncio
 import itertools
 import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from typing import Any
-
-import pymysql
 
 from splitbrain.harness import products as sb
 from splitbrain.harness.base.errors import SetupError
 from splitbrain.harness.products.sql import READ_OPTION
 from splitbrain.system_under_test import mysql_family as family
-from splitbrain.system_under_test.mysql_family import OPERATOR_S, POLL_S, Connection, StatementError, ask
+from splitbrain.system_under_test.mysql_family import OPERATOR_S, POLL_S, UNREPLICATED, ask
 
 FALL_BACK_MS = {
     "never": 2**32 - 1,  # the most that the servers accept: 49 days
@@ -37,8 +34,6 @@ FALL_BACK = sb.Option(
 )
 SERIAL_NUMBERS = itertools.count(1)
 """For terms and server ids. A rebuilt node needs a new id, or it would skip the commits that it made as a primary."""
-UNREPLICATED = "SET sql_log_bin = OFF"
-"""Keeps the statements that follow in this session from the replicas."""
 CREATE_PROMOTION = "CREATE TABLE splitbrain.promotion (term int PRIMARY KEY)"
 STATUS = "SELECT @@read_only AS read_only, @@version AS version, MAX(term) AS term FROM promotion"
 REPLICA_LAGS = "a replica answers from what it has applied so far"
@@ -77,20 +72,6 @@ def count_commits(position: str) -> int:
     # In both notations, each part between commas ends with its number of commits.
     counts = re.findall(r"(\d+)(?:,|$)", position)
     return sum(int(count) for count in counts)
-
-
-def connect_if_primary(node: sb.Node, deadline_s: float) -> Connection | None:
-    """Return a client's connection to a node; None if the node is read-only or does not answer."""
-    try:
-        connection = Connection(node, deadline_s)
-    except pymysql.Error:
-        return None
-    with suppress(StatementError):
-        [is_read_only] = connection.execute("SELECT @@read_only").fetchone()
-        if not is_read_only:
-            return connection
-    connection.close()
-    return None
 
 
 async def operate(node: sb.Node, *statements: str) -> list[dict[str, Any]]:
@@ -169,17 +150,6 @@ class SemiSynchronous(family.MysqlClients):
             missing="" if leads else self._describe_broken_replication(sources),
             version=family.parse_version(server["version"]),
         )
-
-    def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> Connection:
-        """Connect. Clients try their own node first, so that some of them stay with a primary that is cut off."""
-        if not writable:
-            return Connection(node, deadline_s)
-        others = [other for other in node.members.nodes if other is not node]
-        for candidate in [node, *others]:
-            connection = connect_if_primary(candidate, deadline_s)
-            if connection is not None:
-                return connection
-        raise OSError("no node takes writes")
 
     async def fail_over(self, cluster: sb.Members, node: sb.Node) -> str:
         """Fail over as an operator would: promote the most advanced replica, and point the others at it."""
@@ -266,29 +236,24 @@ class SemiSynchronous(family.MysqlClients):
 
 
 class Mysql(SemiSynchronous):
-    """MySQL. Debian does not package it, so there is no recipe for an image."""
+    """MySQL, which has semi-synchronous replication as plug-ins."""
 
     name = "mysql"
     summary = "a relational database, with one primary and semi-synchronous replicas"
-    version = "8.4"
+    version = "8.4.2"
     image = "mysql:{version}"
+    versions = family.MYSQL_VERSIONS
     upgrades = sb.Upgrades(reach="same-minor")
     executables = ["mysqld"]
     promises = list_promises(fail_over="mysql-fail-over")
 
     server = "mysqld"
-    install = ("mysqld", "--initialize-insecure")  # root gets no password, and can only log in locally
+    install = family.MYSQL_INSTALL
     settings = {
         "plugin_load": '"semisync_source.so;semisync_replica.so"',
         "loose_rpl_semi_sync_replica_enabled": "ON",  # a replica acknowledges what it receives
-        # Global transaction ids let a replica find its place in the log of a new primary.
-        "gtid_mode": "ON",
-        "enforce_gtid_consistency": "ON",
-        "relay_log_recovery": "ON",  # after a crash, a replica fetches again what it had not applied
         "replica_net_timeout": 3,  # seconds of silence until a replica reconnects; the default is 60
-        "innodb_redo_log_capacity": "16M",  # the default of 100 MiB is slow to create
-        "secure_file_priv": "NULL",  # no import and export of files; their default folder may not exist
-        "loose_mysqlx": "OFF",  # the X protocol would listen on a port of its own
+        **family.MYSQL_SETTINGS,
     }
     semi_sync = "rpl_semi_sync_source"
     # A replica that loses its primary tries again every second, for a day.

@@ -16,7 +16,23 @@ from splitbrain.harness.products.sql import INSERT, LEVELS
 OPERATOR_S = 30
 """How long an operator waits for one step, as in a fail-over."""
 POLL_S = 0.2
+UNREPLICATED = "SET sql_log_bin = OFF"
+"""Keeps the statements that follow in this session from the replicas."""
 
+MYSQL_VERSIONS = {
+    "8.4.2": sb.conda("mysql-server=8.4.2", "bin/mysqld", "lib/*.so*", "lib/plugin", "share/mysql", user="mysql"),
+}
+"""One image serves both `mysql` and `mysql-group`. Debian has no MySQL."""
+MYSQL_INSTALL = ("mysqld", "--initialize-insecure")  # root gets no password, and can only log in locally
+MYSQL_SETTINGS = {
+    # Global transaction ids let a replica find its place in the log of a new primary.
+    "gtid_mode": "ON",
+    "enforce_gtid_consistency": "ON",
+    "relay_log_recovery": "ON",  # after a crash, a replica fetches again what it had not applied
+    "innodb_redo_log_capacity": "16M",  # the default of 100 MiB is slow to create
+    "secure_file_priv": "NULL",  # no import and export of files; their default folder may not exist
+    "loose_mysqlx": "OFF",  # the X protocol would listen on a port of its own
+}
 MARIADB_VERSIONS = {"10.11": sb.apt("mariadb-server", "galera-4", "rsync")}
 """One image serves both `mariadb` and `galera`. Galera copies a node's data with rsync."""
 MARIADB_INSTALL = (
@@ -164,6 +180,20 @@ class Connection:
         self._driver.close()
 
 
+def connect_if_primary(node: sb.Node, deadline_s: float) -> Connection | None:
+    """Return a client's connection to a node; None if the node is read-only or does not answer."""
+    try:
+        connection = Connection(node, deadline_s)
+    except pymysql.Error:
+        return None
+    with suppress(StatementError):
+        [is_read_only] = connection.execute("SELECT @@read_only").fetchone()
+        if not is_read_only:
+            return connection
+    connection.close()
+    return None
+
+
 class MysqlClients(sb.Sql):
     """A product whose clients speak MySQL's dialect."""
 
@@ -172,6 +202,17 @@ class MysqlClients(sb.Sql):
     begin = ("SET TRANSACTION ISOLATION LEVEL {level}", "START TRANSACTION")
     upsert = f"{INSERT} ON DUPLICATE KEY UPDATE v = %s, n = n + 1"
     append = f"{INSERT} ON DUPLICATE KEY UPDATE v = CONCAT(TRIM(TRAILING ']' FROM v), ', ', %s, ']'), n = n + 1"
+
+    def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> Connection:
+        """Connect. Clients try their own node first, so that some of them stay with a primary that is cut off."""
+        if not writable:
+            return Connection(node, deadline_s)
+        others = [other for other in node.members.nodes if other is not node]
+        for candidate in [node, *others]:
+            connection = connect_if_primary(candidate, deadline_s)
+            if connection is not None:
+                return connection
+        raise OSError("no node takes writes")
 
     def node_of(self, connection: Connection, node: sb.Node) -> str:
         return connection.node.name

@@ -165,7 +165,7 @@ jobs:
       fail-fast: false
       max-parallel: 4
       matrix:
-        product: [etcd, etcd@3.7, galera, kafka, mariadb, mysql, nats, postgres, postgres@18, redis, zookeeper]
+        product: [etcd, etcd@3.7, galera, kafka, mariadb, mongodb, mysql, mysql-group, nats, postgres, postgres@18, redis, zookeeper]
     env:
       NO_COLOR: "1"
     steps:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
 
 GROUPS: Final = ("systems", "workloads", "faults", "checkers", "models", "reports", "environments")
-DRIVERS: Final = frozenset({"confluent_kafka", "kazoo", "nats", "pymysql", "redis"})
+DRIVERS: Final = frozenset({"confluent_kafka", "kazoo", "nats", "pymongo", "pymysql", "redis"})
 """The modules that the extra `products` installs."""
 
 

@@ -12,7 +12,17 @@ from splitbrain.harness.base.calls import call
 from splitbrain.harness.interfaces.product_protocol import Members, Start, members_at
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.products import make_certificate
-from splitbrain.system_under_test import galera, kubernetes, mysql, patroni, postgres, redis, skeleton
+from splitbrain.system_under_test import (
+    galera,
+    kubernetes,
+    mongodb,
+    mysql,
+    mysql_group,
+    patroni,
+    postgres,
+    redis,
+    skeleton,
+)
 
 RUN_CODE = [
     kubernetes.SYSTEM,
@@ -23,6 +33,8 @@ RUN_CODE = [
     galera.SYSTEM,
     redis.SYSTEM,
     skeleton.SYSTEM,
+    mysql_group.SYSTEM,
+    mongodb.SYSTEM,
 ]
 
 

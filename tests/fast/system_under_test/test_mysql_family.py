@@ -12,6 +12,7 @@ import pytest
 from splitbrain.harness.base.errors import RemoteError
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.product_protocol import Members, members_at
+from splitbrain.harness.products import Refused
 from splitbrain.system_under_test import galera, mysql, mysql_family
 from tests.support.clusters import ClusterAt
 
@@ -66,6 +67,29 @@ def test_a_client_passes_over_dead_and_read_only_nodes(primaries, outcome, serve
     monkeypatch.setattr("pymysql.connect", connect)
     completion = invoke(mysql.MARIADB, WRITE)
     assert (completion.type, completion.node) == (outcome, served_by)
+
+
+def test_a_client_leaves_a_primary_that_has_become_read_only(monkeypatch) -> None:
+    primaries = ["n2"]
+
+    def connect(host: str, **_: Any) -> Any:
+        def execute(statement: str, _: Any) -> None:
+            if statement.startswith("INSERT") and host not in primaries:
+                raise pymysql.OperationalError(1290, "read-only")
+
+        connection = MagicMock()
+        connection.cursor.return_value.execute = execute
+        connection.cursor.return_value.fetchone.return_value = (host not in primaries,)
+        return connection
+
+    monkeypatch.setattr("pymysql.connect", connect)
+    store = mysql.MYSQL.connect(members()["n2"], OPTIONS, 60)
+    store.put("k", "1")
+    primaries[0] = "n3"
+    with pytest.raises(Refused):
+        store.put("k", "2")
+    store.put("k", "3")
+    assert store.served_by == "n3"
 
 
 @pytest.mark.parametrize(

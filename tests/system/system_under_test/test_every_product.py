@@ -7,6 +7,8 @@ SPLITBRAIN_PRODUCTS chooses others: `all`, or names such as `kafka,redis`.
 from __future__ import annotations
 
 import os
+import subprocess
+import sys
 from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Any
@@ -15,6 +17,8 @@ import pytest
 
 from splitbrain.harness import cli
 from splitbrain.harness.campaigns.known_anomalies.entries import read_entries
+from splitbrain.harness.campaigns.known_anomalies.results import read_trials
+from tests.support import ROOT
 
 IN_THE_GATE = ["etcd", "postgres", "redis"]
 """One product that replicates by consensus, one with SQL, and one that runs two programs on each node."""
@@ -56,3 +60,14 @@ def test_the_anomaly_is_found_and_its_control_is_valid(
     else:
         command = ["run", product, "--nemesis", "none", "--time-limit", "15"]
     assert cli.main([*command, "--store", str(tmp_path)]) == 0, "".join(capsys.readouterr())
+    if product == "mongodb":
+        compare_with_rollback_files(tmp_path)
+
+
+def compare_with_rollback_files(store: Path) -> None:
+    """The run that showed MongoDB's rollback must report exactly the writes that MongoDB says it has lost."""
+    entry = ENTRIES["mongodb"]
+    attempts = [trial for trial in read_trials(store, entry) if trial.arguments == entry.run]
+    command = [sys.executable, ROOT / "benchmarks/runs/mongodb_rollback.py", store / attempts[-1].run]
+    comparison = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert comparison.returncode == 0, comparison.stdout + comparison.stderr

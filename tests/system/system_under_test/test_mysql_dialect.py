@@ -1,4 +1,4 @@
-"""Every statement of MySQL's client, against MariaDB, whose image can be built without a registry."""
+"""Every statement of MySQL's client, against a real server."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.products.sql import LEVELS, SqlStore
-from splitbrain.system_under_test.mysql import MARIADB, MYSQL
+from splitbrain.system_under_test.mysql import MYSQL
 
 pytestmark = pytest.mark.docker
 
@@ -35,8 +35,8 @@ def check_statements(store: SqlStore) -> None:
 def test_the_statements_of_mysql_work_at_every_isolation_level() -> None:
     async def run() -> None:
         environment: Any = DockerEnvironment(None)
-        async with environment.cluster(MARIADB, ("n1",), OPTIONS, f"test-dialect-{os.getpid()}") as cluster:
-            await MARIADB.wait_ready(cluster, OPTIONS, MARIADB.patience.start_s)
+        async with environment.cluster(MYSQL, ("n1",), OPTIONS, f"test-dialect-{os.getpid()}") as cluster:
+            await MYSQL.wait_ready(cluster, OPTIONS, MYSQL.patience.start_s)
             for level in LEVELS:
                 store = MYSQL.connect(cluster.members["n1"], {**OPTIONS, "isolation": level}, 60)
                 await asyncio.to_thread(check_statements, store)

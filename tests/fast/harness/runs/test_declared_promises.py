@@ -146,6 +146,26 @@ def test_a_stale_read_does_not_hide_a_bad_update_of_the_same_key(
 
 
 @pytest.mark.parametrize(
+    ("arguments", "is_bug"), [("mysql-group --nemesis none", False), ("--read follower --nemesis none", True)]
+)
+def test_a_stale_mismatch_is_a_stale_read_if_the_client_compares_by_reading(
+    tmp_path: Path, arguments: str, is_bug: bool
+) -> None:
+    test = parse(arguments)
+    lines: list[Any] = [test.workload.header(test.plan)]
+    for value in (1, 2):
+        lines += [{"process": 0, "type": kind, "f": "write", "key": "k", "value": value} for kind in ("invoke", "ok")]
+    cas = {"process": 0, "f": "cas", "key": "k"}
+    lines.append({**cas, "type": "invoke", "value": [2, 3]})
+    lines.append({**cas, "type": "fail", "value": [2, 3, 1], "error": "mismatch"})
+    run = create_run(tmp_path, test.plan)
+    run.history_path.write_bytes(msgspec.json.Encoder().encode_lines(lines))
+    result = judge.judge(test, run.path)
+    assert result.outcome == "violation"
+    assert any(classify_anomalies(test, result).values()) is is_bug
+
+
+@pytest.mark.parametrize(
     ("arguments", "untested"),
     [
         ("--promises linearizability,durability,monotonic-reads,causal", {}),

@@ -1,0 +1,281 @@
+"""MongoDB (https://mongodb.com): one replica set, which elects its primary.
+
+    splitbrain run mongodb --write-concern 1 --read-concern local --nemesis partition --target leader
+
+With the write concern 1, a primary that is cut off acknowledges writes until it steps down. When it returns, it rolls
+them back, and saves the documents in its folder `rollback`. A run keeps that folder.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Mapping
+from typing import Any
+
+import pymongo
+from pymongo import MongoClient
+
+from splitbrain.harness import products as sb
+from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.harness.products.key_value import KeyValueClient
+from splitbrain.harness.products.sql import READ_OPTION
+from splitbrain.system_under_test.mongodb_client import COLLECTION, DATABASE, Session, Store
+
+REPLICA_SET = "splitbrain"
+OPERATOR = "__system"
+"""The account with which members log in to each other. Its password is the content of the key file."""
+CLIENT = "client"
+ACCOUNT_DATABASES = {OPERATOR: "local", CLIENT: DATABASE}
+OPERATOR_S = 60
+"""How long one step of the set-up may take."""
+STATUS_S = 1
+HEARTBEAT_MS = 500
+"""How often members ask each other for their state."""
+ELECTION_TIMEOUT_MS = 2000
+"""After this silence a secondary calls an election, and a primary steps down. The default of 10 s outlasts faults."""
+PARAMETERS = {
+    "diagnosticDataCollectionEnabled": "false",  # it takes samples of all metrics every second
+    "shutdownTimeoutMillisForSignaledShutdown": 100,  # by default, a server waits 15 s after SIGTERM
+    "transactionLifetimeLimitSeconds": 5,  # an abandoned transaction blocks its keys this long; the default is 60
+}
+
+WRITE_CONCERN = sb.Option(
+    name="write_concern",
+    default="majority",
+    help="how many members must have a write before it is acknowledged",
+    choices=("majority", "1"),
+)
+READ_CONCERN = sb.Option(
+    name="read_concern",
+    default="linearizable",
+    help="what reads may see; in place of linearizable, secondaries use majority and transactions snapshot",
+    choices=("linearizable", "snapshot", "majority", "local"),
+)
+CAUSAL_SESSIONS = sb.Option(
+    name="causal_sessions",
+    default="on",
+    help="whether a read waits until its node has all that the client has written or seen",
+    choices=("on", "off"),
+)
+SECONDARY_LAGS = "a secondary answers from what it has applied so far"
+# The manual has the guarantees of sessions in "Causal Consistency and Read and Write Concerns".
+PROMISES = sb.PromiseTable(
+    {  # the safest value of each option comes first
+        "write_concern": WRITE_CONCERN.choices,
+        "read_concern": READ_CONCERN.choices,
+        "causal_sessions": CAUSAL_SESSIONS.choices,
+        "read": ("primary", "auto", "replica"),
+    },
+    sb.Break(
+        guarantees="durability linearizability read-your-writes transactions",
+        reason="a primary acknowledges writes that only it has, and rolls them back if it is replaced",
+        write_concern=["1"],
+    ),
+    sb.Break(
+        guarantees="monotonic-reads",
+        reason="a client that reads what a replaced primary wrote may afterwards read what its successor has",
+        write_concern=["1"],
+        read_concern=["local"],
+    ),
+    sb.Break(
+        guarantees="linearizability read-your-writes monotonic-reads",
+        reason="a read may show writes that are rolled back later, or come from a primary that has been replaced",
+        read_concern=["local"],
+    ),
+    sb.Break(
+        guarantees="linearizability",
+        reason="a primary that has been replaced answers until it steps down",
+        read_concern=["snapshot", "majority"],
+    ),
+    sb.Break(guarantees="linearizability", reason=SECONDARY_LAGS, read=["replica"]),
+    sb.Break(
+        guarantees="read-your-writes monotonic-reads",
+        reason=SECONDARY_LAGS,
+        causal_sessions=["off"],
+        read=["auto", "replica"],
+    ),
+    sb.Break(
+        guarantees="read-your-writes monotonic-reads",
+        reason="a client may come upon a primary that has been replaced",
+        causal_sessions=["off"],
+        read_concern=["snapshot", "majority"],
+    ),
+    sb.Break(
+        guarantees="transactions",
+        reason="only the read concern snapshot promises a transaction one snapshot",
+        read_concern=["majority", "local"],
+    ),
+    isolation="snapshot-isolation",
+    workloads=("register", "session", "txn"),
+)
+
+
+class Drivers:
+    """The driver's connection pools, one for each node and account.
+
+    All clients share them, as the threads of an application do. Each pool has threads that watch its node.
+    """
+
+    def __init__(self) -> None:
+        self._pools: dict[tuple[str, int, str], MongoClient[Any]] = {}
+        self._lock = threading.Lock()
+
+    def get(self, node: sb.Node, account: str) -> MongoClient[Any]:
+        """Return the pool for `node` and `account`, and open it if necessary."""
+        key = (node.host, node.ports["client"], account)
+        with self._lock:
+            if key not in self._pools:
+                self._pools[key] = open_pool(node, account)
+            return self._pools[key]
+
+    def close(self) -> None:
+        """Close all pools. Later calls of `get` open new ones."""
+        with self._lock:
+            pools = list(self._pools.values())
+            self._pools.clear()
+        for pool in pools:
+            with pymongo.timeout(STATUS_S):  # it tries to end its sessions, also on a node that is down
+                pool.close()
+
+
+def open_pool(node: sb.Node, account: str) -> MongoClient[Any]:
+    """Return a pool that talks only to `node`, logs in as `account`, and retries nothing."""
+    login: dict[str, Any] = {}
+    if node.members.password:  # a cluster that somebody else has started has none
+        login = {
+            "username": account,
+            "password": node.members.password,
+            "authSource": ACCOUNT_DATABASES[account],
+            "authMechanism": "SCRAM-SHA-256",
+        }
+    return MongoClient(
+        host=node.host,
+        port=node.ports["client"],
+        directConnection=True,
+        retryReads=False,
+        retryWrites=False,
+        heartbeatFrequencyMS=1000,  # how soon it finds a node that has returned; the server allows no less
+        minPoolSize=1,  # logs in ahead of time, which can take longer than a request for the status may
+        connectTimeoutMS=ELECTION_TIMEOUT_MS,  # after this silence, clients no longer take a node for the primary
+        **login,
+    )
+
+
+class Mongodb(sb.KeyValue):
+    """A replica set with one member on each node."""
+
+    name = "mongodb"
+    summary = "a document store whose replica set elects a primary"
+    version = "8.3.7"
+    image = "mongo:{version}"
+    data = "/data/db"
+    versions = {"8.3.7": sb.conda("mongodb=8.3.7", "bin/mongod", "lib/*.so*")}
+    upgrades = sb.Upgrades(reach="same-major")
+    executables = ["mongod"]
+
+    ports = {"client": 27017}
+    patience = sb.Patience(start_s=120, elect_s=6, recover_s=30)
+    crash_log = r'"s":"F"'  # the severity "fatal"
+    events = {
+        "up": '"Waiting for connections"',
+        "elected": r'"Election succeeded, assuming primary role","attr":\{"term":(?P<generation>\d+)',
+        "deposed": '"oldState":"PRIMARY"',
+        "dropped": '"Rollback complete"',
+    }
+    kept_folders = ("rollback",)
+
+    options = (WRITE_CONCERN, READ_CONCERN, CAUSAL_SESSIONS, READ_OPTION)
+    promises = PROMISES
+    operations = sb.KeyValue.operations | {"txn"}
+    has_versions = False
+    only_leader_answers = True
+
+    def __init__(self) -> None:
+        self._drivers = Drivers()
+
+    def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
+        """Start a member. One without data copies that of the others, once they have found it."""
+        key_file = f"{node.data}/key"
+        command = [
+            "mongod",
+            f"--replSet={REPLICA_SET}",
+            f"--bind_ip={node.host}",
+            f"--port={node.ports['client']}",
+            f"--dbpath={node.data}",
+            f"--keyFile={key_file}",  # with it, the server demands a login from everybody
+            "--nounixsocket",  # all servers of a machine would put theirs in /tmp
+            "--quiet",  # no log lines about each connection
+            # These three keep a server small, so that a machine can run several.
+            "--wiredTigerCacheSizeGB=0.25",
+            "--wiredTigerEngineConfigString=log=(file_max=10MB)",
+            "--oplogSize=64",
+        ]
+        command += [f"--setParameter={name}={value}" for name, value in PARAMETERS.items()]
+        return sb.Start(
+            command=command,
+            files={"key": cluster.password},
+            # The server refuses a key that others can read. Only changes in the data folder outlast this command.
+            before=[["install", "-m", "600", f"{node.files}/key", key_file]],
+        )
+
+    def form(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
+        """Tell the first node who the members are. It tells the others."""
+        members = []
+        for number, node in enumerate(cluster.nodes):
+            members.append({"_id": number, "host": f"{node.host}:{node.ports['client']}"})
+        configuration = {
+            "_id": REPLICA_SET,
+            "members": members,
+            "settings": {"electionTimeoutMillis": ELECTION_TIMEOUT_MS, "heartbeatIntervalMillis": HEARTBEAT_MS},
+        }
+        with pymongo.timeout(OPERATOR_S):
+            self._drivers.get(cluster.nodes[0], OPERATOR).admin.command("replSetInitiate", configuration)
+
+    def prepare(self, cluster: sb.Members, options: Mapping[str, Any]) -> None:
+        """Create the clients' account and their collection on every node, and log in."""
+        everywhere = {"w": len(cluster.nodes)}
+        with pymongo.timeout(OPERATOR_S):
+            database = self._wait_for_primary(cluster)[DATABASE]
+            database.command("create", COLLECTION, writeConcern=everywhere)
+            if cluster.password:
+                database.command(
+                    "createUser", CLIENT, pwd=cluster.password, roles=["readWrite"], writeConcern=everywhere
+                )
+            for node in cluster.nodes:
+                self._drivers.get(node, CLIENT).admin.command("ping")
+
+    def status(self, node: sb.Node) -> sb.Status:
+        pool = self._drivers.get(node, OPERATOR)
+        with pymongo.timeout(STATUS_S):
+            replica_set = pool.admin.command("replSetGetStatus")
+            # A primary that has won its election catches up before it takes writes.
+            leads = pool.admin.command("hello")["isWritablePrimary"]
+            version = pool.server_info()["version"]
+        missing = []
+        for member in replica_set["members"]:
+            if member["stateStr"] not in ("PRIMARY", "SECONDARY"):
+                missing.append(f"it sees {member['name']} as {member['stateStr']}")
+        return sb.Status(leads=leads, term=replica_set["term"], missing=", ".join(missing), version=version)
+
+    def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> KeyValueClient:
+        """Give each client a session, which goes with it from node to node."""
+        return super().client(cluster, home, {**options, "session": Session()}, seed)
+
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
+        pools = {member.name: self._drivers.get(member, CLIENT) for member in node.members.nodes}
+        return Store(pools, home=node.name, options=options, deadline_s=deadline_s)
+
+    async def close_clients(self) -> None:
+        await asyncio.to_thread(self._drivers.close)
+
+    def _wait_for_primary(self, cluster: sb.Members) -> MongoClient[Any]:
+        """Return the operator's pool for the node that takes writes. The caller sets a time limit."""
+        while True:
+            for node in cluster.nodes:
+                pool = self._drivers.get(node, OPERATOR)
+                if pool.admin.command("hello")["isWritablePrimary"]:
+                    return pool
+
+
+SYSTEM = Mongodb()

@@ -1,0 +1,195 @@
+"""The clients of MongoDB. Each key is a document: {_id: key, text: its value as JSON, writes: how many it has had}."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any
+
+import pymongo
+from pymongo import MongoClient, errors
+from pymongo.client_session import ClientSession
+from pymongo.collection import Collection
+from pymongo.read_concern import ReadConcern
+from pymongo.write_concern import WriteConcern
+
+from splitbrain.harness import products as sb
+
+DATABASE = "splitbrain"
+COLLECTION = "documents"
+NO_DOCUMENT = ""
+"""The version of a key that has no document. Otherwise, the text serves as the version: after a rollback, a number
+could stand for two different texts."""
+NOT_WRITABLE_PRIMARY = 10107
+"""The node refused a write before it began. The driver raises the same class for a write that was interrupted."""
+WRITE_CONCERNS = {"majority": WriteConcern(w="majority"), "1": WriteConcern(w=1)}
+
+
+class Session:
+    """What a client has written or seen, as times of the cluster's logical clock.
+
+    A session of the driver belongs to one pool, and so to one node. These two times carry it over to another.
+    """
+
+    def __init__(self) -> None:
+        self._operation_time: Any = None
+        self._cluster_time: Mapping[str, Any] | None = None
+
+    @contextmanager
+    def resume(self, pool: MongoClient[Any], *, is_causal: bool) -> Iterator[ClientSession]:
+        """Continue in `pool`. If the session `is_causal`, the node first catches up with what it has seen."""
+        with pool.start_session(causal_consistency=is_causal) as session:
+            self._advance(session)
+            yield session
+            self._advance(session)  # the client may have given up on this call, and have seen later times meanwhile
+            self._operation_time = session.operation_time
+            self._cluster_time = session.cluster_time
+
+    def _advance(self, session: ClientSession) -> None:
+        if self._operation_time is not None:
+            session.advance_operation_time(self._operation_time)
+        if self._cluster_time is not None:
+            session.advance_cluster_time(self._cluster_time)
+
+
+class Store:
+    """Implements `harness.products.key_value.Store`.
+
+    Args:
+        pools: The driver's pool for each node, by name.
+        home: The name of the client's own node.
+        options: The system's options, and the client's `Session` as "session".
+        deadline_s: How long a call may take.
+
+    Attributes:
+        served_by: The node that carried out the last operation.
+    """
+
+    def __init__(
+        self, pools: Mapping[str, MongoClient[Any]], home: str, options: Mapping[str, Any], deadline_s: float
+    ) -> None:
+        self.served_by = home
+        self._pools = pools
+        self._home = home
+        self._deadline_s = deadline_s
+        self._session: Session = options["session"]
+        self._write_concern = WRITE_CONCERNS[options["write_concern"]]
+        self._read_concern: str = options["read_concern"]
+        self._is_causal = options["causal_sessions"] == "on"
+        self._reads_at_home = options["read"] == "replica" or (options["read"] == "auto" and options["node_chosen"])
+
+    def get(self, key: str) -> tuple[str | None, str]:
+        if not self._reads_at_home:
+            return self.get_latest(key)
+        if self._read_concern == "linearizable":  # only a primary offers it
+            return self._read(self._home, key, "majority")
+        return self._read(self._home, key, self._read_concern)
+
+    def get_latest(self, key: str) -> tuple[str | None, str]:
+        return self._read(self._find_primary(), key, self._read_concern)
+
+    def put(self, key: str, text: str, version: str | None = None) -> bool | None:
+        with self._visit(self._find_primary(), is_causal=self._is_causal) as session:
+            documents = _collection(session).with_options(write_concern=self._write_concern)
+            try:
+                if version is None:
+                    documents.update_one({"_id": key}, _change_to(text), upsert=True, session=session)
+                    return True
+                if version == NO_DOCUMENT:
+                    documents.insert_one({"_id": key, "text": text, "writes": 1}, session=session)
+                    return True
+                result = documents.update_one({"_id": key, "text": version}, _change_to(text), session=session)
+            except errors.DuplicateKeyError:
+                if version is None:
+                    raise
+                return None  # another client inserted it first
+            except errors.PyMongoError as error:
+                if _is_refusal(error):
+                    raise sb.Refused(_describe(error)) from error
+                raise
+        if result.matched_count == 0:
+            return None
+        return True
+
+    def transact(self, steps: Sequence[Any]) -> list[Any]:
+        """Run the steps as one transaction on the primary, and return them with what the reads returned."""
+        level = "snapshot" if self._read_concern == "linearizable" else self._read_concern
+        with self._visit(self._find_primary(), is_causal=self._is_causal) as session:
+            session.start_transaction(read_concern=ReadConcern(level), write_concern=self._write_concern)
+            try:
+                results = [[f, key, _run_step(session, f, str(key), argument)] for f, key, argument in steps]
+            except errors.PyMongoError as error:  # without a commit, nothing happened
+                raise sb.Refused(_describe(error)) from error
+            # The driver may send a commit twice, so no error says that the first one did not happen.
+            session.commit_transaction()
+        return results
+
+    def close(self) -> None:
+        """The pools are shared, and stay open."""
+
+    def _read(self, node: str, key: str, level: str) -> tuple[str | None, str]:
+        # The server refuses a linearizable read in a causal session. It sees all earlier writes anyway.
+        with self._visit(node, is_causal=self._is_causal and level != "linearizable") as session:
+            documents = _collection(session).with_options(read_concern=ReadConcern(level))
+            document = documents.find_one({"_id": key}, session=session)
+        if document is None:
+            return None, NO_DOCUMENT
+        return document["text"], document["text"]
+
+    @contextmanager
+    def _visit(self, node: str, *, is_causal: bool) -> Iterator[ClientSession]:
+        """Continue the client's session on a node, for one call."""
+        self.served_by = node
+        with pymongo.timeout(self._deadline_s), self._session.resume(self._pools[node], is_causal=is_causal) as session:
+            yield session
+
+    def _find_primary(self) -> str:
+        """Name a node that last said it takes writes. Its own comes first, so some clients stay with a cut-off primary.
+
+        Raises:
+            Refused: There is none.
+        """
+        for node in [self._home, *self._pools]:
+            servers = self._pools[node].topology_description.server_descriptions().values()
+            if any(server.is_writable for server in servers):
+                return node
+        raise sb.Refused("no node takes writes")
+
+
+def _collection(session: ClientSession) -> Collection[Any]:
+    return session.client[DATABASE][COLLECTION]
+
+
+def _change_to(text: str) -> dict[str, Any]:
+    """Build an update. It counts the writes, because an update that changes nothing is not replicated."""
+    return {"$set": {"text": text}, "$inc": {"writes": 1}}
+
+
+def _run_step(session: ClientSession, f: str, key: str, argument: Any) -> Any:
+    """Run one step of a transaction, and return the value to record for it."""
+    documents = _collection(session)
+    value = argument
+    if f != "w":
+        document = documents.find_one({"_id": key}, session=session)
+        current = None if document is None else json.loads(document["text"])
+        if f == "r":
+            return current
+        value = [*(current or []), argument]
+    documents.update_one({"_id": key}, _change_to(json.dumps(value)), upsert=True, session=session)
+    return argument
+
+
+def _is_refusal(error: errors.PyMongoError) -> bool:
+    """Whether the error of a single write says that it did not happen."""
+    if isinstance(error, errors.ServerSelectionTimeoutError):  # nothing was sent
+        return True
+    if isinstance(error, errors.NotPrimaryError) and isinstance(error.details, Mapping):
+        return error.details.get("code") == NOT_WRITABLE_PRIMARY
+    return False
+
+
+def _describe(error: errors.PyMongoError) -> str:
+    """Format an error without the copy of the server's whole answer."""
+    message, _, _ = str(error).partition(", full error:")
+    return f"{type(error).__name__}: {message}"
