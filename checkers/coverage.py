@@ -58,7 +58,7 @@ class Activity:
     @classmethod
     def before(cls, header: Header) -> Activity:
         """The activity before the first operation of a history."""
-        is_zero = header.model == "counter" and header.initial is None
+        is_zero = header.model in ("counter", "counter-bounds", "eventual-counter") and header.initial is None
         return cls(initial=0 if is_zero else header.initial, starts_full=header.model == "bank")
 
     @classmethod

@@ -18,6 +18,7 @@ import numpy as np
 from splitbrain.checkers.availability import Availability, fault_measures
 from splitbrain.checkers.compose import check_all
 from splitbrain.checkers.coverage import Activity, Coverage, find_commonest, write_reason
+from splitbrain.checkers.equal_times import without_ties
 from splitbrain.checkers.evidence import RecordedRun, weigh_claims
 from splitbrain.checkers.exits import check_servers
 from splitbrain.checkers.protocol import Budget, Checker
@@ -39,7 +40,11 @@ from splitbrain.harness.history.verdict import Outcome, Verdict, flat
 from splitbrain.harness.plan import Plan, Thresholds
 
 NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
-_IN_WORDS: Final = {"read-your-writes": "read-your-writes", "sequential": "sequential consistency"}
+_IN_WORDS: Final = {
+    "eventual": "eventual consistency",
+    "read-your-writes": "read-your-writes",
+    "sequential": "sequential consistency",
+}
 KINDS_NAMED_MAX: Final = 4
 """The most kinds of faults that a headline names."""
 
@@ -53,9 +58,8 @@ def judge_history(history: History, checkers: Sequence[Checker], budget: Budget,
         budget: The time for all checkers together.
         title: The title of the result, such as the name of the file.
     """
-    verdicts = [
-        without_explained(history, verdict) for verdict in check_all(history, [*checkers, Statistics()], budget)
-    ]
+    verdicts = check_all(history, [*checkers, Statistics()], budget)
+    verdicts = [without_ties(history, without_explained(history, verdict)) for verdict in verdicts]
     return _result(history, verdicts, title, faults_of(history))
 
 

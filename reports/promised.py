@@ -17,6 +17,7 @@ from splitbrain.harness.interfaces.matrix.cells import Narrowed
 from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, Promise, Promises
 from splitbrain.reports.levels import OBJECTS, TRANSACTIONS, implied_levels
 
+EVENTUAL: Final = "eventual"
 OF_LINEARIZABLE_OBJECTS: Final = ("append-only", "counter", "fenced-lock", "set-full", "total-queue", "unique-ids")
 """The guarantees of lists, counters and other objects that follow from their linearizability."""
 
@@ -60,6 +61,8 @@ def find_declared(promises: Promises, names: Sequence[str]) -> str | None:
         candidates = [TRANSACTIONS, "linearizability"]
     elif "integrity" in names or "write-order" in names:
         candidates += ["read-your-writes", "monotonic-reads"]  # every session guarantee presumes these two
+    elif EVENTUAL in names:
+        candidates.append("durability")  # followers that lag still converge, unless acknowledged writes are lost
     elif any(name in OF_LINEARIZABLE_OBJECTS or name.startswith("linearizable-") for name in names):
         candidates.append("linearizability")
     return next((name for name in candidates if name in promises.guarantees), None)

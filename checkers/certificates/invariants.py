@@ -64,10 +64,13 @@ def _as_list(value: Any) -> Sequence[Any]:
 
 
 def _final_set(ops: Sequence[Operation], certificate: Certificate, _: Any) -> str:
-    """The last read shows every element that was added, once."""
-    if not _reads(ops):
-        return ""
-    last = _reads(ops)[-1]
+    """Each read that is marked as final, or else the last one, shows every element that was added, once."""
+    marked = [read for read in _reads(ops) if read.begin.final or (read.end and read.end.final)]
+    problems = (_compare_final_read(read, ops, certificate) for read in marked or _reads(ops)[-1:])
+    return next(filter(None, problems), "")
+
+
+def _compare_final_read(last: Operation, ops: Sequence[Operation], certificate: Certificate) -> str:
     only = {json_of(certificate["element"])} if "element" in certificate else None
     shown = Counter(element for element in _elements(last) if only is None or element in only)
     begun = {json_of(op.argument) for op in select(ops, "add") if op.invoke < last.response}

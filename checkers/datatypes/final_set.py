@@ -5,9 +5,9 @@
     duplicated   in it more than once
     recovered    in it, although the add was indeterminate (only counted)
 
-The final read is the last one that succeeded. A result of null is the empty set, as some products return it if the key
-is gone. Elements acknowledged during the final read may be missing. If one was acknowledged after it, the answer is
-"unknown".
+Every read that is marked `final?` is judged, or else the last one that succeeded. A result of null is the empty set, as
+some products return it if the key is gone. Elements acknowledged during the final read may be missing. If one was
+acknowledged after the last, the answer is "unknown".
 
     add 1 → ok, add 2 → ok, read → [1]            2 is lost
 
@@ -23,6 +23,7 @@ from typing import Any
 
 from splitbrain.checkers.certificates.invariants import verify_final_set
 from splitbrain.checkers.datatypes.calls import Call, by_key
+from splitbrain.checkers.eventual.final_reads import is_marked
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
@@ -57,20 +58,33 @@ class FinalSet:
         undecided = "" if keys else "the history has no adds or reads"
         for calls in keys.values():
             checkpoint()
-            final = next((call for call in reversed(calls) if call.f == "read" and call.ok), None)
-            if final is None or not isinstance(final.result, list | tuple | None):
+            reads = [call for call in calls if call.f == "read" and call.ok]
+            final_reads = [read for read in reads if is_marked(history, read)] or reads[-1:]
+            if not final_reads or not all(isinstance(read.result, list | tuple | None) for read in final_reads):
                 undecided = undecided or f"set{format_name(calls[0].key)} was never read as a list"
                 continue
             adds: dict[Hashable, list[Call]] = {}
             for call in calls:
                 if call.f == "add":
                     adds.setdefault(token_of(call.argument), []).append(call)
-            anomalies += _compare_final_read(final, adds, counts)
+            anomalies += _compare_final_reads(final_reads, adds, counts)
         if counts["never_read"]:
             undecided = undecided or f"no set was read after {counts['never_read']:,} of the acknowledged adds"
         wrong = f"{counts['lost']:,} of {counts['acknowledged_elements']:,} acknowledged elements were lost."
         summary = "The final read shows all that was acknowledged."
         return verdict_of(self.info.name, anomalies, counts, summary, undecided, wrong if counts["lost"] else "")
+
+
+def _compare_final_reads(
+    reads: Sequence[Call], adds: dict[Hashable, list[Call]], counts: dict[str, int]
+) -> list[Anomaly]:
+    """Report each kind of anomaly once per element. The counts, apart from the lost elements, are the last read's."""
+    found: dict[tuple[str, Hashable], Anomaly] = {}
+    for read in reads:
+        for anomaly in _compare_final_read(read, adds, counts if read is reads[-1] else dict(counts)):
+            found.setdefault((anomaly.name, token_of(anomaly.certificate["element"])), anomaly)
+    counts["lost"] += sum(name == "lost" for name, _ in found)
+    return list(found.values())
 
 
 def _compare_final_read(final: Call, adds: dict[Hashable, list[Call]], counts: dict[str, int]) -> Iterator[Anomaly]:
@@ -85,7 +99,6 @@ def _compare_final_read(final: Call, adds: dict[Hashable, list[Call]], counts: d
         before = next((call for call in acknowledged if call.response < final.invoke), None)
         counts["never_read"] += bool(acknowledged) and before is None and token not in shown
         if before is not None and token not in shown:
-            counts["lost"] += 1
             sentence = f"{subject} lacks {format_value(before.argument)}, which was acknowledged before it began."
             yield finding("lost", "set-final:lost", [before], final, sentence, element=before.argument)
     for token, element in shown.items():

@@ -165,7 +165,7 @@ class _Reader:
         if not self.kinds:
             raise NotPlainError
         kinds, processes, times = np.concatenate(self.kinds), np.concatenate(self.processes), np.concatenate(self.times)
-        if not in_order(np.concatenate(self.indices), times):
+        if not in_order(np.concatenate(self.indices), times, kinds == INVOKE):
             raise NotPlainError
         self.kinds, self.processes, self.times, self.indices = [], [], [], []
         heads, end = _pair_events(kinds, processes)

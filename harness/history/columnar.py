@@ -38,7 +38,7 @@ from splitbrain.harness.history.events import Events
 from splitbrain.harness.history.files import open_for_jumps
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.infer_model import model_of
+from splitbrain.harness.history.infer_model import EVENTUAL_MODELS, guess_model
 from splitbrain.harness.history.normalize import in_order
 from splitbrain.harness.history.op import NEMESIS, Op, OpType
 from splitbrain.harness.history.operations import INFO, NEVER, Interner, Operations
@@ -74,6 +74,7 @@ _KEY, _VALUE, _TIME, _VERSION, _SESSION = (attrgetter(name) for name in ("key", 
 _TAGS: Final[dict[type, int]] = {int: NUMBER, type(None): ABSENT, msgspec.UnsetType: SILENT}
 _EXAMPLES: Final[dict[int, Any]] = {ABSENT: None, NUMBER: 1, PAIR: [1, 2], SILENT: msgspec.UNSET}
 """One value for each tag. All values of a tag are equally well-formed, so checking this one is enough."""
+_ADAPTED: Final = ("kafka", *EVENTUAL_MODELS)
 UNUSED: Final = "unused"
 _UNUSED, _VERSIONS = (UNUSED, UNUSED), ("generation", "log_index")
 _WORDS: Final = ("key", "node")
@@ -466,14 +467,17 @@ def _read(path: Path, start: int, header: Header) -> History | None:
         return None
     columns = _Block.of(blocks)
     faults = columns["process"] == -1 - reader.words.code(NEMESIS)
-    codes = np.flatnonzero(np.bincount(columns["f"][~faults])).tolist()
-    model = header.model or model_of({reader.fs.values[code] for code in codes})
+    examples = _list_examples(columns, faults, reader)
+    model = header.model or guess_model(examples).model
+    # These may need an adapter, or a look at fields that have no column.
+    if (not header.model and model in ("", "counter")) or (not header.splitbrain and model in _ADAPTED):
+        return None
     header = msgspec.structs.replace(header, model=model)
     try:
         check_header(header)
     except MalformedError:
         return None  # the plain reader says what is wrong
-    if not _is_certain(columns, faults, reader, header):
+    if not _is_certain(columns, examples, header):
         return None
     operations = _pair_events(columns, faults, reader, events)
     if operations is None:
@@ -484,24 +488,28 @@ def _read(path: Path, start: int, header: Header) -> History | None:
     return history
 
 
-def _is_certain(columns: _Block, faults: NDArray[np.bool_], reader: _Reader, header: Header) -> bool:
+def _is_certain(columns: _Block, examples: Sequence[Event], header: Header) -> bool:
     """Whether the events are in order and well-formed, so that `harness.history.normalize` has nothing to do."""
     if "index" in columns.columns:
         index = columns.columns.pop("index")
         index = np.where(index == _ROW, np.arange(len(index)), index)
-        if not in_order(index, columns["time"]):
+        if not in_order(index, columns["time"], columns["kind"] == _KINDS["invoke"]):
             return False
-    fs = reader.fs.values
-    # Pack (f, type, tag) into one number per event, and check an example of each combination that occurs.
-    packed = (columns["f"].astype(np.int32) * len(_TYPES) + columns["kind"]) * (SILENT + 1) + columns["tag"]
     check = EventCheck(header, str)
+    return all(check.certain(event.type, event.f, event.value) for event in examples)
+
+
+def _list_examples(columns: _Block, faults: NDArray[np.bool_], reader: _Reader) -> list[Event]:
+    """Events that stand for those of all clients: some for each combination of function, type and tag."""
+    fs = reader.fs.values
+    examples = []
+    packed = (columns["f"].astype(np.int32) * len(_TYPES) + columns["kind"]) * (SILENT + 1) + columns["tag"]
     for number in np.flatnonzero(np.bincount(packed[~faults] if faults.any() else packed)).tolist():
         f, kind = divmod(number // (SILENT + 1), len(_TYPES))
         tag = number % (SILENT + 1)
-        examples = _sample_others(reader, columns["first"][packed == number]) if tag == OTHER else [_EXAMPLES[tag]]
-        if not all(check.certain(_TYPES[kind], fs[f], value) for value in examples):
-            return False
-    return True
+        values = _sample_others(reader, columns["first"][packed == number]) if tag == OTHER else [_EXAMPLES[tag]]
+        examples += [Event(type=_TYPES[kind], f=fs[f], value=value) for value in values]
+    return examples
 
 
 def _sample_others(reader: _Reader, codes: Numbers) -> list[Any]:

@@ -1,39 +1,175 @@
-"""Infers a history's model from the names of its operations, if the header names none.
+"""Guesses the model of a history whose header names none, from its functions and the shapes of their values.
 
-    >>> model_of({"enqueue", "dequeue"})
+    >>> from splitbrain.harness.history.op import Op
+    >>> guess_model([Op(f="enqueue", value=1), Op(f="dequeue")]).model
     'queue'
+    >>> guess_model([Op(f="add", value=1), Op(type="ok", f="read", value=1)]).candidates
+    ('counter', 'counter-bounds', 'eventual-counter')
 
-Ambiguous names give no model: `add` and `read` could be a set or a counter.
+A wrong model would blame a correct system. So where the history leaves a doubt, there are only candidates.
 """
 
 from __future__ import annotations
 
-from collections.abc import Set
-from typing import Final
+from collections import defaultdict
+from collections.abc import Sequence, Set
+from typing import Any, Final, NamedTuple
+
+from splitbrain.harness.history.functions import list_steps
+from splitbrain.harness.history.op import NEMESIS, Op
 
 DRAIN: Final = "drain"
 """The operation that removes all remaining elements of a queue; see `drains`."""
 KAFKA_KEYS: Final = ("k0", "k1", "k2", "k3")
 """The logs that the workload `kafka` uses. A system must have one partition for each."""
-_MODELS: Final[tuple[tuple[frozenset[str], frozenset[str], str], ...]] = (
+EVENTUAL_MODELS: Final = ("eventual-set", "eventual-counter")
+_SETS: Final = ("set-full", "set-final", "eventual-set")
+_COUNTERS: Final = ("counter", "counter-bounds", "eventual-counter")
+_LOGS: Final = "send poll txn assign subscribe drain commit committed"
+_BY_FUNCTIONS: Final = (
     # required functions, optional functions, model
-    (frozenset({"txn"}), frozenset(), "transactions"),
-    (frozenset({"cas"}), frozenset({"read", "write"}), "cas-register"),
-    (frozenset({"write"}), frozenset({"read"}), "register"),
-    (frozenset({"put"}), frozenset({"get", "append", "delete"}), "kv"),
-    (frozenset({"append", "get"}), frozenset({"put", "delete"}), "kv"),
-    (frozenset({"enqueue"}), frozenset({"dequeue"}), "queue"),
-    (frozenset({"enqueue", "drain"}), frozenset({"dequeue"}), "total-queue"),
-    (frozenset({"push"}), frozenset({"pop"}), "stack"),
-    (frozenset({"acquire"}), frozenset({"release"}), "mutex"),
-    (frozenset({"add", "contains"}), frozenset({"remove"}), "set"),
-    (frozenset({"add", "remove"}), frozenset({"contains"}), "set"),
-    (frozenset({"send", "poll"}), frozenset({"txn", "assign", "subscribe", "drain", "commit", "committed"}), "kafka"),
-    (frozenset({"watch", "events"}), frozenset({"put", "delete", "txn", "compact"}), "watch"),
-    (frozenset({"increment"}), frozenset({"read"}), "counter"),
+    ("txn", "", "transactions"),
+    ("cas", "read write", "cas-register"),
+    ("write", "read", "register"),
+    ("put", "get append delete", "kv"),
+    ("append get", "put delete", "kv"),
+    ("enqueue", "dequeue", "queue"),
+    ("enqueue drain", "dequeue", "total-queue"),
+    ("push", "pop", "stack"),
+    ("acquire", "release", "mutex"),
+    ("add contains", "remove read", "set"),
+    ("add remove", "contains read", "set"),
+    ("send", _LOGS, "kafka"),
+    ("poll", _LOGS, "kafka"),
+    ("watch events", "put delete txn compact", "watch"),
+    ("increment", "read", "counter"),
+    ("generate", "", "unique-ids"),
+    ("transfer", "read", "bank"),
 )
+_STORES_AND_RETURNS: Final = {
+    "register": ("write", "read"),
+    "cas-register": ("write", "read"),
+    "kv": ("put", "get"),
+    "queue": ("enqueue", "dequeue"),
+    "stack": ("push", "pop"),
+}
+"""For the models that give back a value as it was stored: the function that stores, and the one that returns."""
+_SINGLE: Final = "single values"
+_LISTS: Final = "lists"
+_OBJECTS: Final = "objects"
+_SHAPES: Final = {int: _SINGLE, float: _SINGLE, str: _SINGLE, bool: _SINGLE, list: _LISTS, dict: _OBJECTS}
+
+Types = defaultdict[tuple[str, str], set[type]]
+"""The Python types of the values, by function and type of event. Null and missing values are left out."""
 
 
-def model_of(functions: Set[str]) -> str:
-    """Return the model with these functions, or "" if they don't identify one."""
-    return next((model for needed, optional, model in _MODELS if needed <= functions <= needed | optional), "")
+class Guess(NamedTuple):
+    """The models that a history may have.
+
+    Attributes:
+        candidates: Empty if no model has its functions.
+        doubt: Why none is chosen, as a clause; "" if there is exactly one, or none at all.
+    """
+
+    candidates: tuple[str, ...] = ()
+    doubt: str = ""
+
+    @property
+    def model(self) -> str:
+        """The model, or "" if it is in doubt."""
+        return self.candidates[0] if self.candidates and not self.doubt else ""
+
+
+def guess_model(events: Sequence[Op], preferred: Sequence[str] = ()) -> Guess:
+    """Guess the model of a history.
+
+    Args:
+        events: All events, or an example of each combination of function, type and shape of value.
+        preferred: Models that something else suggests. One is chosen only if it fits the events.
+    """
+    types: Types = defaultdict(set)
+    functions = set()
+    for f, kind, value_type in {
+        (event.f, event.type, type(event.value)) for event in events if event.process != NEMESIS
+    }:
+        functions.add(f)
+        if value_type in _SHAPES:
+            types[f, kind].add(value_type)
+    if functions - {"read"} == {"add"}:
+        return _guess_set_or_counter(events, types, preferred)
+    if functions == {"append", "read"}:
+        return Guess(("list", "log", "transactions"), "several models have append and read")
+    model = _find_by_functions(functions)
+    match model:
+        case "transactions":
+            return _guess_transactions(events)
+        case "counter" if any(event.final for event in events):
+            return Guess(("eventual-counter",))
+        case "queue" if "total-queue" in preferred:
+            return Guess(("total-queue",))
+        case "mutex" if any(value_types - {bool} for value_types in types.values()):
+            return Guess(("mutex", "lock", "fenced-lock"), "its values may be owners, tokens or the names of locks")
+        case "bank" if any(_has_debt(event.value) for event in events if event.f == "read"):
+            return Guess(("bank",), "a balance is negative, which some banks allow")
+        case _ if model in _STORES_AND_RETURNS:
+            return _compare_shapes(model, events, types)
+    return Guess((model,) if model else ())
+
+
+def _find_by_functions(functions: Set[str]) -> str:
+    for required, optional, model in _BY_FUNCTIONS:
+        if set(required.split()) <= functions <= {*required.split(), *optional.split()}:
+            return model
+    return ""
+
+
+def _guess_set_or_counter(events: Sequence[Op], types: Types, preferred: Sequence[str]) -> Guess:
+    """The reads tell a set from a counter. What was promised shows only in final reads, or in `preferred`."""
+    results = types["read", "ok"]
+    are_numbers = types["add", "invoke"] <= {int, float}
+    candidates: tuple[str, ...] = ()
+    if list in results or not results:
+        candidates += _SETS
+    if are_numbers and (results & {int, float} or not results):
+        candidates += _COUNTERS
+    fitting = [model for model in preferred if model in candidates]
+    eventual = [model for model in candidates if model in EVENTUAL_MODELS]
+    if len(eventual) == 1 and any(event.final for event in events) and "counter-bounds" not in fitting:
+        return Guess((eventual[0],))
+    if fitting:
+        return Guess((fitting[0],))
+    return Guess(candidates, "the history does not say whether reads may lag" if candidates else "")
+
+
+def _guess_transactions(events: Sequence[Op]) -> Guess:
+    """Three models have a txn. The steps of the first one tell them apart."""
+    steps = next((steps for event in events if event.f == "txn" and (steps := list_steps(event.value))), [])
+    if any(step[0] in ("send", "poll") for step in steps):
+        return Guess(("kafka",))
+    if any(step[0] in ("read", "write") for step in steps):
+        return Guess(("multi-register",))
+    return Guess(("transactions",))
+
+
+def _has_debt(balances: Any) -> bool:
+    return isinstance(balances, dict) and any(isinstance(amount, int) and amount < 0 for amount in balances.values())
+
+
+def _compare_shapes(model: str, events: Sequence[Op], types: Types) -> Guess:
+    """Choose a model that gives back what was stored, unless the values look as if they meant something else."""
+    store, give_back = _STORES_AND_RETURNS[model]
+    stored = {_SHAPES[value_type] for value_type in types[store, "invoke"] | types[store, "ok"]}
+    returned = {_SHAPES[value_type] for value_type in types[give_back, "ok"]}
+    others = ("comments",) if model == "register" and returned == {_LISTS} else ()
+    if stored and returned and stored.isdisjoint(returned):
+        doubt = (
+            f"its {store}s have {' and '.join(sorted(stored))}, but its {give_back}s {' and '.join(sorted(returned))}"
+        )
+        return Guess((model, *others), doubt)
+    if stored - {_SINGLE} and types[give_back, "invoke"]:
+        return Guess((model,), f"a {give_back} is invoked with a value, so the values may contain keys")
+    if model == "cas-register" and stored == {_LISTS}:
+        changes = [event.value for event in events if event.f == "cas" and isinstance(event.value, list)]
+        if any(isinstance(old, int | str) for change in changes for old in change[:1]):
+            return Guess((model,), "a cas expects a single value where lists are written, so these may contain keys")
+    return Guess((model,))

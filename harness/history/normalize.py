@@ -3,6 +3,7 @@
 The reader applies these steps before `harness.history.validate.EventCheck` validates the events one by one:
 
 1. Order: sort by `index` if every event has one, else by `time` if every event has one, else keep the file's order.
+   At equal times, a process follows itself, and operations of different processes overlap.
 2. Names: give transactions the `f` that Elle's own files leave out.
 3. Keys: split Jepsen's `[key, value]` pairs. A read that is invoked with `[key, null]` shows that a file uses them.
 4. Invocations: if the file has only completions, start each operation when its process finished the previous one.
@@ -13,7 +14,9 @@ No step guesses: an ambiguous file is rejected.
 
 from __future__ import annotations
 
+from collections import Counter, deque
 from collections.abc import Sequence
+from itertools import groupby
 from typing import Any, Final
 
 import msgspec
@@ -21,12 +24,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.harness.history.op import NEMESIS
-from splitbrain.harness.history.validate import ASKS, NO_EVENT, Event, MalformedError, is_pair, shows_keys
+from splitbrain.harness.history.validate import ASKS, NO_EVENT, Event, MalformedError, has_steps, is_pair, shows_keys
 
 ABSENT: Final = -1
 """Marks a missing index, time or process."""
 _READS: Final = ("r", "rr", "rp")
-_STEPS: Final = (*_READS, "w", "append")
 
 
 class ArrangementError(MalformedError):
@@ -40,19 +42,29 @@ class ArrangementError(MalformedError):
 # ── order ────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def in_order(index: NDArray[np.int64], time: NDArray[np.int64]) -> bool:
-    """Whether events are already sorted. `index` and `time` have one entry per event, ABSENT where it is missing."""
+def in_order(index: NDArray[np.int64], time: NDArray[np.int64], invokes: NDArray[np.bool_]) -> bool:
+    """Whether events are already sorted.
+
+    Args:
+        index, time: One entry per event, ABSENT where it is missing.
+        invokes: Whether each event is an invocation.
+    """
     given = index[index >= 0]
-    by_time = len(given) < len(index) and not (time < 0).any()
-    return _is_ascending(given) and (not by_time or _is_ascending(time))
+    if len(given) == len(index) or (time < 0).any():
+        return _is_ascending(given)
+    ends_then_begins = ~invokes[:-1] & invokes[1:] & (time[:-1] == time[1:])
+    return _is_ascending(given) and _is_ascending(time) and (len(given) > 0 or not ends_then_begins.any())
 
 
 def _is_ascending(numbers: NDArray[np.int64]) -> bool:
     return bool((np.diff(numbers) >= 0).all())
 
 
-def order(events: Sequence[Event]) -> list[Event]:
+def order(events: Sequence[Event]) -> tuple[list[Event], bool]:
     """Sort the events, and set each `index` to the event's position in the file, for error messages.
+
+    Returns:
+        The events, and whether two simultaneous operations had to be put into an order that the file does not give.
 
     Raises:
         ArrangementError: Only some events have an index, and those indexes contradict the order.
@@ -60,19 +72,71 @@ def order(events: Sequence[Event]) -> list[Event]:
     numbered = [e if e.index == row else msgspec.structs.replace(e, index=row) for row, e in enumerate(events)]
     index = np.array([event.index for event in events], np.int64)
     time = np.array([ABSENT if event.time is None else event.time for event in events], np.int64)
-    if in_order(index, time):
-        return numbered
+    if in_order(index, time, np.array([event.type == "invoke" for event in events], np.bool_)):
+        return numbered, False
     unindexed = np.flatnonzero(index < 0)
     if not len(unindexed):
-        return [numbered[row] for row in np.argsort(index, kind="stable").tolist()]
-    # The order of simultaneous events is unknown, so let the operations overlap: that never causes a violation.
-    ends = np.array([event.type != "invoke" for event in events])
-    rows = np.arange(len(events)) if (time < 0).any() else np.lexsort((ends, time))
-    if not _is_ascending(index[rows][index[rows] >= 0]):
+        return [numbered[row] for row in np.argsort(index, kind="stable").tolist()], False
+    ordered, is_arbitrary = (numbered, False) if (time < 0).any() else _order_by_time(numbered)
+    indexes = index[[event.index for event in ordered]]
+    if not _is_ascending(indexes[indexes >= 0]):
         raise ArrangementError(
             numbered[unindexed[0]], "the event has no index, while those of others give another order"
         )
-    return [numbered[row] for row in rows.tolist()]
+    return ordered, is_arbitrary
+
+
+def _order_by_time(events: Sequence[Event]) -> tuple[list[Event], bool]:
+    """Sort events that all have a time, so that simultaneous operations overlap as far as they can.
+
+    At each moment, the operations that only begin come first, and those that only end come last. In between are the
+    processes that end an operation and begin the next. If there are two, one must go first: that is arbitrary, and
+    `checkers/equal_times.py` drops a violation that rests on it.
+    """
+    ordered: list[Event] = []
+    running = Counter[int | str]()
+    is_arbitrary = False
+    by_time = sorted(events, key=lambda event: event.time or 0)
+    for _, simultaneous in groupby(by_time, lambda event: event.time):
+        first: list[Event] = []
+        middle: list[Event] = []
+        last: list[Event] = []
+        by_process = sorted(simultaneous, key=lambda event: repr(event.process))
+        for process, group in groupby(by_process, lambda event: event.process):
+            if process in (NEMESIS, ABSENT):
+                first += group
+                continue
+            own = _alternate(list(group), running)
+            while own and own[0].type == "invoke":
+                first.append(own.popleft())
+            ending: deque[Event] = deque()
+            while own and own[-1].type != "invoke":
+                ending.appendleft(own.pop())
+            is_arbitrary |= bool(middle and own)
+            middle += own
+            last += ending
+        ordered += [*first, *middle, *last]
+    return ordered, is_arbitrary
+
+
+def _alternate(events: Sequence[Event], running: Counter[int | str]) -> deque[Event]:
+    """Order the simultaneous events of one process so that it ends an operation before it begins the next.
+
+    `running` counts the open operations of each process, and is updated.
+    """
+    process = events[0].process
+    invocations = deque(event for event in events if event.type == "invoke")
+    completions = deque(event for event in events if event.type != "invoke")
+    ordered: deque[Event] = deque()
+    while invocations and completions:
+        if running[process] > 0:
+            ordered.append(completions.popleft())
+            running[process] -= 1
+        else:
+            ordered.append(invocations.popleft())
+            running[process] += 1
+    running[process] += len(invocations) - len(completions)
+    return ordered + invocations + completions
 
 
 # ── names and keys ───────────────────────────────────────────────────────────────────────────────────────────────────
@@ -88,17 +152,9 @@ def with_names(events: list[Event]) -> list[Event]:
     for event in clients:
         if not event.f and event.process == ABSENT and event.type == "invoke":
             raise ArrangementError(event, NO_EVENT)
-    if any(event.f for event in clients) or not any(_has_steps(event.value) for event in clients):
+    if any(event.f for event in clients) or not any(has_steps(event.value) for event in clients):
         return events
     return [event if event.process == NEMESIS else msgspec.structs.replace(event, f="txn") for event in events]
-
-
-def _has_steps(value: Any) -> bool:
-    return (
-        isinstance(value, list)
-        and bool(value)
-        and all(isinstance(step, list) and len(step) in (2, 3) and step[0] in _STEPS for step in value)
-    )
 
 
 def with_keys(events: list[Event]) -> list[Event]:
@@ -162,7 +218,7 @@ def _invocation(completion: Event) -> Event:
 
 def _without_results(value: Any) -> Any:
     """Blank the results of a transaction's reads. Other values are returned unchanged."""
-    return [[*step[:2], None] if step[0] in _READS else step for step in value] if _has_steps(value) else value
+    return [[*step[:2], None] if step[0] in _READS else step for step in value] if has_steps(value) else value
 
 
 def apart(events: list[Event]) -> list[Event] | None:

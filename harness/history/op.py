@@ -72,6 +72,8 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
         error: A short code and optional text, such as "timeout" or "not-leader: n2".
         token: On a completion, the newest version that the session had seen.
         applied: On a completion, the newest version that the node had applied.
+        final: Marks a read after the system had time to converge, on either of its events. Files call it "final?", as
+            Jepsen does. Our runs record the event FINAL_READS instead.
     """
 
     index: Bounded = -1
@@ -87,6 +89,7 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     error: str | None = None
     token: Version | None = None
     applied: Version | None = None
+    final: bool = msgspec.field(default=False, name="final?")
 
     def ok(self, value: Any = msgspec.UNSET, version: Version | None = None, node: str | None = None) -> Op:
         """Complete this operation as one that happened.

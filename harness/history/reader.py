@@ -3,13 +3,12 @@
     read_history(Path("store/latest"))                      a run directory: its history.jsonl
     read_history(Path("history.jsonl"))                     ours, or any file with one JSON operation per line
     read_history(Path("history.json"))                      a JSON array of operations
-    read_history(Path("history.edn"))                       Jepsen's
-    read_history(Path("etcd_002.log"))                      the log of Jepsen's util, as Porcupine keeps its registers
+    read_history(Path("history.edn"))                       Jepsen's; also its history.txt, jepsen.log or run folder
 
 The format is detected from the content, and any of them may be compressed with gzip. `harness.history.normalize`
-normalizes the events and `harness.history.validate` validates them. One malformed line rejects the whole file,
-because skipping events could cause false violations. The exception is a truncated last line, which is how a killed run
-ends: it is dropped, and `History.truncated` says so.
+normalizes the events, `harness.history.foreign` translates those of other tools, and `harness.history.validate`
+validates them. One malformed line rejects the whole file, because skipping events could cause false violations. The
+exception is a truncated last line, which is how a killed run ends: it is dropped, and `History.truncated` says so.
 
 A long file with one operation per line that is certain to be well-formed is read into columns: see `columnar`.
 
@@ -19,7 +18,7 @@ Limits: any other file is held in memory (about 200 bytes per event).
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
@@ -34,7 +33,7 @@ from splitbrain.harness.history import normalize
 from splitbrain.harness.history.files import NAMES, open_history, read_content, size_of
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.infer_model import model_of
+from splitbrain.harness.history.infer_model import guess_model
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.validate import (
     UNREADABLE,
@@ -57,10 +56,14 @@ from splitbrain.harness.history.validate import (
 
 _STRING_KEYS: Final = re.compile(rb'[\[(]?\s*\{\s*"(?:[^"\\]|\\.)*"(?:\s*:(?!true|false|null)[a-zA-Z]|\s+[^\s:])')
 """Tells an EDN map with string keys from JSON: its first key is followed by a keyword, or by no colon at all."""
+_LOGGED: Final = re.compile(rb"\[(?:\d{4}-\d\d-|INFO\b|WARN\b)")
+"""Tells a line of a log that begins with a bracket from an EDN vector."""
 _BOM: Final = b"\xef\xbb\xbf"
 """The byte order mark that some programs put before UTF-8."""
 _FIRST_LINE: Final = 4 << 20
 """The maximum length of a header line, in bytes."""
+_TEXT_NAMES: Final = ("history.txt", "history.txt.gz", "jepsen.log", "jepsen.log.gz")
+"""Where older or unfinished runs of Jepsen have their history."""
 LONG: Final = 512 << 10
 """The file size in bytes from which reading into columns pays off."""
 
@@ -89,12 +92,13 @@ class _LineError(Exception):
         self.line = line
 
 
-def read_history(path: Path, changes: Mapping[str, Any] | None = None) -> History:
+def read_history(path: Path, changes: Mapping[str, Any] | None = None, preferred: Sequence[str] = ()) -> History:
     """Read a history file or a run directory; see the module docstring for the formats.
 
     Args:
         path: A history file, or the directory of a splitbrain or Jepsen run.
         changes: Header fields to override.
+        preferred: Models to choose from, if the operations leave the model open.
 
     Raises:
         HistoryError: one sentence that names the file, the line, what was found and what was wanted.
@@ -112,7 +116,7 @@ def read_history(path: Path, changes: Mapping[str, Any] | None = None) -> Histor
         raise HistoryError(f"{path}: the history cannot be read: {error.strerror}.") from error
     try:
         file = _parse(path, raw.removeprefix(_BOM))
-        return _build_history(file, changed(path, file.header, changes))
+        return _build_history(file, changed(path, file.header, changes), preferred)
     except _LineError as error:
         raise HistoryError(f"{path}, line {error.line}: {error}.") from error
     except MalformedError as error:
@@ -148,16 +152,9 @@ def _parse(path: Path, raw: bytes) -> _File:
         return _read_array(raw)
     if _is_json_lines(start):
         return _read_lines(path, raw)
-    if start[:1] in b"[({#;":
+    if start[:1] in b"[({#;" and not _LOGGED.match(start):
         return _read_edn(path, raw)
-    from splitbrain.harness.history.jepsen_log import looks_like_jepsen_log
-
-    if looks_like_jepsen_log(start.decode("utf-8", errors="replace")):
-        return _read_log(raw)
-    raise HistoryError(
-        f"{path}, line 1: found {shown(start)}; wanted a history: one JSON operation per line, a JSON array of"
-        " operations, Jepsen's EDN, or a log of jepsen.util."
-    )
+    return _read_text(path, raw)
 
 
 def _is_json_lines(start: bytes) -> bool:
@@ -195,10 +192,14 @@ def file_of(path: Path) -> Path:
     """Find the history file in a splitbrain or Jepsen run directory. Any other path is returned unchanged."""
     if not path.is_dir():
         return path
-    files = [file for name in NAMES if (file := path / name).exists()]
+    files = [file for name in (*NAMES, *_TEXT_NAMES) if (file := path / name).exists()]
     if not files:
-        raise HistoryError(f"{path} is a folder without a history: neither history.jsonl nor history.edn is in it.")
-    return files[0]
+        raise HistoryError(
+            f"{path} is a folder without a history: neither history.jsonl nor history.edn is in it, nor history.txt or"
+            " jepsen.log."
+        )
+    # Jepsen writes its files at the end, so a run that was killed then may leave an empty one.
+    return next((file for file in files if file.stat().st_size), files[0])
 
 
 # ── formats ──────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -285,7 +286,7 @@ def _parse_header(line: int, text: bytes) -> Header | None:
 
 def _read_edn(path: Path, raw: bytes) -> _File:
     """Jepsen's history.edn: one vector of maps, or one map per line."""
-    from splitbrain.harness.history.edn import EdnError, read_edn
+    from splitbrain.harness.history.foreign.edn import EdnError, read_edn
 
     text = raw.decode("utf-8", errors="replace")
 
@@ -316,43 +317,68 @@ def _read_edn(path: Path, raw: bytes) -> _File:
     return file
 
 
-def _read_log(raw: bytes) -> _File:
-    """A log of jepsen.util: one register, where a failed compare-and-set is an observation."""
-    from splitbrain.harness.history.jepsen_log import LogError, read_jepsen_log
+def _read_text(path: Path, raw: bytes) -> _File:
+    """Jepsen's history.txt or jepsen.log. Any other text is refused here."""
+    from splitbrain.harness.history.foreign import jepsen_text
 
+    text = raw.decode("utf-8", errors="replace")
+    if not jepsen_text.is_table(text) and not jepsen_text.is_log(text):
+        start = raw.lstrip()
+        raise _LineError(
+            raw.count(b"\n", 0, len(raw) - len(start)) + 1,
+            f"found {shown(start[:4096])}; wanted a history: one JSON operation per line, a JSON array of operations,"
+            " or Jepsen's history.edn, history.txt or jepsen.log",
+        )
     try:
-        rows = read_jepsen_log(raw.decode("utf-8", errors="replace"))
-    except LogError as error:
+        parsed = jepsen_text.read_text(text)
+    except jepsen_text.TextError as error:
         raise _LineError(error.line, error) from error
-    header = Header(model="cas-register", fail_cas="mismatch")
-    return _File([event for _, event in rows], lambda position: rows[position][0], header)
+    if not parsed.events:
+        last = text.rstrip().count("\n") + 1
+        raise _LineError(last, "this log of Jepsen ends before any operation, so there is nothing to judge")
+    header = Header(fail_cas="mismatch") if parsed.is_porcupines else Header()
+    truncated = "" if parsed.cut_line is None else cut_off(path, parsed.cut_line, len(parsed.events))
+    return _File(parsed.events, parsed.lines.__getitem__, header, truncated=truncated)
 
 
 # ── from events to a history ─────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _build_history(file: _File, header: Header) -> History:
+def _build_history(file: _File, header: Header, preferred: Sequence[str]) -> History:
     """Normalize and validate the events of a file.
 
     Raises:
         _LineError: The history is malformed.
     """
     try:
-        events = normalize.with_keys(normalize.with_names(normalize.order(file.events)))
+        events, has_ties = normalize.order(file.events)
+        is_reordered = bool(file.broken) and any(event.index != position for position, event in enumerate(events))
+        events, model = _interpret(normalize.with_names(events), header, preferred)
         events, unordered = normalize.with_invocations(events)
     except normalize.ArrangementError as error:
         raise _LineError(*file.broken or (file.line(error.index), error)) from error
-    if file.broken and any(event.index != position for position, event in enumerate(events)):
+    if file.broken and (is_reordered or len(events) > len(file.events)):
         raise _LineError(*file.broken)  # the events were reordered, so other errors may be due to the unread rest
     if unordered:
         header = msgspec.structs.replace(header, order="session", level=header.level or "serializable")
-    model = header.model or model_of({event.f for event in events if event.is_client()})
+    elif has_ties and not header.order:
+        header = msgspec.structs.replace(header, order="time")
     header = msgspec.structs.replace(header, model=model)
     check_header(header)  # again, since the model may be known only now
     ops, unknown = _validate(file, events, header)
     if file.broken:
         raise _LineError(*file.broken)
     return History(header, ops, file.truncated, unknown)
+
+
+def _interpret(events: list[Event], header: Header, preferred: Sequence[str]) -> tuple[list[Event], str]:
+    """Return the events in our form and with their keys, and their model, which is "" if that is in doubt."""
+    if header.splitbrain:
+        events = normalize.with_keys(events)
+        return events, header.model or guess_model(events).model
+    from splitbrain.harness.history.foreign.adapt import adapt
+
+    return adapt(events, header.model, preferred)
 
 
 def _validate(file: _File, events: list[Event], header: Header) -> tuple[list[Op], tuple[int, ...]]:

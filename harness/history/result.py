@@ -146,6 +146,7 @@ class Result(msgspec.Struct, frozen=True):
         interrupted: whether a user ended the run early.
         truncated: a sentence when the history was cut off, the run was interrupted, or the system didn't recover before
             the final reads; else "".
+        notes: for a run folder of Jepsen or Maelstrom, sentences about its own verdict and the level that it asks for.
     """
 
     outcome: Outcome
@@ -165,6 +166,7 @@ class Result(msgspec.Struct, frozen=True):
     errors: tuple[ErrorCount, ...] = ()
     truncated: str = ""
     interrupted: bool = False
+    notes: tuple[str, ...] = ()
 
     @property
     def exit_code(self) -> int:

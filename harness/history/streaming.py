@@ -70,6 +70,7 @@ class EventStream:
         self._check = EventCheck(self.header, lambda index: f"line {self._line_of(index)}")
         self._index = 0
         self._time: int | None = -1  # None once an event has none
+        self._last_end_ns: int | None = None
 
     def __iter__(self) -> Iterator[list[Op]]:
         """Lists of events, in order.
@@ -139,6 +140,10 @@ class EventStream:
         if event.index < 0 and self._time is not None:
             time = None if event.time is None or event.time < 0 else event.time
             early, self._time = time is not None and time < self._time, time
+            if event.type != "invoke":
+                self._last_end_ns = time
+            elif time is not None and time == self._last_end_ns:
+                raise StreamError("an operation begins at the time at which another ends, and no index orders them")
         if early:
             raise StreamError("its events are not in the order of the lines")
         return msgspec.structs.replace(event, index=self.count)

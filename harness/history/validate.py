@@ -46,9 +46,14 @@ class MalformedError(Exception):
 
 
 class Event(Op, frozen=True, gc=False):
-    """An event as it was written: its `value` is UNSET where there is none, which is not the same as null."""
+    """An event as it was written: its `value` is UNSET where there is none, which is not the same as null.
+
+    The other two fields are Jepsen's, for `foreign/jepsen_kafka.py`.
+    """
 
     value: Any = msgspec.UNSET
+    seeks_to_beginning: Any = msgspec.field(default=None, name="seek-to-beginning?")
+    rebalance_log: Any = msgspec.field(default=None, name="rebalance-log")
 
 
 _EVENTS: Final = msgspec.json.Decoder(Event)
@@ -74,7 +79,8 @@ _WANTED: Final[Mapping[str, str]] = {
     "fail_cas": "drop, mismatch or returned",
     "nil_reads": "null or unknown",
     "level": "the name of an isolation level, or a list of names",
-    "order": 'session, or ""',
+    "order": 'session, time, or ""',
+    "final?": "true or false",
     "expected": "true, false or null",
 }
 """What each field must be, for error messages. The default is "a name"."""
@@ -152,17 +158,18 @@ def op_of(event: Event, index: int) -> Op:
         event.error,
         event.token,
         event.applied,
+        event.final,
     )
 
 
 def _convert(fields: dict[str, Any], kind: type[_Kind]) -> _Kind:
     # Use a fixed order, so that the error names the same field however the file orders them.
-    present = [name for name in kind.__struct_fields__ if name in fields]
+    present = [name for name in kind.__struct_encode_fields__ if name in fields]
     given = {name: fields[name] for name in present if fields[name] is not None or name == "value"}
     try:
         return msgspec.convert(given, kind)
     except msgspec.ValidationError as error:
-        match = re.search(r"`\$\.(\w+)", str(error))
+        match = re.search(r"`\$\.(\w+\??)", str(error))
         assert match is not None, error
         name = match[1]
         raise MalformedError(f"the {name} must be {_WANTED.get(name, 'a name')}, not {shown(fields[name])}") from error
@@ -297,6 +304,7 @@ Functions = Mapping[str, tuple[Need | None, Need | None]]
 _REGISTER: Final[Functions] = {"read": (None, ANYTHING), "write": (None, None), "cas": (_CHANGE, None)}
 _LIST: Final[Functions] = {"append": (ANYTHING, None), "read": (None, _ELEMENTS)}
 _SET: Final[Functions] = {"add": (ANYTHING, None), "read": (None, _ELEMENTS)}
+_COUNTER: Final[Functions] = {"increment": (_NUMBER, None), "add": (_NUMBER, None), "read": (None, _COUNT)}
 _QUEUE: Final[Functions] = {"enqueue": (ANYTHING, None), "dequeue": (None, ANYTHING)}
 _LOCK: Final[Functions] = {"acquire": (None, _TOKEN), "release": (_TOKEN, None)}
 _TRANSACTIONS: Final[Functions] = {
@@ -330,7 +338,10 @@ _WATCH: Final[Functions] = {
 MODELS: Final[Mapping[str, Functions]] = {
     "bank": {"transfer": (None, None), "read": (None, _BALANCES)},
     "cas-register": _REGISTER,
-    "counter": {"increment": (_NUMBER, None), "add": (_NUMBER, None), "read": (None, _COUNT)},
+    "counter": _COUNTER,
+    "counter-bounds": _COUNTER,
+    "eventual-counter": _COUNTER,
+    "eventual-set": _SET,
     "fenced-lock": _LOCK,
     "grow-set": _SET,
     "kafka": _KAFKA,
@@ -357,7 +368,8 @@ MODELS: Final[Mapping[str, Functions]] = {
 """The functions of the built-in models."""
 
 _INITIAL: Final[Mapping[str, Need]] = {
-    "counter": _NUMBER,
+    **dict.fromkeys(("counter", "counter-bounds", "eventual-counter"), _NUMBER),
+    "eventual-set": _ELEMENTS,
     **dict.fromkeys(("grow-set", "list", "log", "queue", "set", "set-final", "set-full", "stack"), _ELEMENTS),
     "kv": _TEXT,
     "multi-register": Need("an object with the value of each register", lambda value: isinstance(value, dict)),
@@ -384,6 +396,13 @@ ASKS: Final = frozenset({"read", "get", "dequeue", "pop", "drain", "acquire"})
 def is_pair(value: Any) -> bool:
     """Whether a value may be `[key, value]`."""
     return isinstance(value, list) and len(value) == 2
+
+
+def has_steps(value: Any) -> bool:
+    """Whether a value is clearly the list of steps of a transaction."""
+    if not isinstance(value, list) or not value:
+        return False
+    return all(isinstance(step, list) and len(step) in (2, 3) and step[0] in (*_ITEMS, "rr", "rp") for step in value)
 
 
 def shows_keys(f: str, kind: OpType, value: Any) -> bool:
@@ -505,6 +524,8 @@ class EventCheck:
             return False
         if kind in ("invoke", "ok") and self._may_scan(f) and list_queries(value):
             return False  # only `take` compares the two events
+        if kind == "invoke" and f in ("read", "write") and has_steps(value):
+            return False  # it may be a transaction under another name
         if kind == "invoke":
             return f != "write" or value is not msgspec.UNSET
         nil = self._nil_reads == "unknown" and f == "read" and value is None

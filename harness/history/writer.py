@@ -80,6 +80,8 @@ def _format_fields(op: Op, pair: str | None) -> Iterator[tuple[str, str]]:
     for name in ("node", "session", "version", "error", "token", "applied"):
         if (given := getattr(op, name)) is not None:
             yield name, edn(given)
+    if op.final:
+        yield "final?", "true"
 
 
 def edn(value: Any, *, steps: bool = False) -> str:

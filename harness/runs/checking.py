@@ -20,7 +20,7 @@ from splitbrain.harness.base.errors import BudgetError, HistoryError, UsageError
 from splitbrain.harness.base.output import encodable
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.files import open_history, size_of
-from splitbrain.harness.history.infer_model import DRAIN
+from splitbrain.harness.history.infer_model import DRAIN, guess_model
 from splitbrain.harness.history.result import Counts, Result
 from splitbrain.harness.runs import judge, keep, stories, suites
 
@@ -173,8 +173,11 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
             return _check_run(run, options, progress)
         budget = options.new_budget(progress)
         file = run.history_path if run is not None else path
-        history = judge.read_within(budget, file, load, file, options)
-        result = _judge(history, options, budget, run)
+        if file.is_dir():
+            history, result = _check_folder(options, budget)
+        else:
+            history = judge.read_within(budget, file, load, file, options)
+            result = _judge(history, options, budget, run)
         if run is not None and result.outcome != "violation" and _read_violation(run) is not None:
             sys.stderr.write("These options differ from the run's, so its stored violation stands.\n")
         progress("looking for the simplest example")
@@ -229,6 +232,18 @@ def _check_run(run: Run, options: CheckOptions, progress: Progress) -> Checked:
     result, story = keep.write_result(run, result, budget.limit_s(REPORTS_END))
     records.update_record(run, plan, result, story)
     return Checked(result, story, run)
+
+
+def _check_folder(options: CheckOptions, budget: Budget) -> tuple[History, Result]:
+    """Judge the run folder of another tool by what its owner asked for, unless the options say otherwise."""
+    from splitbrain.harness.history.foreign.jepsen_folder import read_folder
+    from splitbrain.harness.runs import foreign_runs
+
+    path = options.path
+    folder = judge.read_within(budget, path, read_folder, path)
+    history = judge.read_within(budget, path, load, path, options, folder.models)
+    history = foreign_runs.with_asked_level(history, folder, path)
+    return history, foreign_runs.with_notes(_judge(history, options, budget), history, folder)
 
 
 def _read_violation(run: Run) -> Result | None:
@@ -290,11 +305,11 @@ def _is_large_session_history(path: Path, model: str | None) -> bool:
 # ── a whole history ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def load(path: Path, options: CheckOptions) -> History:
-    """Read a history, its header changed by the options."""
+def load(path: Path, options: CheckOptions, preferred: Sequence[str] = ()) -> History:
+    """Read a history, its header changed by the options. `preferred` are models for when the history leaves a doubt."""
     from splitbrain.harness.history.reader import read_history
 
-    history = _load_long_transactions(path, options) or read_history(path, options.header_fields())
+    history = _load_long_transactions(path, options) or read_history(path, options.header_fields(), preferred)
     history = history.with_relative_times()
     if DRAIN in history.operations.fs and _wants_dequeues(history.header, options):
         from splitbrain.harness.history.drains import drained
@@ -379,12 +394,22 @@ def _choose_checkers(history: History, options: CheckOptions) -> list[Any]:
     elif suites.is_model(model):
         chosen = suites.suite_of(history.header, options.level, functions)
     else:
-        names = ", ".join(sorted(filter(None, functions)))
-        known = f"its header says {model!r}" if model else f"its operations ({names}) leave it open"
-        raise UsageError(f"{options.path}: which model? {known}; give --model, one of {', '.join(suites.models())}.")
+        raise UsageError(f"{options.path}: which model? {_describe_choice(history, functions)}.")
     if options.sessions and not any(hasattr(checker, "definition") for checker in chosen):
         raise UsageError(f"--sessions is about session guarantees, and a {model} has none: add --model session.")
     return chosen
+
+
+def _describe_choice(history: History, functions: set[str]) -> str:
+    """Say why a history has no model, and which ones the user can choose."""
+    all_models = ", ".join(suites.models())
+    if history.header.model:
+        return f"its header says {history.header.model!r}; give --model, one of {all_models}"
+    left_open = f"its operations ({', '.join(sorted(filter(None, functions)))}) leave it open"
+    guess = guess_model(history.events)
+    if not guess.doubt:
+        return f"{left_open}; give --model, one of {all_models}"
+    return f"{left_open}, since {guess.doubt}; give --model {' or '.join(guess.candidates)}, if that is meant"
 
 
 def _configure_checker(checker: Any, options: CheckOptions, header: Header) -> Any:

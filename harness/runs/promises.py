@@ -18,7 +18,7 @@ from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.runs import suites
 from splitbrain.reports.levels import OBJECTS, TRANSACTIONS, implied_levels
-from splitbrain.reports.promised import OF_LINEARIZABLE_OBJECTS, RunPromises, find_declared, list_implied
+from splitbrain.reports.promised import EVENTUAL, OF_LINEARIZABLE_OBJECTS, RunPromises, find_declared, list_implied
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Checker
@@ -173,7 +173,7 @@ def check_names(plan: Plan) -> None:
         raise PlanError(f"--level: {describe_unknown(plan.level)}.")
     for name in plan.promises:
         if name not in OF_OBJECTS and not _is_level(name) and name not in registry.names("checkers"):
-            known = [*OF_OBJECTS, *level_names]
+            known = [*OF_OBJECTS, EVENTUAL, *level_names]
             raise PlanError(f"--promises: there is no guarantee {name!r}.{nearest(name, known)}")
     if sum(map(_is_level, plan.promises)) > 1:
         raise PlanError("--promises names several isolation levels: keep the strongest.")
@@ -187,7 +187,7 @@ def choose_workload(fields: Mapping[str, object]) -> str | None:
         return "txn"
     if "linearizability" not in names and set(names) & set(OF_OBJECTS) - {"durability"}:
         return "session"
-    return None
+    return "set" if EVENTUAL in names and "linearizability" not in names else None
 
 
 def choose_level(plan: Plan, system: System, workload: Workload) -> str:
@@ -229,7 +229,8 @@ def choose_checkers(plan: Plan, workload: Workload) -> list[Checker]:
 
         chosen.append(DurableAppends())
     if not any(checker.info.judged for checker in chosen):
-        raise PlanError(f"The {plan.workload} workload tests none of --promises {','.join(plan.promises)}.")
+        hint = " Eventual consistency needs -w set or -w counter." if EVENTUAL in plan.promises else ""
+        raise PlanError(f"The {plan.workload} workload tests none of --promises {','.join(plan.promises)}.{hint}")
     return chosen
 
 
@@ -250,7 +251,9 @@ def find_untested_promises(test: Resolved) -> dict[str, str]:
         else:
             covered.update(list_implied(name))
     if "linearizability" in covered:
-        covered.add("durability")  # the final reads must show every acknowledged change
+        covered.update(("durability", EVENTUAL))  # the final reads must show every acknowledged change
+    if EVENTUAL in covered:
+        covered.add("durability")
     untested = {}
     for name in plan.promises:
         promised_level = level_of(name) if _is_level(name) else None

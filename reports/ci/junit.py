@@ -95,7 +95,7 @@ def _add_run_case(suite: ElementTree.Element, result: Result, undecided: bool) -
     if not passed:
         error = ElementTree.SubElement(case, "error", type=result.outcome, message=inert(result.headline, 300))
         error.text = inert(result.reason or result.headline, 4000)
-    lines = [result.headline, f"{outcomes(result)}; {fault_summary(result)}", result.truncated]
+    lines = [result.headline, f"{outcomes(result)}; {fault_summary(result)}", result.truncated, *result.notes]
     lines += [f"{line.kind}: {line.struck or 'never'}; never: {line.never or '-'}" for line in coverage_lines(result)]
     for fault in result.faults[:_FAULTS_MAX]:
         figures = ", ".join(f"{name} {figure}" for name, figure in zip(FIGURES, figures_of(fault), strict=True))

@@ -59,7 +59,7 @@ def render_markdown(result: Result, story: Story | None = None) -> str:
         escaped(inert(result.title, 120)),
         escaped(" · ".join([*facts(result), outcomes(result), fault_summary(result)])),
         *(f"> **Why:** {escaped(inert(text, 2000))}" for text in (result.reason,) if text),
-        *(f"> **Note:** {escaped(inert(text, 600))}" for text in (result.truncated,) if text),
+        *(f"> **Note:** {escaped(inert(text, 600))}" for text in (result.truncated, *result.notes) if text),
         *_render_anomalies(result, story),
         _render_checkers(result),
         *([_render_faults(result.faults)] if result.faults else []),

@@ -123,7 +123,7 @@ def render_html(content: Content) -> str:
         seed=f"seed {name_text(result.plan['seed'], 24)}" if "seed" in result.plan else "",
         story=story,
         lead="" if gaps else story.summary,
-        notes=[inert(note, 4000) for note in ("" if gaps else result.reason, result.truncated) if note],
+        notes=[inert(note, 4000) for note in ("" if gaps else result.reason, result.truncated, *result.notes) if note],
         gaps=[inert(gap.detail, 800) for gap in gaps],
         errors=[(inert(error.error, 200), error.count) for error in result.errors],
         advice=[inert(advice, 400) for advice in dict.fromkeys(gap.advice for gap in gaps)],

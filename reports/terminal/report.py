@@ -310,6 +310,8 @@ class _Block:
             yield from self._wrap_labelled("clients", inert(failures, 600), "yellow", most=7)
         if self.result.reason and not self._lacks_evidence():
             yield from self._wrap_labelled("why", inert(self.result.reason, 600), "yellow", most=4)
+        for note in self.result.notes:
+            yield from self._wrap_labelled("folder", inert(note, 300), most=2)
         if self.result.truncated:
             yield from self._wrap_labelled("note", inert(self.result.truncated, 300), "yellow", most=2)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.history.edn import DEPTH_MAX, EdnError, read_edn
+from splitbrain.harness.history.foreign.edn import DEPTH_MAX, EdnError, read_edn
 from splitbrain.harness.history.reader import read_history
 
 

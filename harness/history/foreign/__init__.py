@@ -1,0 +1,12 @@
+"""Adapters for the histories of other tools. Each yields events of our own form, so that no checker knows a tool.
+
+    edn                 the notation of Jepsen's history.edn
+    jepsen_text         history.txt and jepsen.log
+    jepsen_folder       what else a run folder says: the level, the workload, the verdict
+    jepsen_kafka        the Kafka workload of Jepsen and Maelstrom
+    jepsen_long_fork    transactions that are called read and write
+    maelstrom           broadcast and echo
+    final_reads         finds the final reads where none is marked
+
+`adapt` applies those that change events. The reader calls it for every file that we did not write ourselves.
+"""

@@ -1,0 +1,127 @@
+"""What a run folder of Jepsen or Maelstrom says besides its history.
+
+    jepsen.log      begins with the command line and the options of the test: the workload, and the isolation level
+    results.edn     the verdict, and figures whose names show which checker gave it
+
+Either may be missing, cut off or full of printed objects. Then it says less, but that is never an error.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from splitbrain.harness.history.files import open_history
+from splitbrain.harness.history.foreign.edn import EdnError, read_edn
+from splitbrain.harness.history.levels import level_of
+
+LOG: Final = "jepsen.log"
+RESULTS: Final = "results.edn"
+_PARSED_BYTES: Final = 1 << 20
+"""Larger results are only searched for the verdict."""
+_READ_BYTES: Final = 64 << 20
+_OPTIONS_BYTES: Final = 4 << 20
+_LEVEL_OPTIONS: Final = ("expected-consistency-model", "consistency-models", "consistency-model", "isolation")
+"""The options by which tests name a level. `isolation` is what the database was asked for, so it comes last."""
+_WORKLOADS: Final = {
+    "broadcast": "eventual-set",
+    "g-set": "eventual-set",
+    "g-counter": "eventual-counter",
+    "pn-counter": "eventual-counter",
+}
+_FIGURES: Final = {
+    r":acceptable\s": ("eventual-counter",),  # Maelstrom's counters
+    r":stable-count\s": ("set-final",),  # set-full, which lets reads lag by default
+    r":recovered(?:-count)?\s": ("set-final", "total-queue"),
+    r":reads\s+\[\[": ("counter-bounds",),
+}
+_VERDICTS: Final = {"true": "valid", "false": "invalid"}
+
+
+@dataclass(frozen=True)
+class Folder:
+    """The settings and the verdict of a run.
+
+    Attributes:
+        levels: The isolation levels that its owner asked for.
+        models: The models that fit its workload or its checker.
+        verdict: "valid", "invalid" or "unknown"; "" if the folder has none.
+        failed_parts: The names of the checkers in `results.edn` whose answer is not "valid".
+    """
+
+    levels: tuple[str, ...] = ()
+    models: tuple[str, ...] = ()
+    verdict: str = ""
+    failed_parts: tuple[str, ...] = ()
+
+    def choose_level(self) -> str:
+        """The level that implies all that were asked for, else the first that we know; "" if we know none."""
+        known = {name: level for name in self.levels if (level := level_of(name)) is not None}
+        for name, level in known.items():
+            if all(level.implies(other) for other in known.values()):
+                return name
+        return next(iter(known), "")
+
+
+def read_folder(path: Path) -> Folder:
+    """Read the log and the results of a run folder."""
+    options = _read_start(path / LOG, _OPTIONS_BYTES)
+    results = _read_start(path / RESULTS, _READ_BYTES)
+    models = [_WORKLOADS[name] for name in _find_option(options, "workload") if name in _WORKLOADS]
+    for pattern, fitting in _FIGURES.items():
+        if re.search(pattern, results):
+            models += fitting
+    verdict, failed_parts = _find_verdict(results)
+    return Folder(levels=_find_levels(options), models=tuple(models), verdict=verdict, failed_parts=failed_parts)
+
+
+def _read_start(path: Path, size: int) -> str:
+    if not path.is_file():
+        return ""
+    try:
+        with open_history(path) as file:
+            return file.read(size).decode(errors="replace")
+    except OSError:
+        return ""
+
+
+def _find_levels(log: str) -> tuple[str, ...]:
+    for option in _LEVEL_OPTIONS:
+        names = _find_option(log, option)
+        # Tests use the two singular names for other things too, such as a database's own modes.
+        is_about_elle = option in _LEVEL_OPTIONS[:2]
+        if names and (is_about_elle or level_of(names) is not None):
+            return names
+    return ()
+
+
+def _find_option(log: str, name: str) -> tuple[str, ...]:
+    """The words of an option, from the printed test, or else from the command line."""
+    printed = re.search(rf"(?<![\w-]):{name}\s+(:[\w+.-]+|(?:[\[(]|#\{{)[^\])}}]*)", log)
+    if printed:
+        return tuple(word for words in re.findall(r":([\w+.,-]+)", printed[1]) for word in words.split(",") if word)
+    flags = f"--{name}|-w" if name == "workload" else f"--{name}"
+    typed = re.search(rf" (?:{flags})[ =]['\"]?([\w+.,-]+)", log)
+    return tuple(typed[1].split(",")) if typed else ()
+
+
+def _find_verdict(results: str) -> tuple[str, tuple[str, ...]]:
+    """The verdict in the text of `results.edn`, and the checkers that did not answer "valid"."""
+    fields = _parse_results(results)
+    if "valid?" in fields:
+        parts = {name: part for name, part in fields.items() if isinstance(part, dict)}
+        failed = tuple(name for name, part in parts.items() if part.get("valid?", True) is not True)
+        return _VERDICTS.get(str(fields["valid?"]).lower(), "unknown"), failed
+    # Jepsen indents the keys of the outermost map by one column.
+    outermost = re.search(r"^[{ ]:valid\?\s+:?(\w+)", results, re.MULTILINE)
+    return _VERDICTS.get(outermost[1], "unknown") if outermost else "", ()
+
+
+def _parse_results(results: str) -> dict[str, Any]:
+    try:
+        values = read_edn(results).values if len(results) <= _PARSED_BYTES else []
+    except EdnError:
+        return {}
+    return values[0] if values and isinstance(values[0], dict) else {}

@@ -1,0 +1,150 @@
+"""Reads Jepsen's two text forms of a history: `history.txt`, and the lines of `jepsen.log` that are operations.
+
+One line is one event: process, type, function, value and perhaps an error, with tabs or blanks between them.
+
+    3	:invoke	:cas	[1 2]                                                                          history.txt
+    2024-01-06 15:07:52,664{GMT}	INFO	[jepsen worker 3] jepsen.util: 3	:invoke	:cas	[1 2]      jepsen.log
+    INFO [2024-01-06 15:07:52,664] jepsen worker 3 - jepsen.print 3	:invoke	:cas	[1 2]          the console
+    INFO  jepsen.util - 3	:info	:cas	:timed-out                                                     Porcupine
+
+The value is EDN. The error is any text, and may go on for several lines. A keyword instead of the value of a failure is
+its error. By Porcupine's convention, a failed compare-and-set in its files means that the register held another value.
+
+    >>> [event.f for event in read_text("4\\t:invoke\\t:read\\tnil\\n").events]
+    ['read']
+
+Sources: `op->str` of Jepsen; https://github.com/anishathalye/porcupine, test_data/jepsen.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+import msgspec
+
+from splitbrain.harness.base.deadline import with_checkpoints
+from splitbrain.harness.history.foreign.edn import EdnError, read_edn
+from splitbrain.harness.history.op import NEMESIS
+from splitbrain.harness.history.validate import Event, shown
+
+_LOGGER: Final = re.compile(r"\bjepsen\.(?:util|print)\b(?::| +-)?[ \t]+")
+_ANY_LOGGER: Final = re.compile(r"\b(?:INFO|WARN)\b.{0,200}\bjepsen\.[a-z]")
+_PORCUPINE: Final = re.compile(r"INFO +jepsen\.util - ")
+_EVENT: Final = re.compile(r"[ \t]*(?P<process>\S+)[ \t]+:(?P<type>\w+)[ \t]+:(?P<f>\S+)[ \t]*(?P<rest>.*)")
+_TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(?:[,.]\d+)?")
+_TYPES: Final = ("invoke", "ok", "fail", "info")
+
+
+class TextError(Exception):
+    """A line should be an event, but cannot be parsed."""
+
+    def __init__(self, line: int, problem: str) -> None:
+        super().__init__(problem)
+        self.line = line
+
+
+@dataclass
+class Text:
+    """The events of a text.
+
+    Attributes:
+        lines: The line number of each event.
+        is_porcupines: Whether the lines have the form of Porcupine's files.
+        cut_line: The number of the last line, if the text ends inside its event.
+    """
+
+    events: list[Event] = field(default_factory=list)
+    lines: list[int] = field(default_factory=list)
+    is_porcupines: bool = False
+    cut_line: int | None = None
+
+
+def is_table(text: str) -> bool:
+    """Whether a text begins like `history.txt`."""
+    return _EVENT.match(text[:4096].lstrip()) is not None
+
+
+def is_log(text: str) -> bool:
+    """Whether Jepsen has logged any line of a text."""
+    return _LOGGER.search(text) is not None or _ANY_LOGGER.search(text) is not None
+
+
+def read_text(text: str) -> Text:
+    """Parse a table or a log. The events of a log get the times of their lines, counted from the first event.
+
+    Raises:
+        TextError: A value is not EDN, a process or a type is invalid, or a table has a line that is no event.
+    """
+    has_prefixes = not is_table(text)
+    lines = text.split("\n")
+    parsed = Text()
+    start = None
+    for number, line in enumerate(with_checkpoints(lines), 1):
+        logger = _LOGGER.search(line) if has_prefixes else None
+        if (has_prefixes and logger is None) or not line.strip():
+            continue
+        match = _EVENT.match(line.rstrip(), logger.end() if logger else 0)
+        is_last = number == len(lines)  # so it lacks its line feed
+        if match is None and (logger or (parsed.events and parsed.events[-1].error)):
+            continue  # another message, or the rest of an error
+        try:
+            event = _parse_event(number, line, match)
+        except TextError:
+            if not is_last or not parsed.events:
+                raise
+            parsed.cut_line = number
+            break
+        if logger and (moment := _parse_time(line[: logger.start()])):
+            start = start or moment
+            event = msgspec.structs.replace(event, time=max(0, (moment - start) // timedelta(microseconds=1) * 1000))
+        parsed.is_porcupines = _PORCUPINE.match(line) is not None
+        parsed.events.append(msgspec.structs.replace(event, index=len(parsed.events)))
+        parsed.lines.append(number)
+    return parsed
+
+
+def _parse_time(prefix: str) -> datetime | None:
+    match = _TIME.search(prefix)
+    try:
+        return datetime.fromisoformat(match[0]) if match else None
+    except ValueError:
+        return None
+
+
+def _parse_event(number: int, line: str, match: re.Match[str] | None) -> Event:
+    if match is None:
+        raise TextError(number, f"found {shown(line.encode())}; wanted a process, a type, a function and a value")
+    is_nemesis = match["process"] == ":nemesis"
+    if match["type"] not in _TYPES or not (is_nemesis or re.fullmatch(r"[0-9]{1,18}", match["process"])):
+        found = f"process {shown(match['process'].encode())} and type :{match['type']}"
+        raise TextError(number, f"found {found}; wanted a number or :nemesis, and :invoke, :ok, :fail or :info")
+    kind: Any = match["type"]
+    if is_nemesis:
+        try:
+            value, _ = _parse_value(number, "ok", match["rest"])
+        except TextError:  # a nemesis may return any object, and no verdict depends on it
+            value = match["rest"]
+        return Event(process=NEMESIS, type=kind, f=match["f"], value=value)
+    value, error = _parse_value(number, kind, match["rest"])
+    return Event(process=int(match["process"]), type=kind, f=match["f"], value=value, error=error or None)
+
+
+def _parse_value(number: int, kind: str, rest: str) -> tuple[Any, str]:
+    """Split the rest of a line into the value and the error."""
+    text, _, error = rest.partition("\t")  # Clojure escapes a tab inside a value
+    try:
+        edn = read_edn(text)
+    except EdnError as problem:
+        raise TextError(number, f"its value is not EDN: {problem.problem}") from problem
+    if edn.cut_at is not None:
+        raise TextError(number, f"its value is not EDN: {shown(text.encode())} ends too early")
+    values = edn.values
+    if kind in ("invoke", "ok"):  # anything after the value is a remark, such as one of Porcupine's hints
+        return values[0] if values else msgspec.UNSET, ""
+    error = error.strip().removeprefix(":")
+    if text.startswith(":") and not error:
+        return None, " ".join(map(str, values))
+    return values[0] if values else None, error or " ".join(map(str, values[1:]))
