@@ -151,11 +151,10 @@ def _measure_convergence(history: History, lagging: Sequence[tuple[Call, Call]])
 
 
 def _summarize(reads: int, changes: int, late: int, convergence_s: float | None, *, are_counters: bool) -> str:
-    change = "acknowledged addition" if are_counters else "acknowledged element"
-    complete = f"Nothing is missing from {format_count(reads, 'final read')}, after {format_count(changes, change)}."
+    complete = f"{format_count(reads, 'final read')} had every acknowledged change ({changes:,})."
     if not late:
-        return f"{complete} Time to converge: too short for any read to see."
-    lag = f"{format_count(late, 'read')} lagged" if are_counters else f"{late:,} came late"
+        return f"No read lagged. {complete}"
+    lag = f"{format_count(late, 'read')} lagged" if are_counters else f"{format_count(late, 'element')} came late"
     if convergence_s is None:
-        return f"{complete} {lag}; the history has no times."
-    return f"{complete} Time to converge: at least {convergence_s:.3f} s ({lag})."
+        return f"{lag}. {complete}"
+    return f"Time to converge: at least {convergence_s:.3f} s; {lag}. {complete}"

@@ -74,6 +74,7 @@ _KEY, _VALUE, _TIME, _VERSION, _SESSION = (attrgetter(name) for name in ("key", 
 _TAGS: Final[dict[type, int]] = {int: NUMBER, type(None): ABSENT, msgspec.UnsetType: SILENT}
 _EXAMPLES: Final[dict[int, Any]] = {ABSENT: None, NUMBER: 1, PAIR: [1, 2], SILENT: msgspec.UNSET}
 """One value for each tag. All values of a tag are equally well-formed, so checking this one is enough."""
+_NEED_A_CLOSER_LOOK: Final = ("add", "increment", "broadcast", "echo", "send", "poll")
 _ADAPTED: Final = ("kafka", *EVENTUAL_MODELS)
 UNUSED: Final = "unused"
 _UNUSED, _VERSIONS = (UNUSED, UNUSED), ("generation", "log_index")
@@ -470,7 +471,8 @@ def _read(path: Path, start: int, header: Header) -> History | None:
     examples = _list_examples(columns, faults, reader)
     model = header.model or guess_model(examples).model
     # These may need an adapter, or a look at fields that have no column.
-    if (not header.model and model in ("", "counter")) or (not header.splitbrain and model in _ADAPTED):
+    is_in_doubt = not header.model and any(event.f in _NEED_A_CLOSER_LOOK for event in examples)
+    if is_in_doubt or (not header.splitbrain and model in _ADAPTED):
         return None
     header = msgspec.structs.replace(header, model=model)
     try:

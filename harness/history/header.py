@@ -25,9 +25,9 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
         plan: A digest of the plan.
         source: Where a history from another tool came from.
         level: The isolation level to check, or several names for it; "" lets the checker choose.
-        order: "session" if events are ordered only within each session, as when several recordings were merged; "time" if
-            the order follows from the times alone, so that simultaneous events of two processes have none; "" for one
-            total order.
+        order: "session" if events are ordered only within each session, as when several recordings were merged; "time"
+            if the order follows from the times alone, so that simultaneous events of two processes have none; "" for
+            one total order.
         expected: The verdict that the file's author expects. Checkers ignore it.
     """
 

@@ -89,9 +89,8 @@ def guess_model(events: Sequence[Op], preferred: Sequence[str] = ()) -> Guess:
     """
     types: Types = defaultdict(set)
     functions = set()
-    for f, kind, value_type in {
-        (event.f, event.type, type(event.value)) for event in events if event.process != NEMESIS
-    }:
+    combinations = {(event.f, event.type, type(event.value)) for event in events if event.process != NEMESIS}
+    for f, kind, value_type in combinations:
         functions.add(f)
         if value_type in _SHAPES:
             types[f, kind].add(value_type)

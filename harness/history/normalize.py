@@ -17,17 +17,19 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Sequence
 from itertools import groupby
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.harness.history.op import NEMESIS
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.validate import ASKS, NO_EVENT, Event, MalformedError, has_steps, is_pair, shows_keys
 
 ABSENT: Final = -1
 """Marks a missing index, time or process."""
+_Op = TypeVar("_Op", bound=Op)
 _READS: Final = ("r", "rr", "rp")
 
 
@@ -86,22 +88,30 @@ def order(events: Sequence[Event]) -> tuple[list[Event], bool]:
     return ordered, is_arbitrary
 
 
-def _order_by_time(events: Sequence[Event]) -> tuple[list[Event], bool]:
+def with_ties_reversed(history: History) -> History:
+    """Return a history whose order is "time" with the other process first, wherever that is arbitrary."""
+    ordered, _ = _order_by_time(history.events, reverse=True)
+    events = [msgspec.structs.replace(op, index=index) for index, op in enumerate(ordered)]
+    unknown = tuple(index for index, op in enumerate(ordered) if op.index in history.unknown)
+    return History(history.header, events, history.truncated, unknown)
+
+
+def _order_by_time(events: Sequence[_Op], *, reverse: bool = False) -> tuple[list[_Op], bool]:
     """Sort events that all have a time, so that simultaneous operations overlap as far as they can.
 
     At each moment, the operations that only begin come first, and those that only end come last. In between are the
     processes that end an operation and begin the next. If there are two, one must go first: that is arbitrary, and
-    `checkers/equal_times.py` drops a violation that rests on it.
+    `checkers/equal_times.py` drops a violation that rests on it. `reverse` lets the other one go first.
     """
-    ordered: list[Event] = []
+    ordered: list[_Op] = []
     running = Counter[int | str]()
     is_arbitrary = False
     by_time = sorted(events, key=lambda event: event.time or 0)
     for _, simultaneous in groupby(by_time, lambda event: event.time):
-        first: list[Event] = []
-        middle: list[Event] = []
-        last: list[Event] = []
-        by_process = sorted(simultaneous, key=lambda event: repr(event.process))
+        first: list[_Op] = []
+        middle: list[_Op] = []
+        last: list[_Op] = []
+        by_process = sorted(simultaneous, key=lambda event: repr(event.process), reverse=reverse)
         for process, group in groupby(by_process, lambda event: event.process):
             if process in (NEMESIS, ABSENT):
                 first += group
@@ -109,7 +119,7 @@ def _order_by_time(events: Sequence[Event]) -> tuple[list[Event], bool]:
             own = _alternate(list(group), running)
             while own and own[0].type == "invoke":
                 first.append(own.popleft())
-            ending: deque[Event] = deque()
+            ending: deque[_Op] = deque()
             while own and own[-1].type != "invoke":
                 ending.appendleft(own.pop())
             is_arbitrary |= bool(middle and own)
@@ -119,7 +129,7 @@ def _order_by_time(events: Sequence[Event]) -> tuple[list[Event], bool]:
     return ordered, is_arbitrary
 
 
-def _alternate(events: Sequence[Event], running: Counter[int | str]) -> deque[Event]:
+def _alternate(events: Sequence[_Op], running: Counter[int | str]) -> deque[_Op]:
     """Order the simultaneous events of one process so that it ends an operation before it begins the next.
 
     `running` counts the open operations of each process, and is updated.
@@ -127,7 +137,7 @@ def _alternate(events: Sequence[Event], running: Counter[int | str]) -> deque[Ev
     process = events[0].process
     invocations = deque(event for event in events if event.type == "invoke")
     completions = deque(event for event in events if event.type != "invoke")
-    ordered: deque[Event] = deque()
+    ordered: deque[_Op] = deque()
     while invocations and completions:
         if running[process] > 0:
             ordered.append(completions.popleft())

@@ -177,7 +177,7 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
             history, result = _check_folder(options, budget)
         else:
             history = judge.read_within(budget, file, load, file, options)
-            result = _judge(history, options, budget, run)
+            history, result = _judge_either_order(history, options, budget, run)
         if run is not None and result.outcome != "violation" and _read_violation(run) is not None:
             sys.stderr.write("These options differ from the run's, so its stored violation stands.\n")
         progress("looking for the simplest example")
@@ -243,7 +243,22 @@ def _check_folder(options: CheckOptions, budget: Budget) -> tuple[History, Resul
     folder = judge.read_within(budget, path, read_folder, path)
     history = judge.read_within(budget, path, load, path, options, folder.models)
     history = foreign_runs.with_asked_level(history, folder, path)
-    return history, foreign_runs.with_notes(_judge(history, options, budget), history, folder)
+    history, result = _judge_either_order(history, options, budget)
+    return history, foreign_runs.with_notes(result, history, folder)
+
+
+def _judge_either_order(
+    history: History, options: CheckOptions, budget: Budget, run: Run | None = None
+) -> tuple[History, Result]:
+    """Judge a history. If an arbitrary order of simultaneous events leaves it undecided, try the opposite one."""
+    result = _judge(history, options, budget, run)
+    if history.header.order != "time" or result.outcome != "inconclusive" or budget.spent():
+        return history, result
+    from splitbrain.harness.history.normalize import with_ties_reversed
+
+    other = with_ties_reversed(history)
+    second = _judge(other, options, budget, run)
+    return (history, result) if second.outcome == "inconclusive" else (other, second)
 
 
 def _read_violation(run: Run) -> Result | None:

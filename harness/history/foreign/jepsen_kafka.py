@@ -4,6 +4,7 @@
     the key 3                                       the key "3"
     assign [3], with :seek-to-beginning? true       assign {"3": 0}
     assign [3]                                      assign {"3": null}
+    assign [3], in a text file                      assign {}, then assign {"3": null}: it may have been a seek
     subscribe [3]                                   subscribe {"3": null}: the member may begin anywhere
     [:poll] as an answer                            ["poll", {}]
     :rebalance-log [{:keys [3]}]                    ["rebalance", ["3"]] around every poll, since its place is unknown
@@ -24,6 +25,8 @@ from splitbrain.harness.history.functions import list_steps
 from splitbrain.harness.history.op import canonical
 from splitbrain.harness.history.validate import MODELS, Event
 
+NOT_RECORDED: Final = "not recorded"
+"""The `seeks_to_beginning` of events from the text files, which leave that field out."""
 _CRASH: Final = "crash"
 _LEFT_OUT: Final = frozenset({_CRASH, "debug-topic-partitions"})
 _WITH_STEPS: Final = ("send", "poll", "txn")
@@ -55,11 +58,13 @@ def translate(events: Sequence[Event]) -> list[Event]:
     for event in events:
         if not event.is_client():
             translated.append(event)
-        elif event.f == _CRASH and event.type == "ok":
-            # The process goes on with a new client, which has no position yet.
-            reset = replace(event, f="assign", value={})
-            translated += [replace(reset, type="invoke"), reset]
-        elif event.f not in _LEFT_OUT:
+            continue
+        has_new_client = event.f == _CRASH and event.type == "ok"
+        may_seek = event.f == "assign" and event.type == "invoke" and event.seeks_to_beginning == NOT_RECORDED
+        if has_new_client or may_seek:
+            reset = replace(event, f="assign", value={})  # the process gives up its positions
+            translated += [replace(reset, type="invoke"), replace(reset, type="ok")]
+        if event.f not in _LEFT_OUT:
             translated.append(replace(event, value=_translate_value(event)))
     return translated
 
@@ -68,7 +73,7 @@ def _translate_value(event: Event) -> Any:
     if not isinstance(event.value, list):
         return event.value
     if event.f in ("assign", "subscribe"):
-        offset = 0 if event.f == "assign" and event.seeks_to_beginning else None
+        offset = 0 if event.f == "assign" and event.seeks_to_beginning is True else None
         return dict.fromkeys(map(_name_key, event.value), offset)
     if event.f not in _WITH_STEPS:
         return event.value

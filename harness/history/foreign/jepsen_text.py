@@ -27,6 +27,7 @@ import msgspec
 
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history.foreign.edn import EdnError, read_edn
+from splitbrain.harness.history.foreign.jepsen_kafka import NOT_RECORDED
 from splitbrain.harness.history.op import NEMESIS
 from splitbrain.harness.history.validate import Event, shown
 
@@ -129,7 +130,10 @@ def _parse_event(number: int, line: str, match: re.Match[str] | None) -> Event:
             value = match["rest"]
         return Event(process=NEMESIS, type=kind, f=match["f"], value=value)
     value, error = _parse_value(number, kind, match["rest"])
-    return Event(process=int(match["process"]), type=kind, f=match["f"], value=value, error=error or None)
+    process = int(match["process"])
+    return Event(
+        process=process, type=kind, f=match["f"], value=value, error=error or None, seeks_to_beginning=NOT_RECORDED
+    )
 
 
 def _parse_value(number: int, kind: str, rest: str) -> tuple[Any, str]:
@@ -140,7 +144,7 @@ def _parse_value(number: int, kind: str, rest: str) -> tuple[Any, str]:
     except EdnError as problem:
         raise TextError(number, f"its value is not EDN: {problem.problem}") from problem
     if edn.cut_at is not None:
-        raise TextError(number, f"its value is not EDN: {shown(text.encode())} ends too early")
+        raise TextError(number, f"its value is not EDN: {text[:40]!r} ends too early")
     values = edn.values
     if kind in ("invoke", "ok"):  # anything after the value is a remark, such as one of Porcupine's hints
         return values[0] if values else msgspec.UNSET, ""

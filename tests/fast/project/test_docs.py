@@ -114,7 +114,7 @@ def test_the_exit_codes_are_those_of_the_code() -> None:
 def test_every_field_of_a_history_is_explained() -> None:
     source = documents.text(Path("docs/histories.md"))
     explained = set(documents.spans(source))
-    assert set(Header.__struct_fields__) | set(Op.__struct_fields__) <= explained
+    assert set(Header.__struct_fields__) | set(Op.__struct_encode_fields__) <= explained
     assert set(models()) <= explained
 
 

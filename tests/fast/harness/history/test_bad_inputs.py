@@ -33,7 +33,7 @@ JSON_LINES = [
     (HEAD + '{"process":0,"f":"read","index":"3"}\n', "line 2: the index must be a whole number that fits in 64"),
     ('{"splitbrain":1,"model":7}\n' + INVOKE, "line 1: the model must be a name, not 7."),
     ('{"splitbrain":1,"fail_cas":"maybe"}\n', 'the fail_cas must be drop, mismatch or returned, not "maybe".'),
-    ('{"splitbrain":1,"order":"none"}\n', 'line 1: the order must be session, or "", not "none".'),
+    ('{"splitbrain":1,"order":"none"}\n', 'line 1: the order must be session, time, or "", not "none".'),
     ('{"splitbrain":7}\n', "line 1: the splitbrain must be 1, the version of the format, not 7."),
     (
         INVOKE + '{"splitbrain":1,"model":"register"}\n',

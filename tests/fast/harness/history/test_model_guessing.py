@@ -1,8 +1,18 @@
-"""Inferring the model of a history from the names of its operations."""
+"""Guessing the model of a history from its functions and the shapes of their values."""
 
 import pytest
 
-from splitbrain.harness.history.infer_model import model_of
+from splitbrain.harness.history.infer_model import guess_model
+from splitbrain.harness.history.op import Op
+
+
+def events_of(*calls, final=False):
+    """Each call is (function, argument, result)."""
+    events = []
+    for f, argument, result in calls:
+        events.append(Op(process=0, f=f, value=argument, final=final and f == "read"))
+        events.append(Op(process=0, type="ok", f=f, value=result))
+    return events
 
 
 @pytest.mark.parametrize(
@@ -18,6 +28,8 @@ from splitbrain.harness.history.infer_model import model_of
         ({"add", "contains"}, "set"),
         ({"increment", "read"}, "counter"),
         ({"txn"}, "transactions"),
+        ({"send", "drain"}, "kafka"),
+        ({"generate"}, "unique-ids"),
         ({"add", "read"}, ""),
         ({"read"}, ""),
         ({"write", "dance"}, ""),
@@ -25,4 +37,51 @@ from splitbrain.harness.history.infer_model import model_of
     ],
 )
 def test_the_model_is_inferred_only_if_the_operations_are_unambiguous(functions, model):
-    assert model_of(functions) == model
+    assert guess_model(events_of(*((f, None, None) for f in functions))).model == model
+
+
+@pytest.mark.parametrize(
+    ("calls", "candidate"),
+    [
+        ([("write", 1, 1), ("read", None, [1])], "comments"),
+        ([("write", ["k", 1], ["k", 1]), ("read", "k", 1)], "register"),
+        ([("write", {"key": 1, "to": 2}, None), ("read", {"key": 1}, {"key": 1, "is": 2})], "register"),
+        ([("write", [0, 1], [0, 1]), ("cas", [0, [1, 2]], [0, [1, 2]])], "cas-register"),
+        ([("put", ["k", "a"], None), ("get", "k", "a")], "kv"),
+        ([("enqueue", 1, 1), ("dequeue", None, [1])], "queue"),
+        ([("acquire", None, 7), ("release", 7, 7)], "fenced-lock"),
+        ([("transfer", {}, {}), ("read", None, {"a": -1, "b": 11})], "bank"),
+        ([("add", 1, 1), ("read", None, [1])], "eventual-set"),
+        ([("add", 1, 1), ("read", None, 1)], "counter"),
+    ],
+)
+def test_values_that_may_mean_something_else_leave_only_candidates(calls, candidate):
+    guess = guess_model(events_of(*calls))
+    assert guess.model == ""
+    assert candidate in guess.candidates
+
+
+@pytest.mark.parametrize(
+    ("calls", "model"),
+    [
+        ([("write", 1, 1), ("read", None, "garbage")], "register"),
+        ([("write", 1, 1), ("read", None, 1), ("read", None, [1])], "register"),
+        ([("write", [1, 2], [1, 2]), ("read", None, [1, 2])], "register"),
+        ([("txn", [["send", "a", 1]], None)], "kafka"),
+        ([("txn", [["write", "a", 1]], None)], "multi-register"),
+        ([("transfer", {}, {}), ("read", None, {"a": 4, "b": 6})], "bank"),
+    ],
+)
+def test_values_that_fit_decide_the_model(calls, model):
+    assert guess_model(events_of(*calls)).model == model
+
+
+@pytest.mark.parametrize(("result", "model"), [([1], "eventual-set"), (1, "eventual-counter")])
+def test_final_reads_mean_eventual_consistency(result, model):
+    assert guess_model(events_of(("add", 1, 1), ("read", None, result), final=True)).model == model
+
+
+def test_a_preferred_model_is_chosen_only_if_it_fits():
+    events = events_of(("add", 1, 1), ("read", None, [1]))
+    assert guess_model(events, ["eventual-counter", "set-final"]).model == "set-final"
+    assert guess_model(events, ["eventual-counter"]).model == ""

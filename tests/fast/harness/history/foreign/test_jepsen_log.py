@@ -1,4 +1,4 @@
-"""Logs of jepsen.util, as Porcupine keeps its register histories."""
+"""Jepsen's text files: history.txt, jepsen.log, and the logs that Porcupine keeps."""
 
 import pytest
 
@@ -62,3 +62,47 @@ def test_a_completion_that_fits_nothing_that_runs_is_refused(tmp_path):
 def test_a_remark_behind_a_value_is_no_error(tmp_path):
     (event,) = read(tmp_path, "INFO  jepsen.util - 6 \t:invoke :write \t38 \t:hint 0\n").events
     assert (event.f, event.value, event.error) == ("write", 38, None)
+
+
+PREFIXES = [
+    "",
+    "2024-01-06 15:07:52,664{GMT}\tINFO\t[jepsen worker 0] jepsen.util: ",
+    "2025-09-01 10:00:00,000{GMT}\tINFO\t[jepsen worker 0-n1] jepsen.print: ",
+    "INFO [2019-11-08 06:38:56,868] jepsen worker 4 - jepsen.util ",
+    "[2019-11-08 06:38:56,868] INFO  jepsen.util - ",
+]
+LINES = [
+    '0\t:invoke\t:write\t[3 "a b"]',
+    ":nemesis\t:info\t:start\t#<Object [unbalanced>",
+    '0\t:ok\t:write\t[3 "a b"]',
+    "1\t:invoke\t:cas\t[3 [1 2]]",
+    '1\t:fail\t:cas\t[3 [1 2]]\tindeterminate: 5xx } from "n1\n\tat some.Class (File.java:3)',
+    "2\t:invoke\t:read\t[3 nil]",
+    '2\t:ok\t:read\t[3 "a b"]',
+]
+
+
+@pytest.mark.parametrize("end", ["\n", "\r\n"])
+@pytest.mark.parametrize("prefix", PREFIXES)
+def test_the_table_and_the_logs_of_all_years_give_the_same_history(prefix, end, tmp_path):
+    preamble = f"{prefix}Setting up\n" * 300 if prefix else ""
+    history = read(tmp_path, preamble + "".join(prefix + line + end for line in LINES))
+    assert (history.header.model, history.header.fail_cas) == ("cas-register", "drop")
+    assert [(op.key, op.value) for op in history.events if op.type == "ok"] == [(3, "a b"), (3, "a b")]
+    assert history.events[4].error.startswith("indeterminate: 5xx }")
+
+
+def test_a_table_with_a_line_that_is_no_event_is_refused(tmp_path):
+    with pytest.raises(HistoryError, match="line 2: found hello; wanted a process"):
+        read(tmp_path, "0\t:invoke\t:write\t1\nhello\n0\t:ok\t:write\t1\n")
+
+
+def test_a_log_that_is_cut_off_inside_a_value_keeps_the_lines_before(tmp_path):
+    history = read(tmp_path, f"{PREFIXES[1]}0\t:invoke\t:read\tnil\n{PREFIXES[1]}0\t:ok\t:read\t[1 2")
+    assert len(history.events) == 1
+    assert "cut off inside line 2" in history.truncated
+
+
+def test_a_log_without_operations_is_refused(tmp_path):
+    with pytest.raises(HistoryError, match="line 2: this log of Jepsen ends before any operation"):
+        read(tmp_path, "2024-01-06 15:07:51,693{GMT}\tINFO\t[main] jepsen.core: Command line:\nlein run test\n")

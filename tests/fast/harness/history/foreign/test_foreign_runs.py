@@ -1,0 +1,188 @@
+"""Run folders and workloads of Jepsen and Maelstrom, judged by `splitbrain check`."""
+
+import json
+
+import pytest
+
+from splitbrain.harness.cli import main
+from splitbrain.harness.history import reader
+from splitbrain.harness.history.reader import read_history
+
+
+def operation(process, f, argument, result=None, *, at_s=0, outcome="ok", more=""):
+    """The two events of an operation as (seconds, process, type, f, value, more fields)."""
+    return [(at_s, process, "invoke", f, argument, more), (at_s, process, outcome, f, result or argument, more)]
+
+
+def as_edn(events):
+    return "".join(
+        f"{{:index {index}, :time {at_s * 10**9 + index}, :type :{kind}, :process {process}, :f :{f}, :value {value}"
+        f" {more}}}\n"
+        for index, (at_s, process, kind, f, value, more) in enumerate(events)
+    )
+
+
+def as_table(events):
+    return "".join(f"{process}\t:{kind}\t:{f}\t{value}\n" for _, process, kind, f, value, _ in events)
+
+
+def as_log(events):
+    return "".join(
+        f"2024-03-01 10:00:{event[0]:02},000{{GMT}}\tINFO\t[jepsen worker 0] jepsen.util: {as_table([event])}"
+        for event in events
+    )
+
+
+FORMS = {"history.edn": as_edn, "history.txt": as_table, "jepsen.log": as_log}
+
+
+@pytest.fixture
+def check(tmp_path, capsys):
+    """Write a run folder and judge it. Returns the exit code, and the result or the error."""
+
+    def run(files, *options):
+        for name, text in files.items():
+            (tmp_path / name).write_text(text)
+        code = main(["check", str(tmp_path), "--json", *options])
+        printed = capsys.readouterr()
+        return code, printed.err + printed.out if code == 254 else json.loads(printed.out)
+
+    return run
+
+
+BROADCASTS = [*operation(0, "broadcast", "7"), *operation(1, "read", "nil", "[]")]
+
+
+@pytest.mark.parametrize("name", FORMS)
+@pytest.mark.parametrize(("last", "code"), [("[7]", 0), ("[]", 1)])
+def test_unmarked_final_reads_are_found_in_every_form(name, last, code, check):
+    events = [*BROADCASTS, *operation(1, "read", "nil", last, at_s=10), *operation(0, "read", "nil", "[7]", at_s=10)]
+    assert check({name: FORMS[name](events)})[0] == code
+
+
+@pytest.mark.parametrize("name", FORMS)
+def test_a_run_that_was_cut_off_is_not_blamed_for_a_read_that_lags(name, check):
+    assert check({name: FORMS[name](BROADCASTS)})[0] == 2
+
+
+def test_a_pause_in_which_an_operation_runs_is_no_time_to_converge(check):
+    slow = [(0, 2, "invoke", "read", "nil", ""), (10, 2, "info", "read", "nil", "")]
+    assert check({"history.edn": as_edn([*BROADCASTS, *slow, *operation(1, "read", "nil", "[]", at_s=10)])})[0] == 2
+
+
+LAGGING_SET = as_edn(
+    [*operation(0, "add", "1"), *operation(1, "read", "nil", "#{}"), *operation(1, "read", "nil", "#{1}")]
+)
+
+
+def test_a_set_without_a_hint_is_refused_with_its_candidates(check):
+    code, error = check({"history.edn": LAGGING_SET})
+    assert code == 254
+    assert "set-full or set-final or eventual-set" in error
+
+
+def test_the_figures_of_the_results_tell_the_model(check):
+    assert check({"history.edn": LAGGING_SET, "results.edn": "{:valid? true, :stable-count 1}"})[0] == 0
+
+
+def test_echo_is_refused_as_having_nothing_to_judge(check):
+    code, error = check({"history.edn": as_edn(operation(0, "echo", '"hi"'))})
+    assert code == 254
+    assert "line 1: this is Maelstrom's echo workload" in error
+
+
+STALE = as_edn([*operation(0, "txn", "[[:w 4 1]]"), *operation(1, "txn", "[[:r 4 nil]]")])
+
+
+@pytest.mark.parametrize(
+    ("log", "code"),
+    [
+        (" :workload :txn-rw-register\n :consistency-models [:read-committed]\n", 0),
+        (" :consistency-models\n (:read-uncommitted :serializable)\n", 0),
+        (" :consistency-models #{:serializable :strict-serializable}\n", 1),
+        ("lein run test -w txn-rw-register --consistency-models read-committed\n", 0),
+        (" :isolation :strict-serializable\n :expected-consistency-model :snapshot-isolation\n", 0),
+        (" :consistency-models [:of-tomorrow]\n", 254),
+        ("", 1),
+    ],
+)
+def test_a_folder_is_judged_by_the_level_that_its_log_asks_for(log, code, check):
+    assert check({"history.edn": STALE, "jepsen.log": log})[0] == code
+
+
+def test_an_option_wins_over_the_folder_and_both_verdicts_are_shown(check):
+    files = {"history.edn": STALE, "jepsen.log": ":consistency-models [:serializable]", "results.edn": "{:valid? true}"}
+    code, result = check(files, "--level", "strict-serializable")
+    assert code == 1
+    assert result["notes"] == [
+        "results.edn says valid; our verdict is violation.",
+        "jepsen.log asks for serializable; strict-serializable was judged.",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("results", "note"),
+    [
+        ("{:perf {:valid? true},\n :workload {:valid? false},\n :valid? false}", "says invalid (in workload), which"),
+        ("{:perf\n {:valid? true},\n :error #<not edn)>,\n :valid? :unknown}", "says unknown;"),
+    ],
+)
+def test_the_verdict_of_a_folder_is_the_outermost_one(results, note, check):
+    assert note in check({"history.edn": STALE, "results.edn": results})[1]["notes"][0]
+
+
+def test_an_empty_history_gives_way_to_the_log(check):
+    assert check({"history.edn": "", "jepsen.log": as_log(operation(0, "generate", "nil", "1"))})[0] == 0
+
+
+@pytest.mark.parametrize(("other", "code"), [("[[:r 0 1] [:r 1 1]]", 0), ("[[:r 0 nil] [:r 1 1]]", 1)])
+def test_reads_and_writes_of_steps_are_the_long_fork_workload(other, code, check):
+    asked = "[[:r 0 nil] [:r 1 nil]]"
+    events = [
+        *operation(0, "write", "[[:w 0 1]]"),
+        *operation(1, "write", "[[:w 1 1]]"),
+        *operation(2, "read", asked, "[[:r 0 1] [:r 1 nil]]"),
+        *operation(3, "read", asked, other),
+    ]
+    assert check({"history.edn": as_edn(events)})[0] == code
+
+
+def test_jepsens_kafka_becomes_ours(tmp_path):
+    events = [
+        *operation(0, "send", "[[:send 3 10]]", "[[:send 3 [0 10]]]"),
+        *operation(1, "crash", "nil", outcome="info"),
+        *operation(2, "assign", "[3]", more=":seek-to-beginning? true"),
+        *operation(2, "assign", "[3 4]"),
+        *operation(2, "poll", "[[:poll]]"),
+        *operation(2, "poll", "[[:poll]]", "[[:poll {3 [[0 10]]}]]", more=":rebalance-log [{:keys [3]}]"),
+        *operation(2, "txn", "[[:poll]]", "[[:poll {3 [[0 10]]}]]", outcome="fail"),
+    ]
+    path = tmp_path / "history.edn"
+    path.write_text(as_edn(events))
+    polled = ["poll", {"3": [[0, 10]]}]
+    rebalance = ["rebalance", ["3"]]
+    assert [op.value for op in read_history(path).events if op.type != "invoke"] == [
+        [["send", "3", [0, 10]]],
+        {"3": 0},
+        {"3": None, "4": None},
+        [["poll", {}]],
+        [rebalance, polled, rebalance],
+        [polled, rebalance],
+    ]
+
+
+@pytest.mark.parametrize(("name", "code"), [("history.edn", 1), ("history.txt", 0)])
+def test_an_assign_may_be_a_seek_only_in_a_file_that_does_not_record_seeks(name, code, check):
+    reading = [*operation(1, "assign", "[3]"), *operation(1, "poll", "[[:poll]]", "[[:poll {3 [[0 10]]}]]")]
+    events = [*operation(0, "send", "[[:send 3 10]]", "[[:send 3 [0 10]]]"), *reading, *reading]
+    assert check({name: FORMS[name](events)})[0] == code
+
+
+@pytest.mark.parametrize("ending", ["jsonl", "edn"])
+def test_a_final_read_stays_final_in_another_format_and_in_a_long_file(ending, tmp_path, monkeypatch):
+    monkeypatch.setattr(reader, "LONG", 0)
+    source = tmp_path / "history.edn"
+    source.write_text(as_edn([*BROADCASTS, *operation(1, "read", "nil", "[]", more=":final? true")]))
+    target = tmp_path / f"converted.{ending}"
+    assert main(["check", str(source), "--convert-to", str(target)]) == 0
+    assert main(["check", str(target), "--json"]) == 1
