@@ -11,6 +11,7 @@ import asyncio
 import copy
 import re
 import shlex
+import signal
 import subprocess
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
@@ -249,8 +250,7 @@ async def _why_not_ready(command: str, node: str, addresses: Addresses) -> str:
 
 async def _run(option: str, command: str, timeout_s: float, lines: int = 1) -> tuple[bool, str]:
     """Run a shell command. Returns whether it succeeded, and its last `lines` of output or else how it failed."""
-    words = ["timeout", "-s", "KILL", str(timeout_s), "sh", "-c", command]  # kills the command's children, too
-    result = await _run_in_group(words, timeout_s + commands.TIMEOUT_S)
+    result = await _run_in_group(["sh", "-c", command], timeout_s)
     status = result.returncode
     output = result.stdout if status == 0 else result.stdout.rstrip() + b"\n" + result.stderr
     quote = " / ".join(output.decode(errors="replace").strip().splitlines()[-lines:])
@@ -262,7 +262,7 @@ async def _run(option: str, command: str, timeout_s: float, lines: int = 1) -> t
 
 
 async def _run_in_group(words: Sequence[str], timeout_s: float) -> subprocess.CompletedProcess[bytes]:
-    """Run a program in a process group that is killed if this task is cancelled, or if this process dies."""
+    """Run a program in a process group that is killed after the timeout, on cancellation, or if this process dies."""
     try:
         process = subprocess.Popen(  # noqa: ASYNC220, S603 - starting takes no time; the command is the user's own
             words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, process_group=0
@@ -279,7 +279,7 @@ async def _run_in_group(words: Sequence[str], timeout_s: float) -> subprocess.Co
         process.kill()
         process.wait()
         if isinstance(error, subprocess.TimeoutExpired):
-            raise InfrastructureError(f"`{' '.join(words)}` did not end within {timeout_s:g} s.") from error
+            return subprocess.CompletedProcess(words, -signal.SIGKILL, error.stdout or b"", error.stderr or b"")
         raise
     commands.cancel_watchdog(watchdog)
     return subprocess.CompletedProcess(words, process.returncode, stdout, stderr)
