@@ -269,7 +269,7 @@ class ComposeCluster(Cluster):
         normal_exits: Collection[int],
     ) -> None:
         self.nodes, self.key_prefix = tuple(containers), f"{run_id}-"
-        self.members = members_at(dict.fromkeys(containers, ("", ports["client"])), ports)
+        self.members: Members = members_at(dict.fromkeys(containers, ("", ports["client"])), ports)
         self.aliases = {node: container.find_aliases() for node, container in containers.items()}
         self.faulty_port = ports.get("peer", ports["client"])
         self.threads = Threads()

@@ -87,7 +87,7 @@ def find_engine() -> dict[str, Any]:
     Raises:
         InfrastructureError: The context does not exist, or it or the certificates cannot be read.
     """
-    name = os.environ.get("DOCKER_CONTEXT") or get_current_context_name() or "default"  # type: ignore[no-untyped-call]  # the SDK has no types
+    name = os.environ.get("DOCKER_CONTEXT") or get_current_context_name() or "default"
     try:
         if os.environ.get("DOCKER_HOST") or name == "default":
             return {"base_url": DEFAULT_SOCKET, **kwargs_from_env()}

@@ -112,7 +112,7 @@ def start_exec(
     """Start a command in a container. Yields the exec's id, and the socket or SSH channel of its input and output."""
     exec_id = client.api.exec_create(container, list(arguments), stdin=True)["Id"]
     attached = client.api.exec_start(exec_id, socket=True)
-    connection = getattr(attached, "_sock", attached)
+    connection: Any = getattr(attached, "_sock", attached)
     try:
         connection.settimeout(timeout_s)
         yield exec_id, connection

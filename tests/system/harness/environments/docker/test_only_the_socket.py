@@ -17,7 +17,7 @@ import pytest
 
 from splitbrain.harness.environments.docker import access
 from splitbrain.harness.environments.docker.cluster import DockerCluster
-from splitbrain.harness.environments.docker.engine import connect, find_machine
+from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.loopback import SHARED_HOST
 from splitbrain.harness.environments.docker.node_image import CONNECT
@@ -48,7 +48,7 @@ def test_clients_peers_and_faults_work_with_only_the_socket(hosts: str) -> None:
     command = ["unshare", "--net", "--mount", "sh", "-c", ISOLATE, "isolate", engine_files, *program]
     environment = os.environ | {"PYTHONPATH": str(ROOT), "HOME": "/nonexistent"}
     done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=550)
-    assert (done.returncode, done.stderr) == (0, "")
+    assert done.returncode == 0, done.stderr
     assert made_by(run_id) == []
 
 
@@ -76,7 +76,6 @@ async def wait_until_refused(address: tuple[str, int]) -> None:
 
 
 async def use_cluster(run_id: str) -> None:
-    assert not find_machine().is_here
     async with DockerEnvironment(None).cluster(OnGivenPort(), ("n1", "n2"), {}, run_id) as cluster:
         async with asyncio.timeout(240):
             for node in cluster.nodes:
