@@ -11,7 +11,7 @@ import pytest
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.engine import DEFAULT_SOCKET, SESSIONS_MAX, calls_at_once, find_engine
 
-HOSTS = {"colima": "unix:///home/me/.colima/docker.sock", "far": "ssh://me@far"}
+HOSTS = {"colima": "unix:///run/colima/docker.sock", "far": "ssh://me@far"}
 
 
 @pytest.fixture(autouse=True)
