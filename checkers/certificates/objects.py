@@ -109,7 +109,7 @@ def _steps_by_object(spec: Model, ops: Iterable[Operation], header: Header) -> O
 
 def _known_before(event: int, ops: Sequence[Operation]) -> list[Operation]:
     """The operations as they were known before an event: those that were open may or may not take effect."""
-    unanswered = partial(replace, end=None, response=NEVER, kind="info", result=None, error="")
+    unanswered = partial(msgspec.structs.replace, end=None, response=NEVER, kind="info", result=None, error="")
     return [op if op.response < event else unanswered(op) for op in ops if op.invoke < event]
 
 
