@@ -13,7 +13,6 @@ anomaly has one of these rules:
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -310,7 +309,9 @@ def _value(op: Operation) -> bytes:
 
 def _project_read(op: Operation, values: set[bytes]) -> Operation:
     """Remove all but `values` from the result of a read. Other operations stay as they are."""
-    return replace(op, result=[item for item in op.result or () if json_of(item) in values]) if op.f == "read" else op
+    if op.f != "read":
+        return op
+    return msgspec.structs.replace(op, result=[item for item in op.result or () if json_of(item) in values])
 
 
 def _ended(steps: Mapping[int, Step], until: int) -> set[int]:
