@@ -144,6 +144,7 @@ class LogConsistency:
         name="log-consistency",
         kinds=(*KINDS, *_WITHIN_ONE_OPERATION),
         polls_budget=True,
+        models=("kafka",),
         cost="O(n log n)",
         source="the analyses of Redpanda and Bufstream by Jepsen",
     )

@@ -46,6 +46,7 @@ class OffsetConsistency:
         name="offset-consistency",
         kinds=(WRONG_OFFSET,),
         polls_budget=True,
+        models=("kafka",),
         cost="as linearizability",
         source="a register for each consumer group and log",
     )

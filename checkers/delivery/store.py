@@ -47,6 +47,7 @@ FIRST: Final[Position] = (-1, AT)
 LAST: Final[Position] = (NEVER, AT)
 
 _position: Final = attrgetter("position")
+_floor: Final = attrgetter("floor")
 _invoke: Final = attrgetter("call.invoke")
 
 
@@ -188,13 +189,35 @@ class _Choice:
     dead_end: DeadEnd | None = None
 
 
+class _Pool:
+    """Floating writes, which are added in order of invocation. So their floors grow."""
+
+    def __init__(self) -> None:
+        self.acknowledged: list[Write] = []
+        self.indeterminate: list[Write] = []
+        self._ceilings: list[Position] = []  # for each acknowledged write, the highest ceiling so far
+
+    def add(self, write: Write) -> None:
+        if write.call.ok:
+            self.acknowledged.append(write)
+            self._ceilings.append(max([write.ceiling, *self._ceilings[-1:]]))
+        else:
+            self.indeterminate.append(write)
+
+    def list_between(self, after: Position, before: Position) -> Iterator[Write]:
+        """Yield those that real time may allow there: first the acknowledged, then the others from the latest on."""
+        first = bisect_left(self._ceilings, after)
+        yield from self.acknowledged[first : bisect_right(self.acknowledged, before[0], key=_floor)]
+        yield from reversed(self.indeterminate[: bisect_right(self.indeterminate, before[0], key=_floor)])
+
+
 @dataclass
 class _Key:
     """The versions of a key and the facts about it, both by position."""
 
     versions: list[Version] = field(default_factory=lambda: [Version(FIRST, ABSENT, None)])
     facts: list[Fact] = field(default_factory=list)
-    floating: list[Write] = field(default_factory=list)
+    floating: _Pool = field(default_factory=_Pool)
 
     def version_before(self, position: Position) -> Version:
         return self.versions[max(1, bisect_left(self.versions, position, key=_position)) - 1]
@@ -225,7 +248,7 @@ class Store:
         self._edges = edges
         self._floating = [write for write in writes if write.position is None]
         self._keys: defaultdict[str, _Key] = defaultdict(_Key)
-        self._makers: defaultdict[tuple[str, Token], list[Write]] = defaultdict(list)
+        self._makers: defaultdict[tuple[str, Token], _Pool] = defaultdict(_Pool)
         self._owned: set[int] = set()  # the revisions of fixed writes
         self._by_position: list[Write] = []  # the floating writes that are placed
         self._by_invoke: list[Write] = []  # the same
@@ -235,6 +258,7 @@ class Store:
                 self._keys[change.key].versions.append(Version((revision, AT), change.state, change))
         for fact in facts:
             self._keys[fact.key].facts.append(fact)
+        self._set_ceilings()
         self._index_writes()
         for key in self._keys.values():
             key.versions.sort(key=_position)
@@ -242,20 +266,21 @@ class Store:
         self._ends = sorted(write.call.response for write in self._floating if write.call.ok)
 
     def _index_writes(self) -> None:
-        """Note the effects of the fixed writes, and index the floating ones, the latest first."""
-        for write in with_checkpoints(reversed(self._writes)):
+        """Note the effects of the fixed writes, and index the floating ones."""
+        for write in with_checkpoints(self._writes):
             if write.position is None:
                 for name, step in write.steps.items():
-                    self._keys[name].floating.append(write)
-                    self._makers[name, step.state].append(write)
+                    self._keys[name].floating.add(write)
+                    self._makers[name, step.state].add(write)
                 continue
             if not write.is_idle:
                 self._owned.add(write.position[0])
             for name, version in self._list_versions(write):
                 self._keys[name].versions.append(version)
-            for fact in self._list_facts(write):
+            for fact in self._list_facts(_Placement(write, write.position, write.is_idle)):
                 self._keys[fact.key].facts.append(fact)
 
+    def _set_ceilings(self) -> None:
         ceiling = LAST
         fixed = [write for write in self._writes if write.position is not None]
         for write in sorted(self._floating, key=attrgetter("call.response"), reverse=True):
@@ -297,8 +322,9 @@ class Store:
         return execution
 
     def list_makers(self, change: Change) -> list[Write]:
-        """The floating writes that would leave a key as this change did, the latest first."""
-        return self._makers.get((change.key, change.state), [])
+        """The floating writes that would leave a key as this change did."""
+        pool = self._makers[change.key, change.state]
+        return [*reversed(pool.indeterminate), *reversed(pool.acknowledged)]
 
     def find_misfit(self, write: Write, revision: int) -> str | None:
         """Name a key whose events rule out that a write got this revision."""
@@ -346,35 +372,36 @@ class Store:
 
     def _list_options(self, goal: Goal, blame: set[Write]) -> Iterator[_Placement]:
         """Yield each placement that would reach a goal, and add to `blame` what rules out the others."""
+        writes: Iterable[Write]
         if isinstance(goal, Fact):
             key = self._keys[goal.key]
             version = key.version_before(goal.position)
             for source in (goal.source, version.source):
                 if isinstance(source, Write) and source in self._floating_set:
                     blame.add(source)
-            writes = [write for write in key.floating if goal.allows(write.steps[goal.key].state)]
             after = version.position
             before = goal.position
+            pool = key.floating if goal.state in (PRESENT, None) else self._makers[goal.key, goal.state]
+            writes = (write for write in pool.list_between(after, before) if goal.allows(write.steps[goal.key].state))
         elif isinstance(goal, Write):
             writes = [goal]
             after = FIRST
             before = LAST
         else:
-            writes = self.list_makers(next(iter(self._known[goal].values())))
+            change = next(iter(self._known[goal].values()))
             after = (goal - 1, NEVER)
             before = (goal, IDLE)
+            writes = self._makers[change.key, change.state].list_between(after, before)
 
         tried = set()
-        # The latest writes come first, so their floors fall. Skip those that began too late.
-        first = bisect_left(writes, -before[0], key=lambda write: -write.floor)
-        for index in range(first, len(writes)):
-            write = writes[index]
+        for write in writes:
             if write.ceiling < after:
                 continue
             if write.position is not None:
                 blame.add(write)
                 continue
-            for placement in self._list_placements(write, after, before, may_be_idle=write is goal):
+            placements = self._list_placements(write, after, before, may_be_idle=write is goal)
+            for placement in self._put_easy_first(placements):
                 checkpoint()
                 # Of indeterminate writes that are alike, try only the latest: the others fit wherever it does.
                 alike = (self._classify(write), placement.position, placement.is_idle)
@@ -385,6 +412,16 @@ class Store:
                 if not rivals:
                     tried.add(alike)
                     yield placement
+
+    def _put_easy_first(self, placements: Iterable[_Placement]) -> Iterator[_Placement]:
+        """Hold back the placements that need further writes, lest they use up one that is needed elsewhere."""
+        hard = []
+        for placement in placements:
+            if all(map(self._is_reached, self._list_facts(placement))):
+                yield placement
+            else:
+                hard.append(placement)
+        yield from hard
 
     def _classify(self, write: Write) -> object:
         if write.call.ok:
@@ -476,22 +513,22 @@ class Store:
 
     def _list_versions(self, write: Write) -> Iterator[tuple[str, Version]]:
         """Yield the versions that a placed write adds to the known changes."""
-        position = _position(write)
+        position: Position = _position(write)
         known = self._known.get(position[0], {}) if position[1] == AT else {}
         for name, step in write.steps.items():
             if not write.is_idle and name not in known and step.existed is not False:
                 yield name, Version(position, step.state, write)
 
-    def _list_facts(self, write: Write) -> Iterator[Fact]:
-        """Yield what the deletes of a placed write imply about their keys."""
-        position = _position(write)
+    def _list_facts(self, placement: _Placement) -> Iterator[Fact]:
+        """Yield what the deletes of a write imply about their keys."""
+        write, position, is_idle = placement
         revision = position[0] if position[1] == AT else position[0] + 1
         for name, step in write.steps.items():
             if step.state is not ABSENT:
                 continue
             if step.existed:
                 yield Fact(name, position, PRESENT, write)
-            elif step.existed is False or write.is_idle:
+            elif step.existed is False or is_idle:
                 yield Fact(name, position, ABSENT, write)
             elif name not in self._known.get(revision, {}) and self._is_watched(name, revision):
                 yield Fact(name, position, ABSENT, write)  # else there would be an event
@@ -504,7 +541,7 @@ class Store:
         insort(self._by_position, write, key=_position)
         insort(self._by_invoke, write, key=_invoke)
         goals: list[Goal] = []
-        for fact in self._list_facts(write):
+        for fact in self._list_facts(placement):
             insort(self._keys[fact.key].facts, fact, key=_position)
             goals.append(fact)
         for name, version in self._list_versions(write):

@@ -172,6 +172,7 @@ class WatchConsistency:
         name="watch-consistency",
         kinds=KINDS,
         polls_budget=True,
+        models=("watch",),
         cost="O(n log n) per stream; search among writes without a revision",
         source="the watch guarantees of etcd",
     )

@@ -15,7 +15,7 @@ from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.runs.command import repeat_command
 from splitbrain.system_under_test import kafka_client
 from splitbrain.system_under_test.kafka_metadata import Partition, parse_metadata
-from splitbrain.workloads.kafka import WORKLOAD
+from splitbrain.workloads.kafka import WORKLOAD, LogOps
 from tests.support.imperfect import imperfect
 
 TIMED_OUT = KafkaException(KafkaError(KafkaError._TIMED_OUT))
@@ -94,6 +94,44 @@ def test_a_rebalance_stands_between_the_messages_around_it(driver):
     driver.poll.side_effect = messages()
     steps = complete(subscribe=["k0"], poll=[["poll"]]).value
     assert steps == [["poll", {"k0": [[5, 1]]}], ["rebalance", ["k0"]], ["poll", {"k0": [[2, 0]]}]]
+
+
+def process(driver):
+    """Run a transaction of a member that finds the offsets 5 and 6."""
+    driver.poll.side_effect = [message(5, b"1"), message(6, b"2"), None, None]
+    return complete(subscribe={"k0": 0}, txn=[["poll"], *SEND, ["commit"]])
+
+
+def test_a_transaction_commits_the_offset_after_what_it_read(driver):
+    assert process(driver).value == [["poll", {"k0": [[5, 1], [6, 2]]}], ["send", "k0", [3, 7]], ["commit", {"k0": 7}]]
+    [partition] = driver.send_offsets_to_transaction.call_args.args[0]
+    assert partition.offset == 7
+    driver.seek.assert_not_called()
+
+
+def test_a_transaction_that_fails_rewinds_its_consumer(driver):
+    driver.send_offsets_to_transaction.side_effect = TIMED_OUT
+    assert process(driver).type == "fail"
+    assert driver.seek.call_args.args[0].offset == 5
+
+
+@pytest.mark.parametrize("steps", [("produce", "seek"), ("commit_transaction",)])
+def test_a_transaction_that_may_have_moved_its_group_is_indeterminate_and_names_its_offsets(driver, steps):
+    for step in steps:
+        getattr(driver, step).side_effect = TIMED_OUT
+    completion = process(driver)
+    assert (completion.type, completion.value[-1]) == ("info", ["commit", {"k0": 7}])
+
+
+def test_a_poll_that_breaks_off_is_indeterminate(driver):
+    driver.poll.side_effect = [message(5, b"1"), TIMED_OUT]
+    assert complete(assign={"k0": 0}, poll=[["poll"]]).type == "info"
+
+
+def test_a_member_commits_what_it_read_and_still_owns():
+    generator = LogOps(consumers=range(1), in_transactions=False, in_group=True)
+    steps = [["poll", {"k0": [[5, 1]], "k1": [[2, 2]]}], ["rebalance", ["k0"]], ["poll", {}]]
+    assert generator.update(None, Op(process=0, type="ok", f="poll", value=steps)).uncommitted == {0: {"k1": 3}}
 
 
 def test_metadata_has_the_leader_its_generation_and_the_replicas_in_sync():

@@ -13,7 +13,7 @@ CASES = re.findall(r"^\| (\S+\.jsonl) \| (\w+) \| (\S*) \|", (FOLDER / "README.m
 
 
 def test_every_history_is_listed():
-    assert len(CASES) == 60
+    assert len(CASES) == 80
     assert {name for name, _, _ in CASES} == {path.name for path in FOLDER.glob("*.jsonl")}
 
 
@@ -25,8 +25,8 @@ def test_a_history_gets_its_verdict_and_a_page(name, outcome, anomaly, capsys, t
     assert result["outcome"] == outcome.replace("unknown", "inconclusive")
     verdict = result["verdicts"][0]
     assert {reported["name"] for reported in verdict.get("anomalies", ())} == {anomaly} - {""}
+    assert not verdict.get("not_rechecked")
     if anomaly:
-        assert not verdict.get("not_rechecked")
         assert verdict["anomalies"][0]["sentence"] in page.read_text()
     elif outcome == "unknown":
-        assert "End the history with a drain" in result["reason"]
+        assert ("may have read and committed" if "group" in name else "End the history with a drain") in result["reason"]

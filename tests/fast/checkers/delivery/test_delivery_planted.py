@@ -21,7 +21,22 @@ FIRST, SECOND = (operation("events", None, [[["put", "a", value, value + 1]]]) f
 END = [Op(process=NEMESIS, type="info", f=FINAL_READS)]
 REFUSED = [op := Op(process=1, f="watch", value={"key": "a"}), op.fail("timeout")]
 COMMITS = SEND + POLL + operation("commit", {"a": 1, "b": 4}, key="g") + operation("commit", {"a": 2}, key="g")
+JOIN = operation("subscribe", ["a"], key="g")
+SECOND_SEND = operation("send", [["send", "a", 8]], [["send", "a", [1, 8]]])
+LATE_POLL = operation("poll", [["poll"]], [["poll", {"a": [[1, 8]]}]])
+DRAIN = operation("drain", ["a"], {"a": [[0, 7], [1, 8]]})
+SENT = SEND + SECOND_SEND + DRAIN
+PROCESS = operation("txn", [["poll"], ["commit"]], [["poll", {"a": [[0, 7]]}], ["commit", {"a": 1}]])
 CASES = {
+    "a new group begins late": (SENT + JOIN + LATE_POLL, 2, "the group may have begun there"),
+    "not at its beginning": (SENT + operation("subscribe", {"a": 0}) + LATE_POLL, 1, "group skipped messages"),
+    "a member that may seek": (SENT + operation("subscribe", {"a": None}) + LATE_POLL, 0, "Log consistency held"),
+    "a commit skips": (SENT + JOIN + operation("commit", {"a": 1}) + LATE_POLL, 0, "Log consistency held"),
+    "a group lags": (SENT + JOIN + POLL, 0, "yet to get 1 message"),
+    "processed again": (SENT + JOIN + PROCESS + PROCESS, 1, "processed a message in two transactions"),
+    "rewound": (SENT + JOIN + PROCESS + operation("commit", {"a": 0}) + PROCESS, 0, "Log consistency held"),
+    "a transaction's commit": (SENT + JOIN + PROCESS + operation("committed", ["a"], {"a": 1}), 0, "offset consistency"),
+    "its commit is lost": (SENT + JOIN + PROCESS + operation("committed", ["a"], {"a": None}), 1, "No order of the"),
     "the last commit": (
         COMMITS + operation("committed", ["a", "b"], {"a": 2, "b": 4}, "g"),
         0,
