@@ -145,8 +145,8 @@ class _Act(NamedTuple):
     """What an operation did for a group in one log.
 
     Attributes:
-        kind: "read"; "commit", which may pass messages; "rewind", which may reopen some; "roam", for a member that may
-            do both at any time.
+        kind: "read", by a member; "process", for a message that a transaction would commit; "commit", which may pass
+            messages; "rewind", which may reopen some; "roam", for a member that may do both at any time.
     """
 
     kind: str
@@ -162,20 +162,19 @@ def _list_acts(ops: Ops) -> Iterator[tuple[tuple[bytes, str], _Act]]:
         if op.f == "subscribe" and op.kind == "ok" and isinstance(op.argument, dict):
             yield from (((op.key, key), _Act("roam", op)) for key, start in op.argument.items() if start is None)
         read = group((key, offset) for key, offset, _ in _records(op))
-        for key, offset in _commits(op).items():
-            place = (json_of(_name_group(op, subscription)), key)
+        name = json_of(_name_group(op, subscription))
+        commits = _commits(op)
+        for key, offset in commits.items():
             if key not in read:
-                yield place, _Act("rewind", op, offset)
-            if key not in read or offset > max(read[key]) + 1:
-                yield place, _Act("commit", op, offset)
-        for key, offsets in read.items() if subscription else ():
-            yield from (((subscription.key, key), _Act("read", op, offset)) for offset in set(offsets))
-
-
-def _processes(act: _Act, key: str) -> bool:
-    """Whether the transaction of a read commits the message, if it commits."""
-    commits = _commits(act.op)
-    return act.op.f == "txn" and (not commits or act.offset < commits.get(key, 0))
+                yield (name, key), _Act("rewind", op, offset)
+            if not subscription or key not in read or offset > max(read[key]) + 1:
+                yield (name, key), _Act("commit", op, offset)
+        for key, offsets in read.items():
+            for offset in set(offsets):
+                if subscription:
+                    yield (subscription.key, key), _Act("read", op, offset)
+                if op.f == "txn" and (offset < commits.get(key, 0) or (subscription and not commits)):
+                    yield (name, key), _Act("process", op, offset)
 
 
 def _is_rewound(acts: Sequence[_Act], offset: int, first: Operation, second: Operation) -> bool:
@@ -292,8 +291,8 @@ class _Execution:
                 passed = min(passed, jumps[-1][0])
 
     def check_processing(self, key: str, acts: Sequence[_Act]) -> Iterator[str]:
-        reads = [act for act in acts if act.kind == "read" and _processes(act, key) and self.is_committed(act.op)]
-        others = [act for act in acts if act.kind != "read"]
+        reads = [act for act in acts if act.kind == "process" and self.is_committed(act.op)]
+        others = [act for act in acts if act.kind in ("rewind", "roam")]
         for offset, transactions in group((act.offset, act.op) for act in reads).items():
             for first, second in combinations(transactions, 2):
                 checkpoint()
@@ -346,17 +345,17 @@ def _is_cycle(chain: Ops, culprit: Operation) -> bool:
     return len(chain) > 1 and is_closed and all(_reads_from(reader, writer) for writer, reader in pairwise(chain))
 
 
-def _list_group_acts(ops: Ops, member: Operation, key: str) -> list[_Act]:
-    """The acts in a log of the group for which an operation read."""
+def _list_group_acts(ops: Ops, op: Operation, kind: str, key: str) -> list[_Act]:
+    """The acts in a log of the group for which an operation has an act of this kind."""
     for (_, log), acts in group(_list_acts(ops)).items():
-        if log == key and any(act.kind == "read" and act.op is member for act in acts):
+        if log == key and any(act.kind == kind and act.op is op for act in acts):
             return acts
     return []
 
 
 def _shows_group_skip(ops: Ops, culprit: Operation, key: str, skipped: int) -> bool:
     """Whether the culprit read beyond an offset that nothing had moved its group past."""
-    acts = [act for act in _list_group_acts(ops, culprit, key) if act.op.invoke < _end(culprit)]
+    acts = [act for act in _list_group_acts(ops, culprit, "read", key) if act.op.invoke < _end(culprit)]
     for act in acts:
         if act.kind == "roam" or (act.kind, act.offset) == ("read", skipped):
             return False
@@ -368,8 +367,8 @@ def _shows_group_skip(ops: Ops, culprit: Operation, key: str, skipped: int) -> b
 def _shows_repeat(ops: Ops, culprit: Operation, anomaly: Anomaly, *, is_isolated: bool) -> bool:
     """Whether the two transactions of the anomaly were committed, and processed one offset for one group."""
     offset = anomaly.certificate["offset"]
-    acts = _list_group_acts(ops, culprit, anomaly.key)
-    reads = [act for act in acts if act.kind == "read" and act.offset == offset and _processes(act, anomaly.key)]
+    acts = _list_group_acts(ops, culprit, "process", anomaly.key)
+    reads = [act for act in acts if act.kind == "process" and act.offset == offset]
     committed = []
     for op in (act.op for act in reads if act.op.invoke in anomaly.ops):
         proofs = _sends(op)[:1] if is_isolated else []

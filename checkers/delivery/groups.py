@@ -186,24 +186,26 @@ class Groups:
             share = self._find_share(name, key)
             if not read[key]:
                 share.rewinds.append(Move(call, offset))
-            if not read[key] or offset > max(read[key]) + 1:  # else it commits only what it read
+            # What a member read moves the group anyway, and its commit must not excuse how it got there.
+            if subscription is None or not read[key] or offset > max(read[key]) + 1:
                 share.advances.append(Move(call, offset))
-        if subscription is None or call.f == "commit":
-            return
 
-        if call.indeterminate and len(polls) < sum(step[0] == "poll" for step in call.argument):
-            for key in subscription.argument:
+        for key, offsets in read.items():
+            reading = Reading(call, end, offsets)
+            if subscription and offsets:
+                self._find_share(subscription.key, key).readings.append(reading)
+            if call.f != "txn" or (subscription is None and commits is None):
+                continue
+            limit = NEVER if commits is None else commits.get(key, 0)
+            processed = self._find_share(name, key).processed
+            for offset in {offset for offset in offsets if offset < limit}:
+                processed[offset].append(reading)
+
+        if subscription and call.indeterminate and call.f != "commit":
+            is_answered = len(polls) >= sum(step[0] == "poll" for step in call.argument)
+            for key in () if is_answered else subscription.argument:
                 share = self._find_share(subscription.key, key)
                 share.blind = share.blind or call
-        for key, offsets in read.items():
-            if not offsets:
-                continue
-            share = self._find_share(subscription.key, key)
-            reading = Reading(call, end, offsets)
-            share.readings.append(reading)
-            for offset in set(offsets) if call.f == "txn" else ():
-                if commits is None or offset < commits.get(key, 0):
-                    share.processed[offset].append(reading)
 
 
 def list_commits(call: Call, steps: Any) -> dict[str, int] | None:

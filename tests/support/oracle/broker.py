@@ -195,11 +195,14 @@ def list_groups(operations):
         for key, offset, _ in records_of(call):
             read.setdefault(key, []).append(offset)
         commits = call.asked if call.f == "commit" else dict(*(step[1] for step in steps_of(call, "commit")))
+        name = member.key if member and call.key is None else call.key
+        for key, offsets in read.items() if call.f == "txn" and (member or commits) else ():
+            find(name, key).claims.append((call, {at for at in offsets if not commits or at < commits.get(key, 0)}))
         for key, offset in commits.items():
-            group = find(member.key if member and call.key is None else call.key, key)
+            group = find(name, key)
             if key not in read:
                 group.rewinds.append((call.begin, call.end if call.outcome == "ok" else inf, offset))
-            if key not in read or offset > max(read[key]) + 1:
+            if not member or key not in read or offset > max(read[key]) + 1:
                 group.requests.append((call, "move", offset))
         if not member:
             continue
@@ -209,6 +212,4 @@ def list_groups(operations):
         for key, offsets in read.items():
             group = find(member.key, key)
             group.requests += [(call, "first", offsets[0]), *((call, "read", offset) for offset in offsets[1:])]
-            if call.f == "txn":
-                group.claims.append((call, {at for at in offsets if not commits or at < commits.get(key, 0)}))
     return groups.values()

@@ -131,7 +131,7 @@ class Log(System):
         random = self.random
         words = random.choices(["send", "poll"], k=2) if f == "txn" else [f]
         asked = [["send", random.choice("aaab"), next(self.values)] if word == "send" else ["poll"] for word in words]
-        commits = f == "txn" and reader.is_member and random.random() < 0.5
+        commits = f == "txn" and random.random() < (0.5 if reader.is_member else 0.2)
         yield (op := Op(f=f, value=asked + [["commit"]] * commits))
         outcome, happens = self.outcome()
         positions = dict(reader.positions)
@@ -140,7 +140,7 @@ class Log(System):
         for word in ("send", "wait", "poll") if self.misbehaves() else ("poll", "wait", "send"):
             if word == "wait":
                 yield from [None] * random.randrange(4)
-                if f == "txn" and reader.is_member:
+                if f == "txn" and (reader.is_member or commits):
                     if read & self.processed and not self.misbehaves() and not self.misbehaves():
                         outcome = "fail"
                         happens = False

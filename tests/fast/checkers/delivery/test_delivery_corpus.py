@@ -29,4 +29,6 @@ def test_a_history_gets_its_verdict_and_a_page(name, outcome, anomaly, capsys, t
     if anomaly:
         assert verdict["anomalies"][0]["sentence"] in page.read_text()
     elif outcome == "unknown":
-        assert ("may have read and committed" if "group" in name else "End the history with a drain") in result["reason"]
+        assert ("may have read and committed" if "group" in name else "End the history with a drain") in result[
+            "reason"
+        ]

@@ -25,7 +25,7 @@ JOIN = operation("subscribe", ["a"], key="g")
 SECOND_SEND = operation("send", [["send", "a", 8]], [["send", "a", [1, 8]]])
 LATE_POLL = operation("poll", [["poll"]], [["poll", {"a": [[1, 8]]}]])
 DRAIN = operation("drain", ["a"], {"a": [[0, 7], [1, 8]]})
-SENT = SEND + SECOND_SEND + DRAIN
+SENT = SEND + SECOND_SEND + POLL + DRAIN
 PROCESS = operation("txn", [["poll"], ["commit"]], [["poll", {"a": [[0, 7]]}], ["commit", {"a": 1}]])
 CASES = {
     "a new group begins late": (SENT + JOIN + LATE_POLL, 2, "the group may have begun there"),
@@ -35,7 +35,11 @@ CASES = {
     "a group lags": (SENT + JOIN + POLL, 0, "yet to get 1 message"),
     "processed again": (SENT + JOIN + PROCESS + PROCESS, 1, "processed a message in two transactions"),
     "rewound": (SENT + JOIN + PROCESS + operation("commit", {"a": 0}) + PROCESS, 0, "Log consistency held"),
-    "a transaction's commit": (SENT + JOIN + PROCESS + operation("committed", ["a"], {"a": 1}), 0, "offset consistency"),
+    "a transaction's commit": (
+        SENT + JOIN + PROCESS + operation("committed", ["a"], {"a": 1}),
+        0,
+        "offset consistency",
+    ),
     "its commit is lost": (SENT + JOIN + PROCESS + operation("committed", ["a"], {"a": None}), 1, "No order of the"),
     "the last commit": (
         COMMITS + operation("committed", ["a", "b"], {"a": 2, "b": 4}, "g"),
