@@ -310,10 +310,16 @@ def _reads_from(reader: Operation, writer: Operation) -> bool:
     return not dict(_reads(reader)).keys().isdisjoint(_sends(writer))
 
 
-def _offsets(ops: Ops, wanted: bytes) -> set[int]:
-    """All offsets at which a message was read or acknowledged."""
-    shown = [pair for op in with_checkpoints(ops) for pair in [*_reads(op), *_promises(op).items()]]
-    return {offset for message, offset in shown if message == wanted}
+def _offsets(ops: Ops, wanted: bytes, *, is_isolated: bool) -> set[int]:
+    """All offsets at which a message was read, and the one that its send was told, if it is known to be committed."""
+    read = {offset for op in with_checkpoints(ops) for message, offset in _reads(op) if message == wanted}
+    for op in with_checkpoints(ops):
+        promised = _promises(op).get(wanted)
+        if promised is None:
+            continue
+        if read or op.kind == "ok" or _commit_index(ops, wanted, is_isolated=is_isolated) < NEVER:
+            return read | {promised}
+    return read
 
 
 def _commit_index(ops: Ops, message: bytes, *, is_isolated: bool) -> int:
@@ -387,7 +393,8 @@ def _shows(ops: Ops, anomaly: Anomaly, *, is_isolated: bool) -> object:
 
     own = [op for op in ops if op.begin.process == culprit.begin.process]
     message, other = (json_of([anomaly.key, anomaly.certificate["values"][index]]) for index in (0, -1))
-    offsets = _offsets(ops, message)
+    offsets = _offsets(ops, message, is_isolated=is_isolated)
+    others = offsets if other == message else _offsets(ops, other, is_isolated=is_isolated)
     writer = next((op for op in ops if message in _sends(op)), None)
     has_read = message in dict(_reads(culprit))
     moves = [move[2:] for move in _list_moves(own) if move[:2] == (culprit, anomaly.key)]
@@ -395,7 +402,7 @@ def _shows(ops: Ops, anomaly: Anomaly, *, is_isolated: bool) -> object:
 
     match anomaly.name.removeprefix("int-"):
         case "inconsistent-offsets":
-            return message != other and offsets & _offsets(ops, other)
+            return message != other and offsets & others
         case "duplicate":
             return len(offsets) > 1
         case "invented-message":
@@ -417,10 +424,10 @@ def _shows(ops: Ops, anomaly: Anomaly, *, is_isolated: bool) -> object:
         case "nonmonotonic-send":
             sent = [each for op in own if op.kind == "ok" or op is culprit for each in _sends(op)]
             is_sent_later = [each for each in sent if each in (message, other)] == [other, message]
-            return is_sent_later and any(offset < earlier for earlier in _offsets(ops, other) for offset in offsets)
+            return is_sent_later and any(offset < earlier for earlier in others for offset in offsets)
         case "offset-goes-back":
             is_sent_later = writer is culprit and _commit_index(ops, other, is_isolated=is_isolated) < culprit.invoke
-            return is_sent_later and any(offset < earlier for earlier in _offsets(ops, other) for offset in offsets)
+            return is_sent_later and any(offset < earlier for earlier in others for offset in offsets)
     return False
 
 
