@@ -3,7 +3,8 @@
 # vdso.bin, and clocks are shifted with libfaketime. The programs' containers mount a copy of /tools (TOOLS_FOLDER).
 ARG BASE
 FROM ${BASE} AS compiler
-RUN apt-get update && apt-get install --yes --no-install-recommends busybox-static gcc libc6-dev libfaketime
+RUN set -- busybox-static gcc libc6-dev libfaketime \
+    && { dpkg --status "$@" >/dev/null 2>&1 || { apt-get update && apt-get install --yes --no-install-recommends "$@"; }; }
 COPY vdso.c vdso.flags vdso.ld /vdso/
 RUN cd /vdso && gcc @vdso.flags -o vdso.bin vdso.c || echo "vdso.bin could not be made"
 COPY preload.c /
