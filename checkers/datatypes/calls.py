@@ -18,7 +18,7 @@ import numpy as np
 from splitbrain.checkers.json_values import token_of
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
-from splitbrain.harness.history.operations import FAIL, INFO, OK, Operations
+from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK, Operations
 from splitbrain.harness.history.verdict import Anomaly
 
 ANOMALIES_MAX = 100
@@ -98,6 +98,11 @@ def _errors(rows: Operations, part: slice) -> list[str]:
     for index in np.flatnonzero(failed).tolist():
         errors[index] = (rows.events[int(rows.completion[part][index])].error or "").partition(":")[0]
     return errors
+
+
+def is_marked_final(history: History, read: Call) -> bool:
+    """Whether either event of a read is marked `final?`."""
+    return history.events[read.invoke].final or (read.response != NEVER and history.events[read.response].final)
 
 
 def first_to_end(calls: Sequence[Call]) -> list[Call]:

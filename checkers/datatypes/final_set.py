@@ -22,8 +22,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from splitbrain.checkers.certificates.invariants import verify_final_set
-from splitbrain.checkers.datatypes.calls import Call, by_key
-from splitbrain.checkers.eventual.final_reads import is_marked
+from splitbrain.checkers.datatypes.calls import Call, by_key, is_marked_final
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
@@ -59,7 +58,7 @@ class FinalSet:
         for calls in keys.values():
             checkpoint()
             reads = [call for call in calls if call.f == "read" and call.ok]
-            final_reads = [read for read in reads if is_marked(history, read)] or reads[-1:]
+            final_reads = [read for read in reads if is_marked_final(history, read)] or reads[-1:]
             if not final_reads or not all(isinstance(read.result, list | tuple | None) for read in final_reads):
                 undecided = undecided or f"set{format_name(calls[0].key)} was never read as a list"
                 continue

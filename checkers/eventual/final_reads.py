@@ -4,22 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from splitbrain.checkers.datatypes.calls import Call
+from splitbrain.checkers.datatypes.calls import Call, is_marked_final
 from splitbrain.checkers.wording import format_name
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import FINAL_READS, process_name
 from splitbrain.harness.history.operations import NEVER
 
 
-def is_marked(history: History, read: Call) -> bool:
-    """Whether either event of a read is marked `final?`."""
-    return history.events[read.invoke].final or (read.response != NEVER and history.events[read.response].final)
-
-
 def select_final(history: History, reads: Iterable[Call]) -> list[Call]:
     """The final ones among some reads, whatever their outcome."""
     start = next((op.index for op in history.fault_events if op.f == FINAL_READS), NEVER)
-    return [read for read in reads if read.invoke > start or is_marked(history, read)]
+    return [read for read in reads if read.invoke > start or is_marked_final(history, read)]
 
 
 def find_unanswered(history: History, final_reads: Sequence[Call]) -> Call | None:
@@ -33,7 +28,9 @@ def find_unanswered(history: History, final_reads: Sequence[Call]) -> Call | Non
         return ("process", read.process) if node is None else ("node", node)
 
     answered = {place_of(read) for read in final_reads if read.ok}
-    return next((read for read in final_reads if place_of(read) not in answered and is_marked(history, read)), None)
+    return next(
+        (read for read in final_reads if place_of(read) not in answered and is_marked_final(history, read)), None
+    )
 
 
 def describe_read(history: History, read: Call, noun: str) -> str:

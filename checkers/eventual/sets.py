@@ -60,8 +60,8 @@ def find_anomalies(
         lacking = [read for read, tokens in zip(final_reads, shown, strict=True) if token not in tokens]
         obliged = [read for read in lacking if witness is None or witness.response < read.invoke]
         if obliged:
-            add = first_adds.get(token)
-            yield _report_missing(history, obliged[0], element, add, witness, len(final_reads) - len(lacking))
+            showing = len(final_reads) - len(lacking)
+            yield _report_missing(history, obliged[0], element, first_adds.get(token), witness, showing)
 
 
 def pair_lagging(adds: Sequence[Call], reads: Sequence[Call]) -> Iterator[tuple[Call, Call]]:

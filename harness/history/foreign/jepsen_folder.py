@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from splitbrain.harness.history.files import open_history
 from splitbrain.harness.history.foreign.edn import EdnError, read_edn
-from splitbrain.harness.history.levels import level_of
+from splitbrain.harness.history.levels import NEXT_WEAKER, level_of
 
 LOG: Final = "jepsen.log"
 RESULTS: Final = "results.edn"
@@ -57,8 +57,12 @@ class Folder:
     failed_parts: tuple[str, ...] = ()
 
     def choose_level(self) -> str:
-        """The level that implies all that were asked for, else the first that we know; "" if we know none."""
-        known = {name: level for name in self.levels if (level := level_of(name)) is not None}
+        """The level that implies all that were asked for, else the first that we know; "" if we know none.
+
+        A level that no checker decides is replaced by the next weaker one.
+        """
+        decidable = [NEXT_WEAKER.get(name, name) for name in self.levels]
+        known = {name: level for name in decidable if (level := level_of(name)) is not None}
         for name, level in known.items():
             if all(level.implies(other) for other in known.values()):
                 return name

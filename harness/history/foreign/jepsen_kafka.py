@@ -110,7 +110,7 @@ def _name_key(key: Any) -> str:
 
 
 def _list_rebalanced(log: Any) -> list[str]:
-    keys = set()
+    keys: set[str] = set()
     for entry in log if isinstance(log, list) else ():
         match entry:
             case {"keys": list(moved)}:
@@ -119,7 +119,7 @@ def _list_rebalanced(log: Any) -> list[str]:
 
 
 def _list_polled(steps: list[Any]) -> list[str]:
-    keys = set()
+    keys: set[str] = set()
     for step in steps:
         match step:
             case ["poll", dict(messages)]:

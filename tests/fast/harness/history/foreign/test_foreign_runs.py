@@ -102,6 +102,7 @@ STALE = as_edn([*operation(0, "txn", "[[:w 4 1]]"), *operation(1, "txn", "[[:r 4
         (" :consistency-models #{:serializable :strict-serializable}\n", 1),
         ("lein run test -w txn-rw-register --consistency-models read-committed\n", 0),
         (" :isolation :strict-serializable\n :expected-consistency-model :snapshot-isolation\n", 0),
+        (" :consistency-models [:cursor-stability]\n", 0),
         (" :consistency-models [:of-tomorrow]\n", 254),
         ("", 1),
     ],
