@@ -471,8 +471,8 @@ def _read(path: Path, start: int, header: Header) -> History | None:
     examples = _list_examples(columns, faults, reader)
     model = header.model or guess_model(examples).model
     # These may need an adapter, or a look at fields that have no column.
-    is_in_doubt = not header.model and any(event.f in _NEED_A_CLOSER_LOOK for event in examples)
-    if is_in_doubt or (not header.splitbrain and model in _ADAPTED):
+    is_unclear = not header.model and any(event.f in _NEED_A_CLOSER_LOOK for event in examples)
+    if is_unclear or (not header.splitbrain and model in _ADAPTED):
         return None
     header = msgspec.structs.replace(header, model=model)
     try:

@@ -76,7 +76,7 @@ class Guess(NamedTuple):
 
     @property
     def model(self) -> str:
-        """The model, or "" if it is in doubt."""
+        """The model, or "" if a doubt remains."""
         return self.candidates[0] if self.candidates and not self.doubt else ""
 
 

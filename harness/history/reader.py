@@ -372,7 +372,7 @@ def _build_history(file: _File, header: Header, preferred: Sequence[str]) -> His
 
 
 def _interpret(events: list[Event], header: Header, preferred: Sequence[str]) -> tuple[list[Event], str]:
-    """Return the events in our form and with their keys, and their model, which is "" if that is in doubt."""
+    """Return the events in our form and with their keys, and their model, which is "" if that stays open."""
     if header.splitbrain:
         events = normalize.with_keys(events)
         return events, header.model or guess_model(events).model

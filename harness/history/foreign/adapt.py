@@ -20,7 +20,7 @@ def adapt(events: list[Event], model: str, preferred: Sequence[str]) -> tuple[li
         preferred: The models that the run's folder suggests.
 
     Returns:
-        The events with their keys, and their model, which is "" if that is in doubt.
+        The events with their keys, and their model, which is "" if that stays open.
 
     Raises:
         ArrangementError: The events cannot be translated.
