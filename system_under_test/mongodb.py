@@ -17,7 +17,9 @@ import pymongo
 from pymongo import MongoClient
 
 from splitbrain.harness import products as sb
+from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.key_value import KeyValueClient
 from splitbrain.harness.products.sql import READ_OPTION
 from splitbrain.system_under_test.mongodb_client import COLLECTION, DATABASE, Session, Store
@@ -30,6 +32,7 @@ ACCOUNT_DATABASES = {OPERATOR: "local", CLIENT: DATABASE}
 OPERATOR_S = 60
 """How long one step of the set-up may take."""
 STATUS_S = 1
+VOTERS_MAX = 7
 HEARTBEAT_MS = 500
 """How often members ask each other for their state."""
 ELECTION_TIMEOUT_MS = 2000
@@ -71,12 +74,6 @@ PROMISES = sb.PromiseTable(
         guarantees="durability linearizability read-your-writes transactions",
         reason="a primary acknowledges writes that only it has, and rolls them back if it is replaced",
         write_concern=["1"],
-    ),
-    sb.Break(
-        guarantees="monotonic-reads",
-        reason="a client that reads what a replaced primary wrote may afterwards read what its successor has",
-        write_concern=["1"],
-        read_concern=["local"],
     ),
     sb.Break(
         guarantees="linearizability read-your-writes monotonic-reads",
@@ -193,6 +190,10 @@ class Mongodb(sb.KeyValue):
 
     def __init__(self) -> None:
         self._drivers = Drivers()
+
+    def check_plan(self, plan: Plan) -> None:
+        if plan.nodes > VOTERS_MAX:
+            raise PlanError(f"A replica set has at most {VOTERS_MAX} voting members, not {plan.nodes}: lower --nodes.")
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
         """Start a member. One without data copies that of the others, once they have found it."""

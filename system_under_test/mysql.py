@@ -106,7 +106,7 @@ class SemiSynchronous(family.MysqlClients):
     applied: str
 
     ports = {"client": 3306}
-    patience = sb.Patience(start_s=120, elect_s=10, recover_s=60)
+    patience = sb.Patience(start_s=300, elect_s=10, recover_s=60)
     defaults = {"interval_s": 6.0}  # nothing replaces a killed primary, which takes seconds to recover
     events = {
         "up": "ready for connections",
@@ -121,7 +121,7 @@ class SemiSynchronous(family.MysqlClients):
         if not node.has_data:
             before.append(family.format_command(node, *self.install))
             statements += await self._set_up_new_node(node, cluster)
-        statements += self._assume_role()
+        statements += self._assume_role(cluster)
 
         settings = {
             "server_id": next(SERIAL_NUMBERS),
@@ -159,7 +159,7 @@ class SemiSynchronous(family.MysqlClients):
         successor = replicas[commits.index(most_commits)]
 
         stop_following = ["STOP REPLICA", "RESET REPLICA ALL"]
-        promote = [UNREPLICATED, self._record_promotion(), *self._assume_role()]
+        promote = [UNREPLICATED, self._record_promotion(), *self._assume_role(cluster)]
         await operate(successor, *stop_following, *promote)
         for replica in replicas:
             if replica is not successor:
@@ -226,11 +226,12 @@ class SemiSynchronous(family.MysqlClients):
         """Return the statement that marks a server as the primary, with a term above all earlier ones."""
         return f"INSERT INTO splitbrain.promotion VALUES ({next(SERIAL_NUMBERS)})"  # noqa: S608 (a number of our own)
 
-    def _assume_role(self) -> list[str]:
+    def _assume_role(self, cluster: sb.Members) -> list[str]:
         """Return the statements that make a server take writes, and wait for replicas, if it was ever promoted."""
+        has_replicas = len(cluster.nodes) > 1
         return [
             "SET @leads = EXISTS (SELECT * FROM splitbrain.promotion)",
-            f"SET GLOBAL {self.semi_sync}_enabled = @leads",
+            f"SET GLOBAL {self.semi_sync}_enabled = @leads AND {has_replicas}",
             "SET GLOBAL read_only = NOT @leads",
         ]
 

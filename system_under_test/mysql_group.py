@@ -16,13 +16,15 @@ from typing import Any
 import pymysql
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.base.errors import SetupError
+from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.interfaces.protocols import Cluster
+from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.sql import READ_OPTION
 from splitbrain.system_under_test import mysql_family as family
 
 GROUP_NAME = "5b117b2a-0000-4000-8000-000000000001"
 """Any UUID will do. It is no secret: members log in to each other."""
+MEMBERS_MAX = 9
 SELF_HEALING_S = 25
 """How long the group gets after the last fault to take its members back by itself."""
 JOIN_S = 90
@@ -138,6 +140,10 @@ class MysqlGroup(family.MysqlClients):
 
     def __init__(self) -> None:
         self._staying_out: set[str] = set()  # the nodes that must not join a group at their next start
+
+    def check_plan(self, plan: Plan) -> None:
+        if plan.nodes > MEMBERS_MAX:
+            raise PlanError(f"A group has at most {MEMBERS_MAX} members, not {plan.nodes}: lower --nodes.")
 
     def start(self, node: sb.Node, cluster: sb.Members, options: Mapping[str, Any]) -> sb.Start:
         """Start read-only. A member that returns joins the group by itself; a new one waits for the operator."""

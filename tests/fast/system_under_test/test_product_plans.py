@@ -21,6 +21,8 @@ def parts_of(arguments: str) -> Test:
         ("kafka --transactions true --acks 1", "transactions need --acks all"),
         ("kafka --transactions true --idempotence false", "--idempotence true"),
         ("kafka --min-insync-replicas 4", "as many nodes, not 3"),
+        ("mongodb --nodes 8", "at most 7 voting members"),
+        ("mysql-group --nodes 10", "at most 9 members"),
     ],
 )
 def test_impossible_options_are_refused_before_anything_starts(arguments: str, message: str) -> None:
