@@ -208,7 +208,7 @@ class Kubernetes(sb.KeyValue):
 
     ports = {"client": 6443, "etcd": 2379, "peer": 2380}
     # An API server needs about four seconds of processor time to start.
-    patience = sb.Patience(start_s=180, elect_s=5, recover_s=45)
+    patience = sb.Patience(start_s=300, elect_s=5, recover_s=45)
     has_lease = True
     healthy_log = "panicked: false"  # after a client has given up
     events = {
