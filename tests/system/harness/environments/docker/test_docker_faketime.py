@@ -42,8 +42,9 @@ def test_postgresql_reports_the_shifted_time_itself() -> None:
 
 def test_etcd_is_found_to_be_out_of_reach() -> None:
     async def scenario() -> str:
-        context, _ = force_faketime(etcd.SYSTEM)
+        context, options = force_faketime(etcd.SYSTEM)
         async with context as cluster:
+            await etcd.SYSTEM.wait_ready(cluster, options, 600)
             return await cluster.clocks.why_missed()
 
     # Our recipe's image has a C library, and the official one has none.
