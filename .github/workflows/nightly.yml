@@ -181,6 +181,33 @@ jobs:
           arguments: run ${{ matrix.product }} --image official --nemesis stop --target follower-1
           accept: "0"
 
+  upgrade:
+    name: etcd 3.6 to 3.7 · ${{ matrix.case.name }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        case:
+          - name: partitions
+            flags: --nemesis partition
+          - name: crashes
+            flags: --nemesis partition,kill,pause
+    env:
+      NO_COLOR: "1"
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@a26af69be951a213d495a4c3e4e4022e16d87065 # v5.6.0
+        with:
+          python-version: "3.11"
+      - uses: ./.github/actions/run
+        with:
+          name: upgrade-${{ matrix.case.name }}
+          arguments: run etcd@3.6 --upgrade-to 3.7 ${{ matrix.case.flags }} --time-limit 120
+          accept: "0"
+
   kubernetes:
     name: kubernetes · ${{ matrix.case.name }}
     runs-on: ubuntu-24.04
@@ -264,7 +291,7 @@ jobs:
 
   summary:
     name: what is new
-    needs: [run, mixed, seeds, images, kubernetes]
+    needs: [run, mixed, seeds, images, upgrade, kubernetes]
     if: ${{ !cancelled() }}
     runs-on: ubuntu-24.04
     timeout-minutes: 20

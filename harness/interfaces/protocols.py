@@ -338,6 +338,7 @@ class Cluster:
         files: None unless real servers are traced.
         members: The nodes as the system sees them, for the whole run; None in the simulation.
         image: What the servers run in; None if the harness did not choose an image.
+        upgrade_image: What a rolling upgrade installs; the same as `image` if it installs no other.
         faulty_port: The port that the fault `port` cuts; 0 for the client port.
         key_prefix: Keeps the keys of this run apart from those of earlier runs; "" for a cluster that is new.
         aliases: The names by which the servers know each node, if they are not "n1" and "n2".
@@ -352,6 +353,7 @@ class Cluster:
     files: Files | None = None
     members: Members | None = None
     image: Image | None = None
+    upgrade_image: Image | None = None
     faulty_port: int = 0
     key_prefix: str = ""
     aliases: Mapping[str, Sequence[str]] = MappingProxyType({})

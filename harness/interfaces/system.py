@@ -381,6 +381,9 @@ class System:
             known["fall_back"] = cluster.image.fall_back
         elif not versions:
             return {}
+        if cluster.upgrade_image is not None and cluster.upgrade_image != cluster.image:
+            known["upgrade_image"] = cluster.upgrade_image.name
+            known["upgrade_digest"] = cluster.upgrade_image.digest
         if self.requested_version:
             self._check_versions(versions)
         return {name: value for name, value in known.items() if value}

@@ -208,6 +208,8 @@ def _describe_versions(run: Run) -> Iterator[tuple[str, str]]:
         yield "tested", " ".join(filter(None, (product.get("product"), product.get("version"))))
     if "image" in product:
         yield "image", " ".join(filter(None, (product.get("image"), product.get("digest"))))
+    if "upgrade_image" in product:
+        yield "next image", f"{product['upgrade_image']} {product.get('upgrade_digest', '')}"
     if "fall_back" in product:
         yield "not official", product["fall_back"]
     if failures := run.client_failures():

@@ -18,7 +18,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.faults.nemesis import FaultNemesis
@@ -26,15 +26,13 @@ from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.upgrades import NEW, OLD, UPGRADE_OVER, Step, make_upgrade_event
 from splitbrain.harness.interfaces.arguments import flag
+from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.protocols import Cluster, StopsProcesses
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.interfaces.upgrades import is_version
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.own_server import CANNOT_RUN, OwnServer
-from splitbrain.harness.runs.promises import may_kill_all
-
-if TYPE_CHECKING:
-    from splitbrain.harness.runs.resolve import Test
+from splitbrain.harness.runs.promises import Resolved, may_kill_all
 
 POLL_S: Final = 0.2
 SETTLE_S: Final = 2.0
@@ -43,7 +41,7 @@ IMAGE_SOURCES: Final = ("", "official", "recipe")
 """Values of `--image` that leave the version to the system."""
 
 
-def check_upgrade(test: Test) -> None:
+def check_upgrade(test: Resolved) -> None:
     """Refuse an upgrade that cannot be made here, or that the product's makers do not support.
 
     Raises:
@@ -55,7 +53,8 @@ def check_upgrade(test: Test) -> None:
     option = flag(plan.upgrade_options[0])
     version = str(plan.options.get("upgrade_to", ""))
     is_own = isinstance(test.system, OwnServer)
-    if test.environment.attaches or test.environment.is_simulated:
+    environment = environment_traits(plan.on)
+    if environment.attaches or environment.is_simulated:
         raise PlanError(f"{option} replaces real servers that splitbrain has started, which --on {plan.on} does not.")
     if is_own and version:
         raise PlanError("Your own server has no versions: name the second with --upgrade-server or --upgrade-image.")

@@ -364,6 +364,8 @@ def _call_text(op: Op) -> str:
 def title_text(plan: Plan) -> str:
     """What is about to run, in one line."""
     faults = f"faults {', '.join(plan.nemesis)}" if plan.nemesis else "no faults"
+    if plan.upgrade_options:
+        faults += ", and a rolling upgrade"
     parts = (
         f"{short_name(plan.system)} / {plan.workload} on {plan.on}",
         counted(plan.nodes, "node"),

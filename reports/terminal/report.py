@@ -306,6 +306,9 @@ class _Block:
             if "image" in product:
                 named += f", image {product['image']} ({product.get('digest', '')[-64:][:12]})"
             yield from self._wrap_labelled("tested", inert(named, 300), most=1)
+            if "upgrade_image" in product:
+                named = f"then image {product['upgrade_image']} ({product.get('upgrade_digest', '')[-64:][:12]})"
+                yield from self._wrap_labelled("", inert(named, 300), most=1)
         if self.run is not None and (failures := self.run.client_failures()):
             yield from self._wrap_labelled("clients", inert(failures, 600), "yellow", most=7)
         if self.result.reason and not self._lacks_evidence():

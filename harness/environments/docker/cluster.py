@@ -33,7 +33,7 @@ class DockerCluster(SupervisedCluster[DockerNode]):
         super().__init__(nodes, members, net=faults[0], faulty_port=0)
         self.net, self.processes, self.clocks, self.disks = faults
         self.image = image
-        self.upgrade_image = image
+        self.upgrade_image: Image = image
         self._read_logs = read_logs
 
     def install_upgrade(self, node: str) -> None:
