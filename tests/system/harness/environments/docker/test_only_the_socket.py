@@ -91,7 +91,7 @@ async def use_cluster(run_id: str) -> None:
             await cluster.net.heal()
             await cluster.net.cut_port([("n1", "n2")], PORT, reset=True)
             assert await connect_as_peer(cluster, 8) == "refused"
-            await cluster.net.heal()
+            await cluster.net.cut_port((), PORT)
 
             await cluster.processes.kill("n2")
             await wait_until_refused(cluster.address("n2"))
