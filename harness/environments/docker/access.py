@@ -9,22 +9,22 @@ from __future__ import annotations
 import asyncio
 import secrets
 import socket
+import struct
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from typing import Final
 
 from docker import DockerClient
-from docker.utils.socket import frames_iter
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker import loopback
 from splitbrain.harness.environments.docker.containers import NodeContainer
-from splitbrain.harness.environments.docker.engine import FAILURES, TIMEOUT_S, plain
+from splitbrain.harness.environments.docker.engine import TIMEOUT_S, plain
 from splitbrain.harness.environments.docker.loopback import SHARED_HOST, Endpoint
 from splitbrain.harness.environments.docker.node_image import PYTHON
 from splitbrain.harness.environments.docker.paths import execute, start_exec
 from splitbrain.harness.environments.docker.threads import Threads
-from splitbrain.harness.environments.docker.tunnel import Forwarding, Tunnel, open_tunnel
+from splitbrain.harness.environments.docker.tunnel import ENGINE_HEADER, Forwarding, Tunnel, open_tunnel
 
 SSH_PORT: Final = 22
 CONNECT_S: Final = 1.5
@@ -53,9 +53,12 @@ def has_route(client: DockerClient, container: str, address: str) -> bool:
     try:
         with start_exec(client, container, [*PYTHON, "-c", GREETER], TIMEOUT_S) as (_, greeter):
             greeter.sendall(greeting)
-            _, port = next(frames_iter(greeter, tty=False))  # type: ignore[no-untyped-call]  # the SDK has no types
-            return _read_greeting(address, int(port)) == greeting
-    except (*FAILURES, OSError, StopIteration, ValueError) as error:
+            # Not the SDK's `frames_iter`: over TLS, it waits for bytes that have been decrypted already.
+            with greeter.makefile("rb") as output:
+                _, length = ENGINE_HEADER.unpack(output.read(ENGINE_HEADER.size))
+                port = int(output.read(length))
+            return _read_greeting(address, port) == greeting
+    except (OSError, struct.error, ValueError) as error:
         raise InfrastructureError(
             f"The engine runs no command in the container at {address}: {plain(error)}."
         ) from error
@@ -110,9 +113,8 @@ class Access:
 
     def _tunnel_to(self, made: NodeContainer, endpoints: Mapping[str, Endpoint], addresses: Mapping[str, str]) -> None:
         node = made.node
-        command = loopback.format_set_up(node, endpoints)
-        rules = loopback.format_rules(node, endpoints, addresses)
-        done = execute(self._client, node, made.container, command, rules, TIMEOUT_S)
+        command = loopback.format_set_up(node, endpoints, addresses)
+        done = execute(self._client, node, made.container, command, b"", TIMEOUT_S)
         if done.status != 0:
             raise InfrastructureError(f"{node}: its address cannot be translated: {' '.join(done.errors.split())}")
         endpoint = endpoints[node]

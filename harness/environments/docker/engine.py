@@ -12,20 +12,22 @@ sshd's default of ten sessions is too few for a run; MaxSessions 100 was enough.
 
 from __future__ import annotations
 
+import hashlib
+import json
 import os
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cache
+from pathlib import Path
 from typing import Any, Final
 
 import docker
 import docker.errors
 import paramiko
 import requests
-from docker.context import ContextAPI
-from docker.context.config import get_current_context_name
+from docker.tls import TLSConfig
 from docker.utils import kwargs_from_env
 
 from splitbrain.harness.base.errors import InfrastructureError
@@ -87,16 +89,39 @@ def find_engine() -> dict[str, Any]:
     Raises:
         InfrastructureError: The context does not exist, or it or the certificates cannot be read.
     """
-    name = os.environ.get("DOCKER_CONTEXT") or get_current_context_name() or "default"
+    folder = Path(os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker"))  # noqa: PTH111 (a user may have no home)
     try:
-        if os.environ.get("DOCKER_HOST") or name == "default":
+        name = "default" if os.environ.get("DOCKER_HOST") else _find_context_name(folder)
+        if name == "default":
             return {"base_url": DEFAULT_SOCKET, **kwargs_from_env()}
-        context = ContextAPI.get_context(name)
-    except Exception as error:  # the SDK raises a plain Exception for a damaged file
-        raise InfrastructureError(f"Docker's settings cannot be read: {plain(error)}. Correct them.") from error
-    if context is None:
+        return _read_context(folder, name)
+    except (OSError, ValueError, KeyError, docker.errors.TLSParameterError) as error:
+        raise InfrastructureError(f"Docker's settings in {folder} cannot be used: {plain(error)}.") from error
+
+
+def _find_context_name(folder: Path) -> str:
+    if name := os.environ.get("DOCKER_CONTEXT"):
+        return name
+    try:
+        return json.loads((folder / "config.json").read_bytes()).get("currentContext") or "default"
+    except (OSError, ValueError):  # the docker command goes on without the file, too
+        return "default"
+
+
+def _read_context(folder: Path, name: str) -> dict[str, Any]:
+    """The SDK finds no context unless there is a config.json, and ignores certificates unless there are three."""
+    digest = hashlib.sha256(name.encode()).hexdigest()
+    description = folder / "contexts" / "meta" / digest / "meta.json"
+    if not description.exists():
         raise InfrastructureError(f"There is no Docker context {name!r}. Choose one that `docker context ls` lists.")
-    return {"base_url": context.Host, "tls": context.TLSConfig or False}
+    endpoint = json.loads(description.read_bytes())["Endpoints"]["docker"]
+    files = {path.stem: str(path) for path in (folder / "contexts" / "tls" / digest / "docker").glob("*.pem")}
+    is_verified = not endpoint.get("SkipTLSVerify")
+    if not endpoint["Host"].startswith("tcp://") or (is_verified and not files):
+        return {"base_url": endpoint["Host"]}
+    certificate = (files["cert"], files["key"]) if "cert" in files else None
+    tls = TLSConfig(client_cert=certificate, ca_cert=files.get("ca"), verify=is_verified)
+    return {"base_url": endpoint["Host"], "tls": tls}
 
 
 @contextmanager

@@ -42,13 +42,13 @@ UNSHARE: Final = ("unshare", "--user", "--map-current-user", "--keep-caps", "--n
 SET_UP: Final = """
 set -e
 ip link set lo mtu "$(cat /sys/class/net/eth0/mtu)"
-iptables-restore --noflush --wait 5
-if [ "$#" -gt 0 ]; then
-    ip address add "$1/24" dev lo
-    printf '%s\\n' "$2" >/etc/hosts
+printf '%s\\n' "$1" | iptables-restore --noflush --wait 5
+if [ "$#" -gt 1 ]; then
+    ip address add "$2/24" dev lo
+    printf '%s\\n' "$3" >/etc/hosts
 fi
 """
-"""Takes the rules on stdin. TCP chooses the size of its packets for lo, but they leave through eth0."""
+"""Takes rules, and maybe an address and host names. TCP sizes its packets for lo, but they leave through eth0."""
 
 
 @dataclass(frozen=True)
@@ -111,9 +111,9 @@ def _can_listen(host: str, port: int) -> bool:
 # ── on the nodes ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def format_set_up(node: str, endpoints: Mapping[str, Endpoint]) -> list[str]:
-    """The command that prepares a node. Its input is `format_rules`."""
-    command = ["sh", "-c", SET_UP, "set-up"]
+def format_set_up(node: str, endpoints: Mapping[str, Endpoint], addresses: Mapping[str, str]) -> list[str]:
+    """The command with which a node begins to translate between `endpoints` and the containers' `addresses`."""
+    command = ["sh", "-c", SET_UP, "set-up", _format_rules(node, endpoints, addresses)]
     host = endpoints[node].host
     if host == SHARED_HOST:
         return command
@@ -121,8 +121,7 @@ def format_set_up(node: str, endpoints: Mapping[str, Endpoint]) -> list[str]:
     return [*command, host, "\n".join(names)]
 
 
-def format_rules(node: str, endpoints: Mapping[str, Endpoint], addresses: Mapping[str, str]) -> bytes:
-    """The input of iptables-restore with which a node translates `endpoints` to the containers' `addresses`."""
+def _format_rules(node: str, endpoints: Mapping[str, Endpoint], addresses: Mapping[str, str]) -> str:
     rules = ["*nat", f"-A POSTROUTING -s 127.0.0.0/8 ! -o lo -j SNAT --to-source {addresses[node]}"]
     for peer, endpoint in endpoints.items():
         if peer == node:
@@ -137,8 +136,8 @@ def format_rules(node: str, endpoints: Mapping[str, Endpoint], addresses: Mappin
         rules.append(f"-A PREROUTING -s {addresses[peer]} -j DNAT --to-destination {endpoints[node].host}")
         rules.append(f"-A INPUT -s {addresses[peer]} -j SNAT --to-source {endpoint.host}")
     # A packet that connection tracking cannot place is not translated. It would be answered with a reset.
-    rules += ["COMMIT", "*filter", "-A INPUT -m conntrack --ctstate INVALID -j DROP", "COMMIT", ""]
-    return "\n".join(rules).encode()
+    rules += ["COMMIT", "*filter", "-A INPUT -m conntrack --ctstate INVALID -j DROP", "COMMIT"]
+    return "\n".join(rules)
 
 
 # ── a loopback that is down, as after `unshare --net` ────────────────────────────────────────────────────────────────

@@ -12,6 +12,7 @@ import asyncio
 import contextlib
 import shlex
 import socket
+import ssl
 import subprocess
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -29,6 +30,7 @@ from splitbrain.harness.environments.ssh.connection import OUTPUT_BYTES_MAX, Com
 
 JOIN: Final = 'for group; do shift; [ "$group" = -- ] && break; echo $$ >"$group/cgroup.procs"; done; exec "$@"'
 """A shell script that joins the given control groups, then executes the command after --."""
+READ_SO_MANY: Final = 'head -c "$0" | "$@"'
 GRACE_S: Final = 1.0
 
 
@@ -95,8 +97,11 @@ def execute(
         container: The container's id.
         arguments, stdin, timeout_s: As for `Remote.run`.
     """
+    command = list(arguments)
+    if stdin and client.api.base_url.startswith("https:"):  # TLS cannot end one direction, so the length ends the input
+        command = ["sh", "-c", READ_SO_MANY, str(len(stdin)), *command]
     try:
-        with start_exec(client, container, arguments, timeout_s) as (exec_id, connection):
+        with start_exec(client, container, command, timeout_s, has_input=bool(stdin)) as (exec_id, connection):
             output = _communicate(connection, stdin)
         status = client.api.exec_inspect(exec_id)["ExitCode"]
     except (*FAILURES, OSError) as error:
@@ -107,10 +112,10 @@ def execute(
 
 @contextlib.contextmanager
 def start_exec(
-    client: DockerClient, container: str, arguments: Sequence[str], timeout_s: float
+    client: DockerClient, container: str, arguments: Sequence[str], timeout_s: float, *, has_input: bool = True
 ) -> Iterator[tuple[str, Any]]:
     """Start a command in a container. Yields the exec's id, and the socket or SSH channel of its input and output."""
-    exec_id = client.api.exec_create(container, list(arguments), stdin=True)["Id"]
+    exec_id = client.api.exec_create(container, list(arguments), stdin=has_input)["Id"]
     attached = client.api.exec_start(exec_id, socket=True)
     connection: Any = getattr(attached, "_sock", attached)
     try:
@@ -126,8 +131,8 @@ def start_exec(
 def _communicate(connection: socket.socket, stdin: bytes) -> dict[int, bytearray]:
     """Send all input, and read stdout (key 1) and stderr (key 2) to their end."""
     output = {1: bytearray(), 2: bytearray()}
-    # Concurrently: the command may fill its output buffer before it has read all input.
-    threading.Thread(target=_send, args=(connection, stdin), daemon=True).start()
+    if stdin:  # concurrently: the command may fill its output buffer before it has read all input
+        threading.Thread(target=_send, args=(connection, stdin), daemon=True).start()
     for stream, data in frames_iter(connection, tty=False):  # type: ignore[no-untyped-call]  # the SDK has no types
         output[stream] += data[: max(0, OUTPUT_BYTES_MAX - len(output[stream]))]
     return output
@@ -136,7 +141,8 @@ def _communicate(connection: socket.socket, stdin: bytes) -> dict[int, bytearray
 def _send(connection: socket.socket, stdin: bytes) -> None:
     with contextlib.suppress(OSError):  # the command may exit without reading all input
         connection.sendall(stdin)
-        connection.shutdown(socket.SHUT_WR)
+        if not isinstance(connection, ssl.SSLSocket):
+            connection.shutdown(socket.SHUT_WR)
 
 
 def _decode(data: bytes | bytearray) -> str:

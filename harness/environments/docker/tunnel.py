@@ -22,7 +22,7 @@ import socket
 import struct
 import threading
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -75,12 +75,11 @@ def open_tunnel(
         InfrastructureError: The tunnel could not be opened.
     """
     command = [*PYTHON, "-c", Path(relay.__file__).read_text(encoding="utf-8"), target]
-    with ExitStack() as stack:
-        try:
-            _, connection = stack.enter_context(start_exec(client, container, command, TIMEOUT_S))
-        except FAILURES as error:
-            raise InfrastructureError(f"{node}: the engine opens no tunnel to it: {plain(error)}.") from error
-        yield stack.enter_context(Tunnel(node, connection, forwarding))
+    with (
+        start_exec(client, container, command, TIMEOUT_S) as (_, connection),
+        Tunnel(node, connection, forwarding) as tunnel,
+    ):
+        yield tunnel
 
 
 class Tunnel:

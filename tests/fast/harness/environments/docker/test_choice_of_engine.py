@@ -11,12 +11,12 @@ import pytest
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.engine import DEFAULT_SOCKET, SESSIONS_MAX, calls_at_once, find_engine
 
-HOSTS = {"colima": "unix:///run/colima/docker.sock", "far": "ssh://me@far"}
+HOSTS = {"colima": "unix:///run/colima/docker.sock", "far": "ssh://me@far", "tcp": "tcp://far:2376"}
 
 
 @pytest.fixture(autouse=True)
 def contexts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two contexts, as `docker context create` writes them. The current one is colima."""
+    """Contexts, as `docker context create` writes them. The current one is colima."""
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
     for name in ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CERT_PATH", "DOCKER_TLS_VERIFY"):
         monkeypatch.delenv(name, raising=False)
@@ -45,6 +45,25 @@ def test_the_host_comes_before_the_named_context_and_that_before_the_current_one
     assert find_engine()["base_url"] == host
 
 
+def test_a_context_needs_no_config_file(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    (tmp_path / "config.json").unlink()
+    assert find_engine()["base_url"] == DEFAULT_SOCKET
+    monkeypatch.setenv("DOCKER_CONTEXT", "far")
+    assert find_engine() == {"base_url": HOSTS["far"]}
+
+
+def test_a_context_with_a_certificate_authority_uses_verified_tls(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setenv("DOCKER_CONTEXT", "tcp")
+    assert "tls" not in find_engine()
+    authority = tmp_path / "contexts" / "tls" / hashlib.sha256(b"tcp").hexdigest() / "docker" / "ca.pem"
+    authority.parent.mkdir(parents=True)
+    authority.touch()
+    tls = find_engine()["tls"]
+    assert (tls.ca_cert, tls.verify) == (str(authority), True)
+
+
 def test_a_context_behind_ssh_gets_few_calls_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_CONTEXT", "far")
     assert calls_at_once() == SESSIONS_MAX
@@ -53,7 +72,7 @@ def test_a_context_behind_ssh_gets_few_calls_at_once(monkeypatch: pytest.MonkeyP
 def test_a_missing_or_damaged_context_is_one_sentence(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     for file in tmp_path.rglob("meta.json"):
         file.write_text("{")
-    with pytest.raises(InfrastructureError, match=r"^Docker's settings cannot be read: .*colima"):
+    with pytest.raises(InfrastructureError, match=r"^Docker's settings in .* cannot be used: "):
         find_engine()
     monkeypatch.setenv("DOCKER_CONTEXT", "typo")
     with pytest.raises(InfrastructureError, match=r"^There is no Docker context 'typo'"):
