@@ -11,6 +11,7 @@ from splitbrain.checkers.datatypes.counter import CounterBounds
 from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
 from splitbrain.checkers.datatypes.final_set import FinalSet
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
+from splitbrain.checkers.eventual.checker import Eventual
 from splitbrain.checkers.log_pattern import LogPattern
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.recheck import recheck
@@ -43,6 +44,7 @@ FS = [
 ]
 CHECKERS = [
     *(Structure(model) for model in FAST_PATHS),
+    Eventual(),
     *(FinalSet(), UniqueIds(), CounterBounds(), Bank(), LongFork(), Comments(), Availability(), LogPattern()),
     *(TotalQueue(), SetFull(), AppendOnly(), FencedLock(), Counter()),
 ]
