@@ -62,6 +62,8 @@ _BOM: Final = b"\xef\xbb\xbf"
 """The byte order mark that some programs put before UTF-8."""
 _FIRST_LINE: Final = 4 << 20
 """The maximum length of a header line, in bytes."""
+_OWN_FIELDS: Final = ("version", "token", "applied")
+"""Fields that mean something else, if anything, in a run folder of Jepsen: its clients add what they like."""
 _TEXT_NAMES: Final = ("history.txt", "history.txt.gz", "jepsen.log", "jepsen.log.gz")
 """Where older or unfinished runs of Jepsen have their history."""
 LONG: Final = 512 << 10
@@ -103,6 +105,7 @@ def read_history(path: Path, changes: Mapping[str, Any] | None = None, preferred
     Raises:
         HistoryError: one sentence that names the file, the line, what was found and what was wanted.
     """
+    is_folder = path.is_dir()
     path = file_of(path)
     changes = changes or {}
     try:
@@ -115,7 +118,7 @@ def read_history(path: Path, changes: Mapping[str, Any] | None = None, preferred
     except OSError as error:
         raise HistoryError(f"{path}: the history cannot be read: {error.strerror}.") from error
     try:
-        file = _parse(path, raw.removeprefix(_BOM))
+        file = _parse(path, raw.removeprefix(_BOM), _OWN_FIELDS if is_folder else ())
         return _build_history(file, changed(path, file.header, changes), preferred)
     except _LineError as error:
         raise HistoryError(f"{path}, line {error.line}: {error}.") from error
@@ -142,18 +145,19 @@ def changed(path: Path, header: Header, changes: Mapping[str, Any]) -> Header:
     return header
 
 
-def _parse(path: Path, raw: bytes) -> _File:
+def _parse(path: Path, raw: bytes, ignored: Sequence[str]) -> _File:
+    """Detect the format and parse. `ignored` names fields to leave out of EDN that has no header."""
     start = raw[:4096].lstrip()
     if not start:
         raise HistoryError(f"{path}: the file is empty; wanted a history.")
     if _STRING_KEYS.match(start):
-        return _read_edn(path, raw)
+        return _read_edn(path, raw, ignored)
     if re.match(rb'\[\s*(\{\s*["}]|\])', start):
         return _read_array(raw)
     if _is_json_lines(start):
         return _read_lines(path, raw)
     if start[:1] in b"[({#;" and not _LOGGED.match(start):
-        return _read_edn(path, raw)
+        return _read_edn(path, raw, ignored)
     return _read_text(path, raw)
 
 
@@ -284,7 +288,7 @@ def _parse_header(line: int, text: bytes) -> Header | None:
         raise _LineError(line, error) from error
 
 
-def _read_edn(path: Path, raw: bytes) -> _File:
+def _read_edn(path: Path, raw: bytes, ignored: Sequence[str]) -> _File:
     """Jepsen's history.edn: one vector of maps, or one map per line."""
     from splitbrain.harness.history.foreign.edn import EdnError, read_edn
 
@@ -308,6 +312,9 @@ def _read_edn(path: Path, raw: bytes) -> _File:
     events: list[Event] = []
     file = _File(events, lambda position: line(edn.start(operations[position])), header or Header())
     for fields in with_checkpoints(operations):
+        if header is None and isinstance(fields, dict):
+            for name in ignored:
+                fields.pop(name, None)
         try:
             events.append(event_of(fields))
         except MalformedError as error:

@@ -132,6 +132,10 @@ def test_the_verdict_of_a_folder_is_the_outermost_one(results, note, check):
     assert note in check({"history.edn": STALE, "results.edn": results})[1]["notes"][0]
 
 
+def test_fields_that_a_jepsen_client_added_are_not_taken_for_ours(check):
+    assert check({"history.edn": as_edn(operation(0, "generate", "nil", "1", more=':version 3 :token "a"'))})[0] == 0
+
+
 def test_an_empty_history_gives_way_to_the_log(check):
     assert check({"history.edn": "", "jepsen.log": as_log(operation(0, "generate", "nil", "1"))})[0] == 0
 
