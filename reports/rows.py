@@ -42,3 +42,10 @@ def dependencies(anomaly: Anomaly | None) -> list[tuple[int, int, str, Any]]:
     """
     edges = () if anomaly is None else anomaly.certificate.get("edges", ())
     return [tuple(edge[:4]) for edge in edges if isinstance(edge, list | tuple) and len(edge) >= 4]
+
+
+def forcing_readers(anomaly: Anomaly | None) -> dict[tuple[int, int], int]:
+    """For each dependency (earlier, later) that a third transaction forces, the invocation of that transaction."""
+    edges = () if anomaly is None else anomaly.certificate.get("edges", ())
+    forced = [edge for edge in edges if isinstance(edge, list | tuple) and len(edge) >= 5 and edge[2] == "cm"]
+    return {(edge[0], edge[1]): edge[4] for edge in forced}

@@ -51,6 +51,12 @@ def value_text(value: Any, limit: int = 60) -> str:
     return inert(json_text(value), limit)
 
 
+def key_text(key: Any) -> str:
+    """Format a key for a sentence. A number is called "key 1", so that nobody takes it for a value."""
+    name = name_text(key, 24)
+    return f"key {name}" if isinstance(key, int | float) else name
+
+
 def name_text(name: Any, limit: int = 40) -> str:
     """Format a key, a node or another name without quotes."""
     return inert(name, limit) if isinstance(name, str) else value_text(name, limit)

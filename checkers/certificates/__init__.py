@@ -5,7 +5,7 @@
     registers      linearizability of registers
     objects        linearizability of everything else: queues, stacks, sets, locks, counters, lists, any declared model
     sessions       session guarantees, PRAM and causal consistency
-    sequential, staleness, durability, eventual, token, transactions, invariants, logs, watches
+    sequential, staleness, durability, durable_appends, eventual, token, transactions, invariants, logs, watches
 
 A checker registers its verifier as its method `verify(history, verdict)`, which returns `Checks`;
 `checkers.recheck` runs it for as long as there is time. Verifiers share no code with checkers, on purpose;

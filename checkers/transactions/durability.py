@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from splitbrain.checkers.certificates.durable_appends import verify_durable_appends
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_key, format_plain
@@ -51,6 +52,7 @@ class DurableAppends:
         polls_budget=True,
         models=("transactions",),
     )
+    verify = staticmethod(verify_durable_appends)
 
     def check(self, history: History, budget: Budget) -> Verdict:
         start = next((op.index for op in history.fault_events if op.f == FINAL_READS), NEVER)
@@ -68,7 +70,7 @@ class DurableAppends:
             if token_of(element) in final.elements:
                 continue
             if final.nodes == serving:
-                lost.append(_describe_loss(key, element, invoke, final.last_read))
+                lost.append(_describe_loss(key, element, invoke, final.reads[-1]))
             else:
                 undecided += 1
 
@@ -84,26 +86,29 @@ class DurableAppends:
             summary = f"No final read shows {undecided:,} of {appends:,} committed appends."
             reason = "a node that may have them did not answer for their lists."
             return Verdict(name, "unknown", summary, counts=counts, reason=reason)
-        return Verdict(name, "valid", f"No loss found; the final reads show {appends:,} appends.", counts=counts)
+        summary = f"No loss found; the final reads show {appends:,} appends."
+        certificate = {"keys": [{"key": final.key, "reads": final.reads} for final in finals.values()]}
+        return Verdict(name, "valid", summary, counts=counts, certificate=certificate)
 
 
 @dataclass
 class _FinalReads:
-    """The successful final reads of one list: all that they show, the nodes that were asked, and the last of them."""
+    """The successful final reads of one list: all that they show, the nodes that were asked, and their invocations."""
 
+    key: Any
     elements: set[Token] = field(default_factory=set)
     nodes: set[str | None] = field(default_factory=set)
-    last_read: int = 0
+    reads: list[int] = field(default_factory=list)
 
 
 def _collect_final_reads(history: History, start: int) -> dict[Token, _FinalReads]:
     finals: dict[Token, _FinalReads] = {}
     for invoke, completion, key, elements in _list_steps(history, "r"):
         if invoke > start and isinstance(elements, list | None):
-            final = finals.setdefault(token_of(key), _FinalReads())
+            final = finals.setdefault(token_of(key), _FinalReads(key))
             final.elements.update(map(token_of, elements or ()))
             final.nodes.add(history.events[invoke].node or history.events[completion].node)
-            final.last_read = invoke
+            final.reads.append(invoke)
     return finals
 
 
@@ -122,4 +127,13 @@ def _list_steps(history: History, f: str) -> Iterator[tuple[int, int, Any, Any]]
 def _describe_loss(key: Any, element: Any, append: int, read: int) -> Anomaly:
     sentence = f"A transaction appended {format_plain(element)} to {format_key(key)} and committed."
     sentence += " No final read contains it."
-    return Anomaly(LOST.name, GUARANTEE, sentence, key, ops=(append, read), culprit=read)
+    return Anomaly(
+        name=LOST.name,
+        guarantee=GUARANTEE,
+        sentence=sentence,
+        key=key,
+        ops=(append, read),
+        culprit=read,
+        rule="lost-commit",
+        certificate={"element": element},
+    )

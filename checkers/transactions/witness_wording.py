@@ -16,9 +16,10 @@ import numpy as np
 from splitbrain.checkers.transactions.cycles import NAMES, SUFFIXES
 from splitbrain.checkers.transactions.table import WRITE
 from splitbrain.checkers.transactions.witness import Witness
-from splitbrain.checkers.transactions.wording import PHANTOM, WEAK_NAMES, Words, text
+from splitbrain.checkers.transactions.wording import MISSED_OWN, PHANTOM, WEAK_NAMES, WENT_BACK, Words, text
 from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history.levels import (
+    ATOMIC,
     CAUSAL,
     COMMITTED,
     NO_ORDER,
@@ -89,6 +90,10 @@ class WitnessWords:
             return "G1b" if self._is_intermediate(int(reads[0])) else "future-read"
         if level.strength == COMMITTED:
             return NAMES[COMMITTED] + SUFFIXES[level.order]
+        if level.strength == ATOMIC and level.order == SESSION and len(reads) == 1:
+            return MISSED_OWN
+        if level.strength == CAUSAL and level.order == SESSION and self._is_going_back():
+            return WENT_BACK
         if level.strength <= CAUSAL:
             return WEAK_NAMES[level.strength]
         if level.strength < SERIAL and self._is_lost_update():
@@ -104,6 +109,13 @@ class WitnessWords:
         rows = table.step_txn[same & (table.step_f == WRITE)]
         return bool((rows != p.rows[p.read_txn[read]]).any()) and not len(p.find_writers(read))
 
+    def _is_going_back(self) -> bool:
+        """Whether the witness is about two transactions of one session that read one key."""
+        p, reads = self.problem, self.witness.reads
+        readers = set(p.read_txn[reads])
+        sessions = set(p.session[p.read_txn[reads]])
+        return len(reads) == len(readers) == 2 and len(sessions) == len(set(p.read_key[reads])) == 1
+
     def _is_lost_update(self) -> bool:
         """Whether the witness is about several transactions that read one value of one key and then wrote that key."""
         p, reads = self.problem, self.witness.reads
@@ -118,8 +130,7 @@ class WitnessWords:
         return self.table.value(int(self.problem.read_value[read]))
 
     def _format_key(self, key: int) -> str:
-        name = self.table.keys[key]
-        return name if isinstance(name, str) else text(name)
+        return self.words.format_key(self.table.keys[key])
 
     def _get_subject(self, key: int) -> int:
         """Return the key that a companion belongs to. Any other key is its own subject."""

@@ -29,6 +29,12 @@ SHOWN_MAX: Final = 12
 """Elements of a list that a sentence shows."""
 PHANTOM: Final = "phantom"
 """A read of a range or by a predicate misses a key that it should have found."""
+VANISHED: Final = "vanished-row"
+"""A read finds nothing, although the key had an initial value and nobody deleted it."""
+MISSED_OWN: Final = "missed-own-write"
+"""A read misses what an earlier transaction of its session wrote."""
+WENT_BACK: Final = "went-back"
+"""A read misses a transaction that an earlier transaction of its session has seen."""
 WEAK_NAMES: Final = {MONOTONIC: "non-monotonic-read", ATOMIC: "fractured-read", CAUSAL: "causality-violation"}
 
 
@@ -56,8 +62,9 @@ class Words:
     def _key(self, step: int) -> Any:
         return self.table.keys[int(self.table.step_key[step])]
 
-    def _format_key(self, key: Any) -> str:
-        return key if isinstance(key, str) else text(key)
+    def format_key(self, key: Any) -> str:
+        """Format a key. A number is called "key 1", so that nobody takes it for a value."""
+        return key if isinstance(key, str) else f"key {text(key)}"
 
     def process_of(self, row: int) -> str:
         """Name the process that ran a transaction."""
@@ -74,14 +81,14 @@ class Words:
         key, predicate = self.table.subject_of(self._key(step))
         is_read = self.table.step_f[step] == READ
         if is_read and self.table.is_absence(step):
-            return f"found no {self._format_key(key)} {self._describe_query(step)}"
+            return f"found no {self.format_key(key)} {self._describe_query(step)}"
         while predicate is not None:  # a companion is written right after its key
             step -= 1
             predicate = self.table.subject_of(self._key(step))[1]
         value = text(self._get_value(step))
         if is_read:
-            return f"read {self._format_key(key)} = {value}"
-        return f"{'appended' if self.table.step_f[step] == APPEND else 'wrote'} {value} to {self._format_key(key)}"
+            return f"read {self.format_key(key)} = {value}"
+        return f"{'appended' if self.table.step_f[step] == APPEND else 'wrote'} {value} to {self.format_key(key)}"
 
     def _describe_query(self, step: int) -> str:
         """Say what the scan of a read asked for: "from a to d", "with a value > 100"."""
@@ -96,7 +103,8 @@ class Words:
         """Build the anomaly for a finding of `Facts`."""
         last = finding.steps[-1]
         rows = [self._row(step) for step in finding.steps]
-        opening = f"A transaction of {self.process_of(rows[-1])} {self.describe_step(last)}"
+        names = self._name_transactions(rows)
+        opening = f"{names[rows[-1]]} {self.describe_step(last)}"
         certificate = {
             "ops": [self._index(row) for row in rows],
             "found": finding.rule,
@@ -106,11 +114,10 @@ class Words:
         if finding.rule == "G1a":
             certificate["element"] = self._get_value(finding.steps[0])
         indices = tuple(sorted(set(certificate["ops"])))
-        is_phantom = finding.rule == "non-repeatable-read" and any(map(self.table.is_absence, finding.steps))
         anomaly = Anomaly(
-            PHANTOM if is_phantom else finding.rule,
+            self._name_finding(finding),
             guarantee,
-            f"{opening}{self._explain_finding(finding, rows)}",
+            f"{opening}{self._explain_finding(finding, names[rows[0]])} ({self._write_legend(names)})",
             self.table.subject_of(self._key(last))[0],
             indices,
             self._index(rows[-1]),
@@ -120,13 +127,23 @@ class Words:
         )
         return maybe_retried(anomaly) if finding.rule == "duplicate-elements" else anomaly
 
-    def _explain_finding(self, finding: StepAnomaly, rows: list[int]) -> str:
+    def _name_finding(self, finding: StepAnomaly) -> str:
+        if finding.rule == "non-repeatable-read" and any(map(self.table.is_absence, finding.steps)):
+            return PHANTOM
+        return VANISHED if self._has_vanished(finding) else finding.rule
+
+    def _has_vanished(self, finding: StepAnomaly) -> bool:
+        step = finding.steps[0]
+        is_nothing = self.table.is_absence(step) or self._get_value(step) is None
+        return finding.rule == "garbage-read" and is_nothing
+
+    def _explain_finding(self, finding: StepAnomaly, earlier: str) -> str:
+        """Finish the sentence about the last step of a finding. `earlier` names the transaction of its first step."""
         first = finding.steps[0]
-        earlier = f"{self.process_of(rows[0])} (event {self._index(rows[0])})"
         rule = finding.rule
         if rule == "garbage-read" and self.table.subject_of(self._key(first))[1] is not None:
             return ", but it always had one."
-        if rule == "garbage-read" and self.table.is_absence(first):
+        if self._has_vanished(finding):
             return ", but it was there from the start, and nobody deleted it."
         if rule == "stray-row":
             return f", but it had asked only for keys {self._describe_query(first)}."
@@ -142,23 +159,21 @@ class Words:
         if rule == "future-read":
             return ", where it saw what it wrote only later."
         if rule == "G1a":
-            return f", though the transaction of {earlier} that {self.describe_step(first)} had failed."
+            return f", though {earlier}, which {self.describe_step(first)}, had failed."
         if rule == "G1b":
-            return (
-                f", halfway: the transaction of {earlier} that {self.describe_step(first)} went on to change that key."
-            )
+            return f", halfway: {earlier} {self.describe_step(first)} and went on to change that key."
         if rule == "dirty-update":
             return (
                 f": {text(self._get_value(finding.steps[1]))} was appended after {text(self._get_value(first))}, "
-                f"though the transaction of {earlier} that {self.describe_step(first)} had failed."
+                f"though {earlier}, which {self.describe_step(first)}, had failed."
             )
         if rule == "incompatible-order":
-            return f"; the one of {earlier} {self.describe_step(first)}. Neither is the beginning of the other."
+            return f", but {earlier} {self.describe_step(first)}. Neither is the beginning of the other."
         if rule == "write-order":
             return f" after it {self.describe_step(first)}, yet the first does not come before the second in that list."
         if rule == "non-repeatable-read":
             return f", and before that it {self.describe_step(first)}."
-        return f" and changed it, and so did the one of {earlier}, which found the same there: one update is lost."
+        return f" and changed it, and so did {earlier}, which found the same there: one update is lost."
 
     # ── cycles ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -185,13 +200,13 @@ class Words:
             reader = self._row(link.then)
             third = names.get(reader, f"the transaction of {self.process_of(reader)} (event {self._index(reader)})")
             through = " and ".join(WORDS[part.kind] for part in ways.get(link, ()))
-            key = self._format_key(self._key(link.then))
+            key = self.format_key(self._key(link.then))
             return (
                 f"{third} {then}, which {target} wrote, though {source} changed {key} too and {third} "
                 f"could see that ({through}){conclusion}"
             )
         if link.kind == WR:
-            key = self._format_key(self._key(link.then))
+            key = self.format_key(self._key(link.then))
             write = self.describe_step(link.first) if link.first >= 0 else f"changed {key}"
             return f"{source} {write}, and {target} {then}{conclusion}"
         first = self.describe_step(link.first)
@@ -199,13 +214,16 @@ class Words:
             return f"{source} {first}, and {target} {then}, which {source} did not see{conclusion}"
         return f"{source} {first}, and {target} {then} after it{conclusion}"
 
-    def _name_transactions(self, links: Iterable[Link]) -> dict[int, str]:
+    def _name_transactions(self, rows: Iterable[int]) -> dict[int, str]:
         """Number the transactions in order of invocation, as the reports do."""
-        return {row: f"T{number}" for number, row in enumerate(sorted({link.source for link in links}), 1)}
+        return {row: f"T{number}" for number, row in enumerate(sorted(set(rows)), 1)}
+
+    def _write_legend(self, names: Mapping[int, str]) -> str:
+        return ", ".join(f"{name}: event {self._index(row)} of {self.process_of(row)}" for row, name in names.items())
 
     def _describe_path(self, cycle: Cycle, ways: Mapping[Link, tuple[Link, ...]]) -> str:
-        names = self._name_transactions(cycle.links)
-        legend = ", ".join(f"{name}: event {self._index(row)} of {self.process_of(row)}" for row, name in names.items())
+        names = self._name_transactions(link.source for link in cycle.links)
+        legend = self._write_legend(names)
         reasons = [self._explain_link(link, names, ways) for link in cycle.links]
         return f"{' '.join(reason[0].upper() + reason[1:] for reason in reasons)} That is a cycle ({legend})."
 
@@ -245,10 +263,27 @@ class Words:
             level: The level that was judged.
             guarantee: The name of the level to report.
         """
-        kinds = {link.kind for link in cycle.links}
-        name = cycle.name if not kinds & {CM, RW} else WEAK_NAMES[level.strength]
+        name = self._name_weak_cycle(cycle, ways, level)
         certificate = {"level": level.name, "edges": [self.edge(link, ways) for link in cycle.links], "ways": ways}
         return self._build_anomaly(name, guarantee, cycle, "txn-cycle", certificate)
+
+    def _name_weak_cycle(self, cycle: Cycle, ways: Mapping[Link, tuple[Link, ...]], level: Level) -> str:
+        """Name a cycle by the path along which its reader had to see what it missed."""
+        missed = [link for link in cycle.links if link.kind in (CM, RW)]
+        if not missed:
+            return cycle.name
+        if len(missed) > 1:
+            return WEAK_NAMES[level.strength]
+        # A read of the initial state closes its path by an rw link. A forced link has its path in `ways`.
+        path = ways[missed[0]] if missed[0].kind == CM else cycle.links[:-1]
+        kinds = [link.kind for link in path]
+        if set(kinds) == {SO}:
+            return MISSED_OWN
+        if kinds[0] == WR and set(kinds[1:]) == {SO}:
+            return WENT_BACK
+        if kinds == [WR] and level.strength > ATOMIC:
+            return WEAK_NAMES[ATOMIC]
+        return WEAK_NAMES[level.strength]
 
     def proof(self, proof: Proof, level: str) -> Anomaly:
         """Build the anomaly for a proof that no order of versions exists."""

@@ -22,10 +22,10 @@ WIDTH, GAP_X, GAP_Y, LINE = 656, 12, 16, 46
 WORDS: Final = {
     "wr": ("saw it", "{target} read what {source} wrote"),
     "ww": ("wrote after it", "{target}’s value follows {source}’s"),
-    "rw": ("missed it", "{source} read before {target} wrote"),
-    "so": ("same client, earlier", "order within a session"),
+    "rw": ("missed it", "{source} did not see what {target} wrote"),
+    "so": ("same client, then", "one client ran {source} before {target}"),
     "rt": ("had ended before", "order in real time"),
-    "cm": ("another saw both", "a third transaction shows the order"),
+    "cm": ("another saw both", "a third transaction had to see {source}, and yet read what {target} wrote"),
 }
 """The label and the explanation of each kind of dependency."""
 TRANSACTIONS_MAX, STEPS_MAX = 16, 4

@@ -232,8 +232,11 @@ def _format_moments(moments: Sequence[Moment]) -> list[dict[str, Any]]:
 
 def _find_story_finding(candidates: Sequence[NumberedAnomaly], story: Story) -> NumberedAnomaly | None:
     """Return the checker's finding that the story is about, if there is one."""
-    shown = {operation.index for operation in story.operations}
-    return next((finding for finding in candidates if shown and shown <= set(finding.anomaly.ops)), None)
+    # Beside the transactions that it names, a story may show reads that only bear witness.
+    named = {operation.index for operation in story.operations if operation.name}
+    shown = named or {operation.index for operation in story.operations}
+    fitting = [finding for finding in candidates if shown and shown <= set(finding.anomaly.ops)]
+    return min(fitting, key=lambda finding: finding.anomaly.name != story.groups[0].name, default=None)
 
 
 def _list_cycles(all_findings: Sequence[NumberedAnomaly], history: History) -> dict[str, list[tuple[int, str]]]:

@@ -10,18 +10,23 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any, Final
 
+from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history import Operations
 from splitbrain.harness.history.op import Version, process_name
 from splitbrain.harness.history.operations import NEVER
+from splitbrain.harness.history.scans import SCANS
 from splitbrain.reports.rows import status_of
 from splitbrain.reports.story.delivery import describe_operation, describe_revision
-from splitbrain.reports.text import inert, json_text, name_text, value_text
+from splitbrain.reports.text import inert, json_text, key_text, name_text, value_text
 
 VALUE_MAX: Final = 30
 LABEL_MAX: Final = 20
 PARTS_MAX: Final = 2
-"""Steps of a transaction that a sentence names."""
-READS: Final = frozenset({"read", "r", "rr", "rp"})
+"""Steps of a transaction that a sentence names, unless it is known which keys matter."""
+RELEVANT_PARTS_MAX: Final = 5
+READS: Final = frozenset({"read", "get", "r", "rr", "rp"})
+_ON_KEYS: Final = frozenset({"read", "write", "cas", "get", "put", "delete", "append"})
+"""Operations whose key is called a key, and not a queue or a lock."""
 _CHANGES: Final = {
     "write": ("writes {value}", " to {key}"),
     "put": ("writes {value}", " to {key}"),
@@ -125,6 +130,8 @@ def sentence(call: Call, ending: str = "", name: str = "", keys: Collection[Any]
     """
     who = name or call.client
     key = "" if call.key is None else name_text(call.key, 24)
+    if call.f in _ON_KEYS and key:
+        key = key_text(call.key)
     if call.status == "ok" and call.version and not ending:
         ending = describe_revision(call.f, call.result, call.version[1])
     if did := describe_operation(call.f, call.argument, call.result, keys):
@@ -135,7 +142,7 @@ def sentence(call: Call, ending: str = "", name: str = "", keys: Collection[Any]
     if call.f == "txn" and isinstance(call.argument, list):
         answer = "." if call.is_read and call.status == "ok" else _describe_answer(call)
         return f"{who} {_describe_steps(call, keys)}{ending or answer}"
-    if call.f == "read":
+    if call.f in ("read", "get"):
         source = f" from {call.node}" if call.node else ""
         shown = {"ok": ": nothing there." if call.result is None else f": {value_of(call.result)}."}
         return (
@@ -163,7 +170,7 @@ def label(call: Call, missing: str = "") -> str:
         return "transaction"
     if did := describe_operation(call.f, call.argument, call.result):
         return call.f if len(did) > LABEL_MAX else did
-    if call.f == "read":
+    if call.f in ("read", "get"):
         return f"read: {value_of(call.result)}" if call.status == "ok" else "read"
     if call.f == "cas" and isinstance(call.argument, list | tuple) and len(call.argument) == 2:
         return f"change to {value_of(call.argument[1])}"
@@ -220,10 +227,18 @@ def _describe_steps(call: Call, keys: Collection[Any]) -> str:
     """Describe the steps of a transaction that touch these keys, with their results."""
     steps = call.result if call.status == "ok" and isinstance(call.result, list) else call.argument
     wanted = whole_steps(steps)
-    wanted = [step for step in wanted if not keys or step[1] in keys] or wanted
-    words = [step_text(step) for step in wanted[:PARTS_MAX]]
-    rest = len(steps) - len(words)
-    return " and ".join(words) + (f", and {rest} more" if rest and len(words) < len(wanted) else "")
+    relevant = [step for step in wanted if keys and (step[0] in SCANS or _concerns(step[1], keys))]
+    if relevant:
+        wanted = relevant
+    words = [step_text(step) for step in wanted[: RELEVANT_PARTS_MAX if relevant else PARTS_MAX]]
+    if len(words) < len(wanted):
+        return f"{' and '.join(words)}, and {len(steps) - len(words)} more"
+    return join_words(words) if words else ""
+
+
+def _concerns(key: Any, keys: Collection[Any]) -> bool:
+    """Whether a key is one of these. A certificate names what a predicate read of x as {"key": "x", "is": …}."""
+    return any(key == other or (isinstance(other, dict) and key == other.get("key")) for other in keys)
 
 
 def whole_steps(steps: Any) -> list[list[Any]]:
@@ -235,10 +250,11 @@ def whole_steps(steps: Any) -> list[list[Any]]:
 def step_text(step: list[Any]) -> str:
     """One step of a transaction: "appends 1 to k43"."""
     f, key, value = step
-    name = name_text(key, 24)
+    name = key_text(key)
     if f in ("rr", "rp") and isinstance(key, list) and len(key) == 2:
         one, other = (name_text(part, 24) for part in key)
-        name = f"{one} to {other}" if f == "rr" else f"all values {one} {other}"
+        name = f"the keys {one} to {other}" if f == "rr" else f"all keys with a value {one} {other}"
+        value = value or None
     if f in READS:
         return f"reads {name}: {value_of(value)}"
     return f"{'appends' if f == 'append' else 'writes'} {value_of(value)} to {name}"

@@ -119,22 +119,6 @@ def missed_writes(history: History, keys: Iterable[Any], missing_since: MissingS
             yield simplest
 
 
-def add_observers(operations: Operations, example: Example) -> Example:
-    """If a change without an answer counts as done, add the read that shows it. Otherwise it would prove nothing."""
-    if example.fault:
-        return example
-    calls = list(example.calls)
-    shown = [call.result for call in calls if call.f == "read"]
-    for change in example.calls:
-        is_unanswered = change.f == "cas" and change.status not in ("ok", "fail")
-        if not is_unanswered or written_value(change) in shown or len(calls) >= CALLS_MAX:
-            continue
-        for of_key in calls_by_key(operations, [change.key]):
-            reads = [call for call in of_key if call.f == "read" and call.status == "ok"]
-            calls += [read for read in reads if read.result == written_value(change)][:1]
-    return replace(example, calls=tuple(sorted(calls, key=lambda call: call.index)))
-
-
 def calls_by_key(operations: Operations, keys: Iterable[Any]) -> Iterator[list[Call]]:
     """Yield the operations on each of these keys, up to ROWS_MAX operations in all."""
     codes = {Interner.token(key): code for code, key in enumerate(operations.keys)}
@@ -224,10 +208,26 @@ def _example_from_anomaly(operations: Operations, anomaly: Anomaly) -> Example |
         return missing
     calls = sorted([*others[-(CALLS_MAX - 1) :], decisive], key=lambda call: call.index)
     summary = inert(anomaly.sentence, 600)
-    keys = tuple(key for _, _, _, key in dependencies(anomaly) if key is not None)
+    keys = tuple(key for key in _list_relevant_keys(anomaly) if key is not None)
     if decisive.f == "drain" and anomaly.key is not None:
         keys = (anomaly.key,)
     return Example(tuple(calls), decisive, summary, anomaly=anomaly, omitted=len(rows) - len(calls), keys=keys)
+
+
+def _list_relevant_keys(anomaly: Anomaly) -> Iterator[Any]:
+    """Yield the keys whose steps a story of transactions must show."""
+    yield from (key for _, _, _, key in dependencies(anomaly))
+    if anomaly.rule in ("txn-read", "lost-commit"):
+        yield anomaly.key
+    elif anomaly.rule == "txn-witness":
+        yield anomaly.key
+        yield from (key for _, _, key, _ in anomaly.certificate.get("reads", ()))
+    elif anomaly.rule == "txn-proof":
+        yield from (edge[3] for edge in anomaly.certificate.get("proof", {}).get("edges", ()))
+    elif anomaly.rule == "txn-cycle":
+        # A forced edge ends with the path by which its reader saw the source.
+        paths = [edge[5] for edge in anomaly.certificate.get("edges", ()) if len(edge) > 5]
+        yield from (step[3] for path in paths for step in path)
 
 
 def _missing_element(anomaly: Anomaly, writer: Call, reader: Call) -> Example | None:

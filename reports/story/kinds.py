@@ -31,6 +31,32 @@ MISSED_APPEND: Final = AnomalyKind(
     many="appended values were missed by a later read",
     severity=96,
 )
+UNDELETED: Final = AnomalyKind(
+    name="undeleted",
+    headline="Deleted values came back",
+    single="A deleted value came back",
+    one="read shows a deleted value",
+    many="reads show a deleted value",
+)
+MISSED_PUT: Final = AnomalyKind(
+    name="missed-put",
+    headline="Finished writes were missed",
+    single="A finished write was missed",
+    one="answer missed a finished write",
+    many="answers missed a finished write",
+)
+REFUSED_PUT: Final = AnomalyKind(
+    name="aborted-read",
+    headline="A failed write was read",
+    one="read shows a failed write",
+    many="reads show a failed write",
+)
+NEVER_PUT: Final = AnomalyKind(
+    name="garbage-read",
+    headline="A value appeared that was never written",
+    one="read shows a value that was never written",
+    many="reads show a value that was never written",
+)
 LOCK_ORDER: Final = AnomalyKind(
     name="lock-order",
     headline="A lock was given out of order",

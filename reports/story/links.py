@@ -1,27 +1,29 @@
 """Names the transactions of an example, and says why one comes before another.
 
-T1 → T2: same client, earlier. T2 → T1: T2 read k43 before T1 wrote to it.
+No order fits: p0 ran T1 before T2, but T2 missed what T1 wrote to k43.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-from splitbrain.reports.rows import dependencies
+from splitbrain.reports.rows import dependencies, forcing_readers
 from splitbrain.reports.story.examples import Example
 from splitbrain.reports.story.structure import Link
-from splitbrain.reports.text import name_text
+from splitbrain.reports.text import key_text
 
 LINKS_MAX: Final = 12
 _REASONS: Final = {
     "wr": "{target} read what {source} wrote to {key}",
     "ww": "{target} wrote to {key} after {source}",
-    "rw": "{source} read {key} before {target} wrote to it",
-    "so": "same client, earlier",
+    "rw": "{source} missed what {target} wrote to {key}",
+    "so": "{client} ran {source} before {target}",
     "rt": "{source} had ended before {target} began",
-    "cm": "a third transaction saw what both did to {key}",
+    "cm": "{reader} had to see {source} and yet read {key} from {target}",
 }
+_SUSPECTS: Final = ("rt", "so", "wr", "ww", "cm", "rw")
+"""The kinds of links, from those that clients saw for themselves to those that the system chose."""
 
 
 def transaction_names(example: Example) -> dict[int, str]:
@@ -37,10 +39,27 @@ def transaction_names(example: Example) -> dict[int, str]:
 def links_of(example: Example, names: Mapping[int, str]) -> tuple[Link, ...]:
     """Return the edges of an example's cycle; empty if one of its transactions is not shown."""
     links = []
+    clients = {call.index: call.client for call in example.calls}
+    readers = forcing_readers(example.anomaly)
     for source, target, kind, key in dependencies(example.anomaly)[:LINKS_MAX]:
         if source not in names or target not in names or kind not in _REASONS:
             return ()
-        key_name = "one object" if key is None else name_text(key, 24)
-        text = _REASONS[kind].format(source=names[source], target=names[target], key=key_name)
+        key_name = "one object" if key is None else key_text(key)
+        reader = readers.get((source, target), -1)
+        text = _REASONS[kind].format(
+            source=names[source],
+            target=names[target],
+            key=key_name,
+            client=clients[source],
+            reader=names.get(reader) or clients.get(reader, "a third transaction"),
+        )
         links.append(Link(source=names[source], target=names[target], kind=kind, text=text, key=key))
     return tuple(links)
+
+
+def describe_cycle(links: Sequence[Link]) -> str:
+    """Say why no order fits. The sentence ends with the link that is most likely to be the mistake."""
+    last = max(range(len(links)), key=lambda place: (_SUSPECTS.index(links[place].kind), place))
+    reasons = [link.text for link in (*links[last + 1 :], *links[:last])]
+    conjunction = "and" if len({link.kind for link in links}) == 1 else "but"
+    return f"No order fits: {', '.join(reasons)}, {conjunction} {links[last].text}."

@@ -17,17 +17,19 @@ from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.plan import Setting
 from splitbrain.reports.levels import TRANSACTIONS
 from splitbrain.reports.story.calls import Call, label
-from splitbrain.reports.story.examples import Example, add_observers, choose, missed_writes
+from splitbrain.reports.story.examples import Example, choose, missed_writes
 from splitbrain.reports.story.faults import find_injections_ns, lifted_when_asked
+from splitbrain.reports.story.gets import explain_gets
 from splitbrain.reports.story.groups import group_anomalies, with_counterexample, with_parts
 from splitbrain.reports.story.kinds import LOCK_ORDER, LOST_APPEND, MISSED_APPEND, kind_of, with_count
-from splitbrain.reports.story.links import links_of, transaction_names
+from splitbrain.reports.story.links import describe_cycle, links_of, transaction_names
 from splitbrain.reports.story.lists import missing_appends
 from splitbrain.reports.story.locks import double_holders
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.losses import narrow_loss
 from splitbrain.reports.story.moments import Narrator, deleted_changes
 from splitbrain.reports.story.nodes import node_rows, with_fault_starts
+from splitbrain.reports.story.observers import add_observers
 from splitbrain.reports.story.recoveries import slow_recoveries
 from splitbrain.reports.story.relations import Relations, deletion_of
 from splitbrain.reports.story.structure import Group, Link, Moment, NodeRow, Passed, Shown, Story, Why
@@ -107,8 +109,11 @@ def tell(result: Result, known: Known) -> Story:
         conclusion = _second_explanation(result, example)
     starts_ns = {moment.fault: moment.time_ns or 0 for moment in parts.moments if moment.form == "fault"}
     rows = [with_fault_starts(row, starts_ns) for row in nodes.values()]
+    headline = groups[0].headline
+    if groups[0].name == "non-linearizable" and len(parts.operations) == 1:
+        headline = "An answer fits no order of the operations"  # one answer cannot contradict "each other"
     return Story(
-        headline=groups[0].headline,
+        headline=headline,
         summary=summary,
         moments=parts.moments,
         conclusion=conclusion,
@@ -199,6 +204,10 @@ def _search_examples(
                     promises=("strict-serializable", TRANSACTIONS),
                 )
                 groups.insert(0, _recount(group, kind, examples, history, nodes, result.duration_ns, appends.total))
+        own = next((group for group in groups if group.name == "missed-own-write"), None)
+        if own is not None and groups[0].name == MISSED_APPEND.name:  # that the client itself had appended says more
+            groups.remove(own)
+            groups.insert(0, own)
     for index, group in enumerate(groups):
         if group.name == "two-holders":
             holders = double_holders(history.operations, group.keys or (None,))
@@ -208,7 +217,30 @@ def _search_examples(
                 groups[index] = _recount(group, kind, holders, history, nodes, result.duration_ns)
             else:
                 groups[index] = with_count(group, LOCK_ORDER, group.count, at_least=group.at_least)
+    if history.header.model == "kv":
+        searched |= _regroup_gets(result, history, groups, nodes)
     return searched
+
+
+def _regroup_gets(
+    result: Result, history: History, groups: list[Group], nodes: Mapping[str, NodeRow]
+) -> dict[str, list[Example]]:
+    """Move the gets that a simple rule explains into groups of their own, which come first."""
+    general = next((group for group in groups if group.name == "non-linearizable"), None)
+    if general is None:
+        return {}
+    anomalies = [finding.anomaly for finding in findings(result) if finding.anomaly.name == general.name]
+    by_kind: dict[AnomalyKind, list[Example]] = {}
+    for kind, example in explain_gets(history, anomalies):
+        by_kind.setdefault(kind, []).append(example)
+    explained = [_recount(general, kind, some, history, nodes, result.duration_ns) for kind, some in by_kind.items()]
+    rest = general.count - sum(group.count for group in explained)
+    groups.remove(general)
+    if rest > 0:
+        kind = kind_of(general.name, general.guarantee, result.verdicts)
+        explained.append(with_count(general, kind, rest, at_least=general.at_least))
+    groups[:0] = explained
+    return {kind.name: examples for kind, examples in by_kind.items()}
 
 
 def _recount(
@@ -295,8 +327,7 @@ def _describe_call(call: Call, example: Example, name: str, moment: int) -> Show
 def _conclusion(example: Example, links: Sequence[Link]) -> str:
     """Return the closing sentence; "" if the line of the decisive operation already says what is wrong."""
     if links:
-        reasons = [link.text for link in links]
-        return f"No order fits: {', '.join(reasons[:-1])}, and {reasons[-1]}."
+        return describe_cycle(links)
     return "" if example.ending else example.summary
 
 

@@ -218,11 +218,11 @@ class _Block:
         lines: list[Text] = []
         for moment, time in zip(moments, times, strict=True):
             lead = f" {moment.number}  {time.rjust(width)}{'  ' if width else ''}"
-            wrapped = self._wrap(moment.text, lead, _FINDING if moment.decisive else "", most=2)
+            wrapped = self._wrap(moment.text, lead, _FINDING if moment.decisive else "", most=3)
             wrapped[0].stylize("dim not bold", 0, len(lead))
             lines += wrapped
         if moments and self.story.conclusion:
-            lines += self._wrap(self.story.conclusion, "    ", _FINDING, most=3)
+            lines += self._wrap(self.story.conclusion, "    ", _FINDING, most=5)
         return lines
 
     def picture(self) -> list[Text]:

@@ -42,6 +42,7 @@ NEED_A_LOSS: Final = frozenset(
 CORRUPT: Final = frozenset(
     {
         "garbage-read",
+        "vanished-row",
         "future-read",
         "aborted-read",
         "invented-element",
@@ -59,6 +60,7 @@ CORRUPT: Final = frozenset(
 
 _STRENGTHS: Final = {
     "garbage-read": levels.UNCOMMITTED,
+    "vanished-row": levels.UNCOMMITTED,
     "duplicate-elements": levels.UNCOMMITTED,
     "G1a": levels.COMMITTED,
     "G1b": levels.COMMITTED,

@@ -170,7 +170,7 @@ def test_a_row_that_a_scan_did_not_ask_for_breaks_every_level(f, query, asked):
     verdict = judge(in_turn(["w", "x", 1], [f, query, {"x": 1}]))
     (anomaly,) = verdict.anomalies
     assert (anomaly.name, anomaly.guarantee) == ("stray-row", "read-uncommitted")
-    assert anomaly.sentence.endswith(f"read x = 1, but it had asked only for keys {asked}.")
+    assert anomaly.sentence.startswith(f"T1 read x = 1, but it had asked only for keys {asked}.")
     assert verify(History(HEADER, in_turn(["w", "x", 1], ["rp", ["<", 5], {"x": 1}])), verdict)
 
 

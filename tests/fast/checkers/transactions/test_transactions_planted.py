@@ -177,7 +177,7 @@ PLANTED = {
         ["0 x+1", "1 x=1", "1 x="],
         2,
         "1 x=1",
-        "causality-violation",
+        "went-back",
         "causal",
         3,
         "which T",

@@ -183,8 +183,8 @@ def test_a_cycle_says_why_each_transaction_comes_before_the_next() -> None:
     story = story_of(write_skew())
     assert {(link.source, link.target, link.kind) for link in story.links} == {("T1", "T2", "rw"), ("T2", "T1", "rw")}
     assert {link.text for link in story.links} == {
-        "T1 read a before T2 wrote to it",
-        "T2 read b before T1 wrote to it",
+        "T1 missed what T2 wrote to a",
+        "T2 missed what T1 wrote to b",
     }
     assert story.conclusion
 

@@ -3,6 +3,7 @@
 from collections import Counter
 
 from splitbrain.checkers.protocol import Budget
+from splitbrain.checkers.recheck import verify
 from splitbrain.checkers.transactions.durability import DurableAppends
 from splitbrain.harness.history import Header, History
 from tests.support.oracle.durable_appends import Cluster, judge_appends
@@ -12,7 +13,10 @@ SEEDS = some_and_many(1_500)
 
 
 def check(events):
-    return DurableAppends().check(History(Header(splitbrain=1, model="transactions"), events), Budget(60))
+    history = History(Header(splitbrain=1, model="transactions"), events)
+    verdict = DurableAppends().check(history, Budget(60))
+    assert verify(history, verdict, DurableAppends()) == []
+    return verdict
 
 
 @SEEDS
