@@ -16,7 +16,7 @@ from splitbrain.checkers.datatypes.calls import Call
 from splitbrain.checkers.eventual.final_reads import describe_read
 from splitbrain.checkers.finding import finding
 from splitbrain.checkers.json_values import Token, token_of
-from splitbrain.checkers.wording import format_value
+from splitbrain.checkers.wording import format_count, format_value
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import History
 from splitbrain.harness.history.op import process_name
@@ -104,7 +104,7 @@ def _report_missing(
     else:
         witness = add if witness.f == "read" else witness
         known = "was acknowledged before it began"
-    others = f"Other final reads show it ({showing:,})." if showing else "No final read shows it."
+    others = f"It is in {format_count(showing, 'other final read')}." if showing else "No final read shows it."
     sentence = f"{describe_read(history, read, 'set')} lacks {format_value(element)}, which {known}. {others}"
     name = "missing-element" if showing else "lost-element"
     return finding(name, "eventual:missing", [add, witness], read, sentence, element=element)

@@ -198,8 +198,9 @@ def _describe_other(call: Call, who: str, key: str, ending: str) -> str:
         return f"{who} gets lock{target}{source}{ending or f'{token}.'}"
     if call.f == "acquire" and call.status == "fail":
         return f"{who} asks for lock{target}{ending or ', but it is held.'}"
-    if call.f == "generate" and call.status == "ok" and key:
-        return f"{who} gets {value_of(call.result)} for {key}{ending or '.'}"
+    if call.f == "generate" and call.status == "ok":
+        purpose = f" for {key}" if key else ""
+        return f"{who} gets {value_of(call.result)}{purpose}{ending or '.'}"
     if call.f in _CHANGES and call.argument is not None:
         verb, where = _CHANGES[call.f]
         text = verb + (where if key or "{value}" in where else "")
@@ -254,7 +255,8 @@ def step_text(step: list[Any]) -> str:
     if f in ("rr", "rp") and isinstance(key, list) and len(key) == 2:
         one, other = (name_text(part, 24) for part in key)
         name = f"the keys {one} to {other}" if f == "rr" else f"all keys with a value {one} {other}"
-        value = value or None
+        if value == {}:
+            return f"finds no key from {one} to {other}" if f == "rr" else f"finds no key with a value {one} {other}"
     if f in READS:
         return f"reads {name}: {value_of(value)}"
     return f"{'appends' if f == 'append' else 'writes'} {value_of(value)} to {name}"

@@ -9,10 +9,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Any
+from typing import Any, Final
 
 from splitbrain.harness.history import shapes
 from splitbrain.reports.text import name_text, value_text
+
+PARTS_MAX: Final = 3
+STEPS_MAX: Final = 5
+"""How many logs, and how many steps of a transaction, a sentence names."""
 
 
 def describe_operation(f: str, argument: Any, result: Any, keys: Collection[Any] = ()) -> str:
@@ -27,14 +31,16 @@ def describe_operation(f: str, argument: Any, result: Any, keys: Collection[Any]
     if f in ("send", "poll", "txn") and shapes.fits(shapes.LOG_ASKED, argument):
         if not shapes.fits(shapes.LOG_ANSWERED, result):
             result = [[*step[:2], [None, step[2]]] if step[0] == "send" else step[:1] for step in argument]
-        return _joined([*map(describe_step, result)])
+        if len(result) > PARTS_MAX:  # what it sent and read must not be crowded out
+            result = [step for step in result if step[0] != "rebalance"] or result
+        return _joined([*map(describe_step, result)], STEPS_MAX)
     if f == "txn" and shapes.fits(shapes.CHANGES, argument):
         return _joined([*map(describe_step, argument)])
     if f == "drain" and shapes.fits(shapes.Messages, result):
         shown = {key: records for key, records in result.items() if key in keys} or result
         return f"reads to the end: {_batches(shown) or 'nothing'}"
     if f == "assign" and isinstance(argument, dict):
-        logs = [name_text(key, 24) + _describe_start(start) for key, start in argument.items()]
+        logs = [_name_log(key) + _describe_start(start) for key, start in argument.items()]
         return f"is assigned {_joined(logs) or 'nothing'}"
     if f == "commit" and isinstance(argument, dict):
         return describe_step(["commit", argument])
@@ -65,9 +71,7 @@ def describe_step(step: list[Any]) -> str:
     """Say what one answered step did."""
     match step:
         case ["send", key, [offset, value]]:
-            return f"sends {value_text(value, 30)} to {name_text(key, 24)}" + f" at offset {offset}" * (
-                offset is not None
-            )
+            return f"sends {value_text(value, 30)} to {_name_log(key)}" + f" at offset {offset}" * (offset is not None)
         case ["poll", batches]:
             return f"reads {_batches(batches) or 'nothing'}"
         case ["poll"]:
@@ -83,6 +87,12 @@ def describe_step(step: list[Any]) -> str:
     return "is rebalanced"
 
 
+def _name_log(key: Any) -> str:
+    """A log whose name is a number is called "log 7", so that nobody takes it for an offset."""
+    name = name_text(key, 24)
+    return f"log {name}" if name.isdigit() else name
+
+
 def _describe_start(start: int | None) -> str:
     if start is None:
         return ""
@@ -93,13 +103,13 @@ def _positions(offsets: dict[str, int | None]) -> str:
     parts = []
     for key, offset in offsets.items():
         where = "no offset" if offset is None else f"offset {offset}"
-        parts.append(f"{where} of {name_text(key, 24)}")
+        parts.append(f"{where} of {_name_log(key)}")
     return _joined(parts) or "no offset"
 
 
 def _batches(batches: shapes.Messages) -> str:
     offsets = {key: [offset for offset, _ in records] for key, records in batches.items() if records}
-    return _joined([f"{_numbers('offset', some)} of {name_text(key, 24)}" for key, some in offsets.items()])
+    return _joined([f"{_numbers('offset', some)} of {_name_log(key)}" for key, some in offsets.items()])
 
 
 def _numbers(noun: str, numbers: list[int]) -> str:
@@ -107,5 +117,7 @@ def _numbers(noun: str, numbers: list[int]) -> str:
     return f"{noun}{'s' * (len(numbers) > 1)} {', '.join(map(str, shown))}"
 
 
-def _joined(parts: list[str]) -> str:
-    return " and ".join(parts if len(parts) <= 3 else [*parts[:2], f"{len(parts) - 2} more"])
+def _joined(parts: list[str], most: int = PARTS_MAX) -> str:
+    if len(parts) > most:
+        parts = [*parts[: most - 1], f"{len(parts) - most + 1} more"]
+    return " and ".join(parts)

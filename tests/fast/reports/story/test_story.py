@@ -135,7 +135,7 @@ def test_a_value_that_was_written_twice_is_not_called_older() -> None:
             "unique-ids",
             [(0, "generate", None, 7, "ok"), (1, "generate", None, 7, "ok")],
             "An id was given out twice",
-            "p1 asks for generate of x: 7.",
+            "p1 gets 7 for x.",
         ),
     ],
 )

@@ -140,7 +140,7 @@ PHANTOMS = {
         "serializable",
         together([["rp", [">", 9], {}], ["w", "a", 10]], [["rp", [">", 9], {}], ["w", "b", 11]]),
     ),
-    "A transaction of process 0 read b = 1, and before that it found no b from a to d.": (
+    "T1 read b = 1, and before that it found no b from a to d.": (
         "read-atomic",
         together([["rr", ["a", "d"], {}], ["rr", ["a", "d"], {"b": 1}]], [["w", "b", 1]]),
     ),
