@@ -16,7 +16,7 @@ from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.recheck import verify
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.sessions import checker as sessions
-from splitbrain.checkers.transactions import Transactions, strong
+from splitbrain.checkers.transactions import Transactions, dependency_graph
 from splitbrain.checkers.transactions.registers import Registers
 from splitbrain.harness.base import deadline
 from splitbrain.harness.history import Header, History
@@ -44,7 +44,7 @@ def make_history(model: str, operations: Sequence[Operation]) -> History:
     ("checker", "model", "operations", "owner", "step"),
     [
         (Transactions(), "rw-register", REPEATED, Registers, "judge"),
-        (Transactions(), "list-append", FRACTURED, strong, "components"),
+        (Transactions(), "list-append", FRACTURED, dependency_graph, "components"),
         (Sessions(), "session", STALE, sessions._Judge, "_decide"),
         (AppendOnly(), "list", [("append", 1), ("append", 2), ("read", [])], GrowOnlyObject, "_describe_missing"),
         (FinalSet(), "set-final", LOST, finding, "record_proven"),
