@@ -273,6 +273,12 @@ class _Knowledge:
             if change.key is not None:
                 self.known.setdefault(change.revision, {})[change.key] = change.state
         self.owners = {_revision_of(op): op for op in self.writes if any(_changes(op))}
+        # A delete of an acknowledged transaction leaves its key absent, whether or not it found it.
+        self.states = {revision: dict(changes) for revision, changes in self.known.items()}
+        for revision, op in self.owners.items():
+            for key, (state, existed) in _steps(op).items():
+                if existed is not False:
+                    self.states[revision].setdefault(key, state)
         self.spans = []
         for stream in _list_streams(ops):
             reached = max(map(_revision, _changes(*stream.batches)), default=-1)
@@ -341,8 +347,8 @@ class _Knowledge:
         def fits(state: bytes) -> bool:
             return state != GONE if states is None else state in states
 
-        last = max((number for number in self.known if number < revision and key in self.known[number]), default=-1)
-        if fits(self.known[last][key] if last >= 0 else GONE):
+        last = max((number for number in self.states if number < revision and key in self.states[number]), default=-1)
+        if fits(self.states[last][key] if last >= 0 else GONE):
             return False
         for op in self.writes:
             step = _steps(op).get(key)

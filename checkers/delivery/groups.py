@@ -43,7 +43,7 @@ class Skip(NamedTuple):
     """A member got an offset although its group had not got the messages before it.
 
     Attributes:
-        first, count: The offset of the first skipped message, and their number.
+        first, skipped: The offset of the first skipped message, and their number.
         before: The call that had last moved the group's frontier.
         excuse: What the history cannot rule out, which would explain it; "" for nothing.
     """
@@ -51,7 +51,7 @@ class Skip(NamedTuple):
     call: Call
     offset: int
     first: int
-    count: int
+    skipped: int
     before: Call | None
     excuse: str
 
@@ -76,6 +76,7 @@ class Share:
     rewinds: list[Move] = field(default_factory=list)
     blind: Call | None = None
     processed: defaultdict[int, list[Reading]] = field(default_factory=lambda: defaultdict(list))
+    has_members: bool = False
     starts_at_beginning: bool = False
     frontier: int = 0
 
@@ -164,10 +165,12 @@ class Groups:
         return self.shares[token_of(name), key]
 
     def _note_subscription(self, call: Call) -> None:
-        starts = call.argument if isinstance(call.argument, dict) else {}
-        for key, start in starts.items():
+        for key in call.argument:
             share = self._find_share(call.key, key)
-            if start == 0:
+            share.has_members = True
+            if not isinstance(call.argument, dict):
+                continue
+            if call.argument[key] == 0:
                 share.starts_at_beginning = True
             else:  # from now on, this member may move the group anywhere
                 share.advances.append(Move(call, NEVER))

@@ -34,7 +34,7 @@ from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history import History, shapes
-from splitbrain.harness.history.op import process_name
+from splitbrain.harness.history.op import FINAL_READS, process_name
 from splitbrain.harness.history.operations import FAIL, NEVER, OK
 from splitbrain.harness.history.verdict import USUAL_SEVERITY, Anomaly, AnomalyKind, Verdict
 
@@ -548,12 +548,16 @@ class _Analysis:
         committed = set()
         if self._is_isolated:
             committed = {call.invoke for call, sent in self._senders if sent[0].committed != NEVER}
-        for share in Groups(self._consumers).shares.values():
+        shares = Groups(self._consumers).shares.values()
+        is_run = any(op.f == FINAL_READS for op in self._history.fault_events)
+        if is_run and any(share.has_members for share in shares) and not any(share.readings for share in shares):
+            self.doubt = "no member of a consumer group got a message."
+        for share in shares:
             log = self.logs[share.key]
             for skip in share.find_skips(sorted(log.slots)):
                 if (skip.call.invoke, share.key) not in blamed:
                     self._report_skip(share, skip)
-            if share.readings:
+            if share.has_members:
                 self.lag += len(log.slots) - share.frontier
             for offset, first, second in share.find_repeats(committed):
                 if (second.invoke, share.key) in blamed:
@@ -571,7 +575,7 @@ class _Analysis:
         group = "its consumer group" if share.name is None else f"its consumer group {format_plain(share.name)}"
         sentence = (
             f"got offset {skip.offset} of log {format_plain(share.key)}, although no member of {group} had got"
-            f" {format_count(skip.count, 'message')} before it, from offset {skip.first} on"
+            f" {format_count(skip.skipped, 'message')} before it, from offset {skip.first} on"
         )
         if skip.excuse:
             self.doubt = self.doubt or f"{process_name(skip.call.process)} {sentence}; {skip.excuse}."

@@ -17,7 +17,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import cache
-from itertools import accumulate, filterfalse
+from itertools import filterfalse
 from operator import attrgetter, itemgetter
 from typing import Any, Final, NamedTuple
 
@@ -261,7 +261,7 @@ class _Analysis:
         self._sights: list[_Sight] = []  # after `_check_real_time`: by completion, each higher than all before
         self._facts: dict[tuple[Change, Token], Fact] = {}  # what events tell of the state before them, once each
         self._ordered: defaultdict[str | None, list[Change]] = defaultdict(list)  # by key; None has them all
-        self._watchers: dict[str, list[tuple[int, int, _Stream]]] = {}
+        self._watchers: dict[str, list[tuple[int, _Stream]]] = {}
 
     def run(self) -> None:
         self._read_calls()
@@ -494,13 +494,15 @@ class _Analysis:
         if key not in self._watchers:
             streams = sorted((stream for stream in self.streams if stream.wants(key)), key=attrgetter("start"))
             # With each start goes the stream that gets furthest among those that have started by then.
-            furthest = accumulate(streams, lambda best, stream: max(best, stream, key=attrgetter("reached")))
-            self._watchers[key] = [(one.start, best.reached, best) for one, best in zip(streams, furthest, strict=True)]
+            self._watchers[key] = []
+            for stream in streams:
+                earlier = [furthest for _, furthest in self._watchers[key][-1:]]
+                self._watchers[key].append((stream.start, max([*earlier, stream], key=attrgetter("reached"))))
         started = bisect_right(self._watchers[key], revision, key=itemgetter(0))
         if not started:
             return None
-        _, reached, stream = self._watchers[key][started - 1]
-        return stream if revision <= reached else None
+        _, stream = self._watchers[key][started - 1]
+        return stream if revision <= stream.reached else None
 
     # ── whether the writes form a store ──────────────────────────────────────────────────────────────────────────────
 

@@ -33,6 +33,7 @@ CASES = {
     "a member that may seek": (SENT + operation("subscribe", {"a": None}) + LATE_POLL, 0, "Log consistency held"),
     "a commit skips": (SENT + JOIN + operation("commit", {"a": 1}) + LATE_POLL, 0, "Log consistency held"),
     "a group lags": (SENT + JOIN + POLL, 0, "yet to get 1 message"),
+    "a group gets nothing": (SENT + JOIN + END, 2, "no member of a consumer group got a message"),
     "processed again": (SENT + JOIN + PROCESS + PROCESS, 1, "processed a message in two transactions"),
     "rewound": (SENT + JOIN + PROCESS + operation("commit", {"a": 0}) + PROCESS, 0, "Log consistency held"),
     "a transaction's commit": (

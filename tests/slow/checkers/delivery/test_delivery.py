@@ -31,3 +31,11 @@ def test_the_verifier_accepts_neither_verdict_for_the_other_history(model):
                 assert verify(correct, replace(accusation, anomalies=(anomaly,)), checker), (seed, anomaly)
         if accusation.anomalies and acquittal.answer == "valid":
             assert verify(flawed, acquittal, checker), seed
+
+
+def test_the_verifier_knows_that_a_transaction_deleted_a_key_that_no_stream_watches():
+    system, checker = MODELS["watch"]
+    history = History(Header(model="watch"), system(711107393, 0.02).events())
+    verdict = checker.check(history, Budget(60))
+    assert [anomaly.name for anomaly in verdict.anomalies] == ["resurrected-key"]
+    assert verify(history, verdict, checker) == []
