@@ -79,11 +79,13 @@ class Patience:
         start_s: From the start of all nodes until the cluster serves.
         elect_s: Until a new leader serves after the old one is gone.
         recover_s: Until the whole cluster is healthy again after the last fault.
+        elects: Whether it replaces a leader by itself. If not, no fault waits longer than `elect_s` for a successor.
     """
 
     start_s: float = 60.0
     elect_s: float = 5.0
     recover_s: float = 15.0
+    elects: bool = True
 
     @property
     def run_s(self) -> float:

@@ -66,6 +66,7 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         wait_max_ns: Bounds every wait.
         elect_ns, recover_ns: How long to wait for a successor, and for service after an episode.
+        elects: Whether the system replaces a leader by itself.
         election_ns: The longest election; None before the first.
         written_ns: When the last write was acknowledged.
         outage_ns: The longest time between two acknowledged writes since the last recovery.
@@ -75,6 +76,7 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
     wait_max_ns: int
     elect_ns: int
     recover_ns: int
+    elects: bool = True
     election_ns: int | None = None
     written_ns: int = 0
     outage_ns: int = 0
@@ -97,8 +99,8 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
         return replace(self, election_ns=longest_ns, elect_ns=min(self.wait_max_ns, max(self.elect_ns, 2 * longest_ns)))
 
     def without_election(self) -> Pace:
-        """Wait twice as long next time, unless the system has shown how long it needs."""
-        if self.election_ns is not None:
+        """Wait twice as long next time, unless the system has shown how long it needs, or never elects."""
+        if self.election_ns is not None or not self.elects:
             return self
         return replace(self, elect_ns=min(2 * self.elect_ns, self.wait_max_ns, ELECTION_NS_MAX))
 
@@ -147,6 +149,7 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
             wait_max_ns=wait_max_ns,
             elect_ns=min(wait_max_ns, _to_ns(patience.elect_s)),
             recover_ns=min(wait_max_ns, _to_ns(patience.recover_s)),
+            elects=patience.elects,
         )
         script = cls(faults=tuple(faults), episodes=episodes, pace=pace, end_ns=_to_ns(time_limit_s))
         return script._begin_next_episode(0)

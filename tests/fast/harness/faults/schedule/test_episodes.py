@@ -33,10 +33,11 @@ class Model:
 
     election_s: float
     recovery_s: float = 0.0
+    elects: bool = True
     events: list[Op] = field(default_factory=list)
 
     def run(self, faults, length_s):
-        script = EpisodeScript.of(faults, Patience(), length_s)
+        script = EpisodeScript.of(faults, Patience(elects=self.elects), length_s)
         ctx = ThreadContext.start(1, Streams(0).stream("generator"), nemesis=True)
         generation = 0
         elected_s = 0.0
@@ -112,6 +113,12 @@ def test_a_cut_outlasts_an_election_that_is_far_slower_than_expected():
     lengths_s = [(window.stop_ns - window.start_ns) / 1e9 for window in windows if window.stop_ns]
     assert lengths_s[0] < 10 and 30 < lengths_s[-1] < 32
     assert learn_profile(model.events).election_s == pytest.approx(30.0, abs=0.2)
+
+
+def test_faults_do_not_wait_ever_longer_for_a_system_that_never_elects():
+    windows = Model(election_s=1000.0, elects=False).run(draw(["cut-leader"], 60.0), 60.0)
+    assert len(windows) >= 4
+    assert all(window.stop_ns - window.start_ns < 7e9 for window in windows[:-1])
 
 
 def test_a_system_that_recovers_slowly_gets_time_to_serve():
