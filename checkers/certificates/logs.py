@@ -441,12 +441,11 @@ def verify_offsets(history: History, verdict: Verdict) -> Checks:
     keys. An anomaly's certificate holds the fields of the register's anomaly.
     """
     named = [(op, _name_group(op, subscription)) for op, subscription in _with_subscriptions(operations(history))]
-    unrecorded = group((json_of(name), op.invoke) for op, name in named if _hides_commit(op))
     parts = []
     for op, name in named:
         f = "write"
         offsets: Mapping[str, Any] = _commits(op)
-        if (op.f, op.kind) == ("committed", "ok") and op.response < unrecorded.get(json_of(name), [NEVER])[0]:
+        if (op.f, op.kind) == ("committed", "ok"):
             f = "read"
             offsets = {log: op.result.get(log) for log in op.argument}
         for event in filter(None, (op.begin, op.end)):
@@ -457,8 +456,3 @@ def verify_offsets(history: History, verdict: Verdict) -> Checks:
     events = [replace(event, index=index) for index, (_, event) in enumerate(sorted(parts, key=itemgetter(0)))]
     anomalies = tuple(replace(anomaly, **anomaly.certificate) for anomaly in verdict.anomalies)
     return verify_registers(History(Header(), events), replace(verdict, anomalies=anomalies))
-
-
-def _hides_commit(op: Operation) -> bool:
-    """Whether an indeterminate transaction may have committed offsets that neither of its events names."""
-    return (op.f, op.kind) == ("txn", "info") and any(step[0] == "commit" for step in op.argument) and not _commits(op)

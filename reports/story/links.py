@@ -28,7 +28,7 @@ _SUSPECTS: Final = ("rt", "so", "wr", "ww", "cm", "rw")
 
 def transaction_names(example: Example) -> dict[int, str]:
     """Map the invocation indices of an example's transactions to "T1", "T2", ..., in order of time."""
-    if example.anomaly and example.anomaly.guarantee in ("log-consistency", "watch-consistency"):
+    if example.anomaly and example.anomaly.guarantee in ("log-consistency", "offset-consistency", "watch-consistency"):
         return {}  # their sentences name the clients
     shown = sorted(call.index for call in example.calls if call.f == "txn")
     # The checker's sentence also counts the transactions that the example leaves out.

@@ -27,7 +27,9 @@ LATE_POLL = operation("poll", [["poll"]], [["poll", {"a": [[1, 8]]}]])
 DRAIN = operation("drain", ["a"], {"a": [[0, 7], [1, 8]]})
 SENT = SEND + SECOND_SEND + POLL + DRAIN
 PROCESS = operation("txn", [["poll"], ["commit"]], [["poll", {"a": [[0, 7]]}], ["commit", {"a": 1}]])
+VAGUE = [op := Op(process=5, f="txn", key="g", value=[["poll"], ["commit"]]), op.info("timeout")]
 CASES = {
+    "offsets that no answer names": (SENT + VAGUE + operation("committed", ["a"], {"a": 1}, "g"), 2, "names none"),
     "a new group begins late": (SENT + JOIN + LATE_POLL, 2, "the group may have begun there"),
     "not at its beginning": (SENT + operation("subscribe", {"a": 0}) + LATE_POLL, 1, "group skipped messages"),
     "a member that may seek": (SENT + operation("subscribe", {"a": None}) + LATE_POLL, 0, "Log consistency held"),
