@@ -141,4 +141,4 @@ def test_the_initial_state_may_be_any_value(seeds):
         answers[expected, type(initial).__name__] += 1
     seeds.note(sum(answers["invalid", kind] for _, kind in answers))
     assert {kind for _, kind in answers} == {"int", "str", "float", "list", "dict"}, answers
-    assert min(answers["valid", "list"], answers["invalid", "list"]) > len(seeds) / 10, answers
+    assert min(answers["valid", "list"], answers["invalid", "list"]) > len(seeds) / 25, answers

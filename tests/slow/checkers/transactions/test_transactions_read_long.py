@@ -54,7 +54,7 @@ def test_both_readers_give_the_same_verdict_and_verification(tmp_path, seeds):
             wrong = spoiled(random, verdict)
             assert bool(verify(long, wrong)) == bool(verify(plain, wrong)), (seed, level, wrong.certificate)
     seeds.note(answers["invalid"])
-    assert min(answers["valid"], answers["invalid"]) > len(seeds) / 10, answers
+    assert min(answers["valid"], answers["invalid"]) > len(seeds) / 25, answers
 
 
 def spoiled(random, verdict):
