@@ -161,27 +161,26 @@ def snapshot(order):
 
 
 def read_sources(txns, lists, orders):
-    """Map each transaction to (step, key, writer or None, version number) of its reads; None if one is impossible."""
+    """Yield each way to map the transactions to (step, key, writer or None, version number) of their reads."""
     states = {}
     for key, order in orders.items():
         held, states[key] = initial_value(key, lists), [initial_value(key, lists)]
         for txn in order:
             held = txn.after(key, held)
             states[key].append(held)
-    sources = {}
+    choices = []
     for txn in txns:
-        rows = []
         for place, key, value in txn.finds:
-            known = states.get(key, [initial_value(key, lists)])
-            if value not in known:
-                return None
-            depth = known.index(value)
-            source = orders[key][depth - 1] if depth else None
-            if source is txn:
-                return None
-            rows.append((place, key, source, depth))
-        sources[txn.number] = rows
-    return sources
+            versions = zip([None, *orders.get(key, ())], states.get(key, [initial_value(key, lists)]), strict=True)
+            choices.append(
+                [
+                    (txn.number, (place, key, source, depth))
+                    for depth, (source, held) in enumerate(versions)
+                    if held == value and source is not txn
+                ]
+            )
+    for chosen in product(*choices):
+        yield {txn.number: [row for number, row in chosen if number == txn.number] for txn in txns}
 
 
 def closure(pairs, txns):
@@ -195,12 +194,10 @@ def closure(pairs, txns):
 def parallel(kept_order, txns, lists):
     keys = sorted({key for txn in txns for key in txn.wrote})
     session = {(a.number, b.number) for a in txns for b in txns if before(a, b, kept_order)}
-    for chosen in product(*(permutations([txn for txn in txns if key in txn.wrote]) for key in keys)):
-        orders = dict(zip(keys, chosen, strict=True))
-        sources = read_sources(txns, lists, orders)
-        if sources is None or any(
-            len({d for _, k, _, d in rows if k == key}) > 1 for rows in sources.values() for key in keys
-        ):
+    writers = product(*(permutations([txn for txn in txns if key in txn.wrote]) for key in keys))
+    every_order = (dict(zip(keys, chosen, strict=True)) for chosen in writers)
+    for orders, sources in ((each, sources) for each in every_order for sources in read_sources(txns, lists, each)):
+        if any(len({d for _, k, _, d in rows if k == key}) > 1 for rows in sources.values() for key in keys):
             continue
         sees, misses = set(session), set()
         for order in orders.values():
@@ -230,9 +227,9 @@ def weak(strength, kept_order):
                 continue
             # Lists show the order of commits; a register shows only who made its value.
             orders = {key: [t for t in order if key in t.wrote] for key in {k for t in txns for k in t.wrote}}
-            sources = read_sources(txns, lists, orders)
-            if sources is not None and commits(txns, by_number, place, sources, session, strength):
-                return True
+            for sources in read_sources(txns, lists, orders):
+                if commits(txns, by_number, place, sources, session, strength):
+                    return True
         return False
 
     return judge
