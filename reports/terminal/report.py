@@ -306,6 +306,9 @@ class _Block:
             if "image" in product:
                 named += f", image {product['image']} ({product.get('digest', '')[-64:][:12]})"
             yield from self._wrap_labelled("tested", inert(named, 300), most=1)
+            if "fall_back" in product:
+                note = f"This is our own build, because {inert(product['fall_back'], 300)}."
+                yield from self._wrap_labelled("image", note, "yellow", most=3)
             if "upgrade_image" in product:
                 named = f"then image {product['upgrade_image']} ({product.get('upgrade_digest', '')[-64:][:12]})"
                 yield from self._wrap_labelled("", inert(named, 300), most=1)

@@ -83,7 +83,11 @@ class Images:
             raise InfrastructureError(_describe_missing(product, official, problem))
         reason = f"{official} cannot be pulled: {problem}"
         LOG.warning("Testing our own build of %s %s, because %s.", product.name, product.version, reason)
-        return replace(self._from_recipe(product, recipe), fall_back=reason)
+        try:
+            return replace(self._from_recipe(product, recipe), fall_back=reason)
+        except InfrastructureError as error:
+            error.add_note(f"We tried to build it because {reason}.")
+            raise
 
     def _obtain(self, name: str) -> str:
         """Pull an image unless it is present. Returns the error message, or "" on success."""

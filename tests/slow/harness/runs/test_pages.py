@@ -60,3 +60,14 @@ def test_the_page_of_a_run_names_commits_and_the_tested_image(tmp_path, monkeypa
     page = run.report_path.read_text(encoding="utf-8")
     for fragment in (f"<dt>mine.py</dt><dd><code>commit {commit}<", "<code>etcd 3.6.4<", "<code>etcd:x sha256:12ab<"):
         assert fragment in page
+
+
+def test_the_page_and_the_terminal_say_why_the_official_image_did_not_run(tmp_path, capsys) -> None:
+    history = stale_history()
+    run = write_run(tmp_path / "run", history, result_of(history, [stale_anomaly(history)]))
+    run.log("run", versions={})
+    run.write("product.json", b'{"product":"etcd","image":"ours:1","fall_back":"etcd:1 cannot be pulled"}')
+    write_reports(run, run.result())
+    assert "<dt>not official</dt><dd><code>etcd:1 cannot be pulled<" in run.report_path.read_text(encoding="utf-8")
+    main(["show", str(run.path)])
+    assert "This is our own build, because etcd:1 cannot be pulled." in capsys.readouterr().out
