@@ -11,9 +11,11 @@ Completions name no node, because the driver chooses brokers and fetches in the 
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, suppress
+from functools import partial
+from threading import Thread
 from typing import Any
 
 import msgspec
@@ -103,6 +105,25 @@ def raise_first_error(partitions: Sequence[TopicPartition]) -> None:
             raise KafkaException(partition.error)
 
 
+def call_or_abandon(function: Callable[[float], object], timeout_s: float) -> None:
+    """Call a function with a timeout, on a thread that does not keep the program alive if it ignores that.
+
+    Raises:
+        KafkaException: The function raised it.
+        TimeoutError: The function has not returned in time.
+    """
+    outcome: Future[object] = Future()
+
+    def run() -> None:
+        try:
+            outcome.set_result(function(timeout_s))
+        except KafkaException as error:
+            outcome.set_exception(error)
+
+    Thread(target=run, name="kafka-call", daemon=True).start()
+    outcome.result(timeout_s)
+
+
 class KafkaClient:
     """One process: a producer and a consumer, each made on first use, on a thread of their own."""
 
@@ -184,12 +205,14 @@ class KafkaClient:
     def _prepare(self, sends: Sequence[Any], offsets: Mapping[str, int]) -> list[Any]:
         """Do all of a transaction but its commit. After an error, the transaction is never committed."""
         try:
+            # With the generation in which the member polled, the broker refuses one that has lost its partitions.
+            member = self._consumer.consumer_group_metadata() if offsets else None
             self._producer.begin_transaction()
             answers = self._produce(sends)
             if offsets:
-                # With the member's generation, the broker refuses a member that has lost its partitions.
-                member = self._consumer.consumer_group_metadata()
-                self._producer.send_offsets_to_transaction(list_partitions(offsets), member, self._left_s())
+                # If the group's coordinator dies meanwhile, the driver may never return, despite its timeout.
+                send = partial(self._producer.send_offsets_to_transaction, list_partitions(offsets), member)
+                call_or_abandon(send, self._left_s())
             if self._random.random() < ABORT_SHARE:
                 self._producer.abort_transaction(self._left_s())
                 raise sb.Refused("aborted")
@@ -277,7 +300,9 @@ class KafkaClient:
             self._rebalanced.update(KAFKA_KEYS[each.partition] for each in partitions)
 
         self._close_consumer()
-        self._consumer = self._open_consumer({})
+        # A rebalance waits this long for a member that is stuck in an operation: by default, five minutes.
+        patience_ms = int(self._options["deadline_s"] * 1000) + 3000
+        self._consumer = self._open_consumer({"max.poll.interval.ms": patience_ms})
         self._consumer.subscribe([TOPIC], on_assign=note_rebalance, on_revoke=note_rebalance)
         self._is_subscribed = True
         return keys

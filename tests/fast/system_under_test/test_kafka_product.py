@@ -3,6 +3,7 @@
 import asyncio
 import shlex
 import struct
+import threading
 from unittest.mock import Mock
 
 import pytest
@@ -121,6 +122,13 @@ def test_a_transaction_that_may_have_moved_its_group_is_indeterminate_and_names_
         getattr(driver, step).side_effect = TIMED_OUT
     completion = process(driver)
     assert (completion.type, completion.value[-1]) == ("info", ["commit", {"k0": 7}])
+
+
+def test_a_call_that_ignores_its_timeout_is_abandoned():
+    released = threading.Event()
+    with pytest.raises(TimeoutError):
+        kafka_client.call_or_abandon(lambda _timeout_s: released.wait(), 0.001)
+    released.set()
 
 
 def test_a_poll_that_breaks_off_is_indeterminate(driver):
