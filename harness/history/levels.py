@@ -109,7 +109,7 @@ NEXT_WEAKER: Final = {
     "view-serializable": "serializable",
     "session-serializable": "serializable",
 }
-"""Elle's levels that no checker here decides, each with the strongest level that it implies and that one does."""
+"""Elle's levels that no checker here decides, each with the strongest decidable level that it implies."""
 STRICT: Final = BY_NAME["strict-serializable"]
 STRONG_SESSION: Final = BY_NAME["strong-session-serializable"]
 
