@@ -78,7 +78,7 @@ def order_commits(problem: Problem, order: int) -> Ints:
             if awaited[other] == 0:
                 heapq.heappush(ready, other)
     if len(commits) < len(problem):
-        raise ImpossibleError(np.flatnonzero(awaited[: len(problem)]))
+        raise ImpossibleError(np.flatnonzero(np.array(awaited[: len(problem)])))
     return np.array(commits, np.int64)
 
 
