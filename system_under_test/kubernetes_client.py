@@ -16,6 +16,7 @@ from threading import Lock
 from typing import Any
 from urllib.parse import urlencode
 
+from msgspec.structs import replace
 from urllib3 import HTTPConnectionPool
 
 from splitbrain.harness import products as sb
@@ -98,7 +99,13 @@ class Session:
 
 
 class Store:
-    """One client's connection to one API server. `read` is a value of `READ`."""
+    """One client's connection to one API server. `read` is a value of `READ`.
+
+    Attributes:
+        listed_at: The resourceVersion of the last LIST, up to which the API server knew all changes; None before one.
+    """
+
+    listed_at: int | None = None
 
     def __init__(self, api: HTTPConnectionPool, read: str, session: Session) -> None:
         self.api = api
@@ -115,7 +122,9 @@ class Store:
         elif self.read == "not-older":  # it waits until its cache has that version
             query["resourceVersion"] = str(self.session.newest)
             query["resourceVersionMatch"] = "NotOlderThan"
-        items = ask(self.api, "GET", f"{CONFIG_MAPS}?{urlencode(query)}")["items"]
+        answer = ask(self.api, "GET", f"{CONFIG_MAPS}?{urlencode(query)}")
+        self.listed_at = parse_version(answer)
+        items = answer["items"]
         return self._parse(items[0] if items else None)
 
     def get_latest(self, key: str) -> tuple[str | None, int]:
@@ -183,6 +192,13 @@ class KubernetesClient(WatchingClient):
         if line["type"] == "DELETED":
             return [["delete", key, None, revision]]
         return [["put", key, json.loads(resource["data"]["text"]), revision]]
+
+    async def _read(self, op: Op, store: Any) -> Op:
+        """Also record how far the API server was. That tells a cache that lags from a write that was lost."""
+        completion = await super()._read(op, store)
+        if store.listed_at is None:
+            return completion
+        return replace(completion, applied=self._version(store.listed_at))
 
     async def _watch(self, op: Op, store: Any) -> Op:
         """Watch one ConfigMap or all. There are no prefixes, but all keys of the workload have the same one."""

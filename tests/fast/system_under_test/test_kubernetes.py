@@ -24,6 +24,10 @@ def config_map(version: int, text: str = "1") -> dict[str, Any]:
     return {"metadata": {"resourceVersion": str(version)}, "data": {"key": "k", "text": text}}
 
 
+def listing(version: int, *items: dict[str, Any]) -> dict[str, Any]:
+    return {"metadata": {"resourceVersion": str(version)}, "items": list(items)}
+
+
 class Api:
     """Gives the answers in order, and notes each request as (method, path, body)."""
 
@@ -57,9 +61,10 @@ def api(monkeypatch: pytest.MonkeyPatch) -> Api:
 
 
 def test_not_older_carries_the_newest_version_to_the_next_api_server(api: Api) -> None:
-    api.answers = [(200, config_map(9)), (200, {"items": [config_map(7)]}), (200, {"items": []})]
+    api.answers = [(200, config_map(9)), (200, listing(10, config_map(7))), (200, listing(12))]
     reads = [Op(f="read", key="k", node=node) for node in ("n2", "n3")]
-    api.invoke(Op(f="write", key="k", value=1), *reads, read="not-older")
+    _, *answers = api.invoke(Op(f="write", key="k", value=1), *reads, read="not-older")
+    assert [answer.applied for answer in answers] == [(1, 10), (1, 12)]
     for _, path, _ in api.requests[1:]:
         assert path.endswith("&resourceVersion=9&resourceVersionMatch=NotOlderThan")
 
