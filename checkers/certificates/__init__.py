@@ -1,23 +1,39 @@
-"""Re-checks what checkers say, from the raw events: a second opinion on every certificate.
+"""Verifiers: a second opinion on every verdict, from the raw events and the verdict's certificate.
 
-    events         the one reader of raw events
-    orders         whether an order of operations is legal, and whether a legal order exists
-    registers      linearizability of registers
-    objects        linearizability of everything else: queues, stacks, sets, locks, counters, lists, any declared model
-    sessions       session guarantees, PRAM and causal consistency
-    sequential, staleness, durability, durable_appends, eventual, token, transactions, invariants, logs, watches
+Each verifier opens with the definition that it checks. Verifiers share no code with checkers, on purpose. They use
+only the declaration of a model, since it says what an object is.
 
-A checker registers its verifier as its method `verify(history, verdict)`, which returns `Checks`;
-`checkers.recheck` runs it for as long as there is time. Verifiers share no code with checkers, on purpose;
-only the declaration of a model is used, since it says what an object is.
+    registers, objects, counters    linearizability
+    sequential                      sequential consistency
+    sessions, token                 session guarantees, PRAM and causal consistency; session tokens
+    staleness, eventual             bounded staleness; eventual consistency
+    durability, durable_appends     acknowledged writes survive
+    transactions                    isolation levels, with `transaction_*` and `repeated_values`
+    invariants, total_queue         final sets, unique ids, banks, queues and other simple invariants
+    logs, offsets                   Kafka-like logs and their committed offsets, with `log_events`
+    watches                         watch streams
+
+Three modules serve them all: `events` pairs requests with answers, `accesses` finds the write that each read returned,
+and `orders` checks an order of operations or searches for one.
+
+A checker registers its verifier as its method `verify(history, verdict)`, which returns `Checks`.
+`checkers.recheck` runs them for as long as there is time.
 """
 
 from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
 Checks: TypeAlias = Sequence[Callable[[], str]]
-"""One function per key or anomaly. Each returns what is wrong with the certificate, or "" if it is correct."""
+"""One function per key or anomaly. Each returns what is wrong with the certificate, or "" if it is correct.
+
+A malformed certificate may also make it raise KeyError, IndexError, TypeError or ValueError, which refutes it too.
+"""
 
 
 class GaveUpError(Exception):
     """The verifier cannot finish, so the certificate is neither confirmed nor refuted. The message says why."""
+
+
+def refute(problem: str) -> Callable[[], str]:
+    """Return a check for a problem that is already known."""
+    return lambda: problem

@@ -1,4 +1,4 @@
-"""Finds the write that each read returned, for the verifiers of session guarantees and staleness.
+"""Finds the write that each read returned, for the verifiers of session guarantees, staleness and durability.
 
 A compare-and-set that succeeded is a write; one that failed and returned the current value is a read. A read returned
 the only write of its value that had begun. If there are several, the versions decide, provided they are consistent:
@@ -17,11 +17,12 @@ from splitbrain.harness.history.op import Version
 
 
 @dataclass(eq=False, slots=True)
-class Access:
+class TracedAccess:
     """A read that returned, or a write that may have happened.
 
     Attributes:
         key, invoke, response: As in `operation`.
+        value: What it wrote or returned, as JSON text.
         version: For a write, None if it is unknown or the key's versions are inconsistent.
         writers: For a read, all writes of its value that had begun.
         source: The write that a read returned; None for the initial value, or if it is unknown.
@@ -35,8 +36,8 @@ class Access:
     wrote: bool
     value: bytes
     version: Version | None
-    writers: Sequence[Access] = ()
-    source: Access | None = None
+    writers: Sequence[TracedAccess] = ()
+    source: TracedAccess | None = None
     traced: bool = False
 
 
@@ -46,58 +47,93 @@ class Accesses:
     Attributes:
         timed: Whether the events are in real-time order.
         by_index: The accesses by the index of their invocation.
-        values: (key, value) → all writes of it, whenever they began.
+        writes_of: (key, value) → all writes of it, whenever they began.
         versioned: The keys whose versions are consistent.
     """
 
     def __init__(self, history: History) -> None:
-        self.timed, self.initial = history.header.order != "session", json_of(history.header.initial)
-        self.by_index = {
-            op.invoke: Access(op, op.key, op.invoke, op.response, effect.writes is not None, value, op.version)
-            for op, effect in register_effects(history)
-            if (value := effect.writes or effect.sees) is not None
-        }
+        self.timed = history.header.order != "session"
+        self.initial = json_of(history.header.initial)
+        self.by_index: dict[int, TracedAccess] = {}
+        for op, effect in register_effects(history):
+            value = effect.writes or effect.sees
+            if value is None:
+                continue  # a failed compare-and-set that does not say what it found
+            self.by_index[op.invoke] = TracedAccess(
+                operation=op,
+                key=op.key,
+                invoke=op.invoke,
+                response=op.response,
+                wrote=effect.writes is not None,
+                value=value,
+                version=op.version,
+            )
         self.by_key = by_key(self.by_index.values())
-        self.values = group(((write.key, write.value), write) for write in self.by_index.values() if write.wrote)
+        writes = (access for access in self.by_index.values() if access.wrote)
+        self.writes_of = group(((write.key, write.value), write) for write in writes)
         self.versioned: set[bytes] = set()
         for key, accesses in self.by_key.items():
-            self._trace(key, accesses)
+            self._trace_key(key, accesses)
 
-    def _trace(self, key: bytes, accesses: Sequence[Access]) -> None:
-        reads, writes = ([access for access in accesses if access.wrote is wrote] for wrote in (False, True))
+    def _trace_key(self, key: bytes, accesses: Sequence[TracedAccess]) -> None:
+        reads = [access for access in accesses if not access.wrote]
+        writes = [access for access in accesses if access.wrote]
         for read in reads:
-            writers = self.values.get((key, read.value), ())
-            read.writers = [write for write in writers if not self.timed or write.invoke < read.response]
-            read.traced = len(read.writers) == (0 if read.value == self.initial else 1)
-            read.source = read.writers[0] if read.traced and read.writers else None
-            if read.source is not None and read.source.response == NEVER:
-                read.source.version = read.version  # an indeterminate write has no version of its own
-        if _are_versions_consistent(reads, writes):
-            self.versioned.add(key)
-            self._trace_by_version([read for read in reads if not read.traced and read.writers])
-        else:
+            self._trace_by_value(read)
+        if not _are_versions_consistent(reads, writes):
             for write in writes:
                 write.version = None
-
-    def _trace_by_version(self, reads: Sequence[Access]) -> None:
-        """Find the sources of reads whose values were written more than once."""
+            return
+        self.versioned.add(key)
         for read in reads:
-            read.source = next((write for write in read.writers if write.version == read.version), None)
-            indeterminate = [write for write in read.writers if write.response == NEVER]
-            if read.source is None and read.value != self.initial and len(indeterminate) == 1:
-                read.source = indeterminate[0]
-                read.source.version = read.version
-            read.traced = read.source is not None or (read.value == self.initial and not indeterminate)
+            if read.writers and not read.traced:
+                self._trace_by_version(read)
+
+    def _trace_by_value(self, read: TracedAccess) -> None:
+        """Find the source of a read whose value has only one."""
+        writers = self.writes_of.get((read.key, read.value), ())
+        read.writers = [write for write in writers if not self.timed or write.invoke < read.response]
+        if read.value == self.initial:
+            read.traced = not read.writers
+        elif len(read.writers) == 1:
+            _set_source(read, read.writers[0])
+
+    def _trace_by_version(self, read: TracedAccess) -> None:
+        """Find the source of a read whose value has several."""
+        for write in read.writers:
+            if write.version == read.version:
+                _set_source(read, write)
+                return
+        # No write is known to have the read's version. That leaves the initial value and the indeterminate writes.
+        indeterminate = [write for write in read.writers if write.response == NEVER]
+        if read.value == self.initial:
+            read.traced = not indeterminate
+        elif len(indeterminate) == 1:
+            _set_source(read, indeterminate[0])
 
 
-def _are_versions_consistent(reads: Sequence[Access], writes: Sequence[Access]) -> bool:
-    by_version = {write.version: write for write in writes}
-    return (
-        all(access.version is not None for access in (*reads, *writes) if access.response != NEVER)
-        and all(by_version[write.version] is write for write in writes if write.version is not None)
-        and all(read.source.version == read.version for read in reads if read.source)
-        and all(by_version[read.version].value == read.value for read in reads if read.version in by_version)
-    )
+def _set_source(read: TracedAccess, write: TracedAccess) -> None:
+    read.source = write
+    read.traced = True
+    if write.response == NEVER:
+        write.version = read.version  # an indeterminate write has no version of its own
+
+
+def _are_versions_consistent(reads: Sequence[TracedAccess], writes: Sequence[TracedAccess]) -> bool:
+    for access in (*reads, *writes):
+        if access.response != NEVER and access.version is None:
+            return False
+    by_version: dict[Version | None, TracedAccess] = {}
+    for write in writes:
+        if write.version is not None and write.version in by_version:
+            return False
+        by_version[write.version] = write
+    for read in reads:
+        if read.source is not None and read.source.version != read.version:
+            return False
+        if read.version in by_version and by_version[read.version].value != read.value:
+            return False
+    return True
 
 
 accesses_of = cache_latest(Accesses)

@@ -1,195 +1,261 @@
 """Re-checks verdicts on durability.
 
+Definition (the D of ACID: Härder and Reuter, "Principles of transaction-oriented database recovery", 1983). A write
+that was acknowledged survives every later fault: a final read of its key returns it, or a write that may be later.
+
     valid     for every key, a final read may have returned each acknowledged write or a later one; no write was missed,
               never seen again and then overwritten; and no more writes are counted as verified than were returned
     invalid   each lost write was acknowledged, and no final read can have returned it or a later one
 
 Final reads are those that began after the last fault and the last operation that is not a read. A key needs none if
-the history says that their time ran out, and it was not asked for.
+the history says that their time ran out, and it was not asked for. A certificate's field `by` says what "later" means:
+"versions" compares versions, and anything else real time.
 """
 
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from itertools import pairwise
-from typing import Any
+from typing import Any, Final
 
 from splitbrain.checkers.certificates import Checks
-from splitbrain.checkers.certificates.accesses import Access, Accesses, accesses_of
+from splitbrain.checkers.certificates.accesses import Accesses, TracedAccess, accesses_of
 from splitbrain.checkers.certificates.events import NEVER, group, json_of
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import NEMESIS, READS_CUT
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
+NODE_CHANGES_MIN: Final = 10
+WRITES_PER_NODE_CHANGE_MAX: Final = 5
+"""If the acknowledging node changes this often without a fault, nodes forward writes: it need not be the leader."""
+
 
 def verify_durability(history: History, verdict: Verdict) -> Checks:
     """Check each key that was written, or each anomaly."""
     accesses = accesses_of(history)
-    open_faults = any(window.stop_index is None for window in fault_windows(history.events))
-    busy = (op.index for op in history.events if op.f != READS_CUT and (op.process == NEMESIS or op.f != "read"))
-    main_phase_end = NEVER if history.truncated or open_faults else max(busy, default=-1)
-    keys = {key: _Key(accesses, of_key, main_phase_end) for key, of_key in accesses.by_key.items()}
+    main_phase_end = _find_main_phase_end(history)
+    keys = {key: _DurableKey(accesses, key, main_phase_end) for key in accesses.by_key}
     if verdict.answer == "invalid":
         return [partial(_check_lost_write, keys, anomaly) for anomaly in verdict.anomalies]
-    shown = {json_of(entry.get("key")): entry for entry in verdict.certificate.get("keys", ())}
+
+    entries = {json_of(entry.get("key")): entry for entry in verdict.certificate.get("keys", ())}
     due = set(keys)
-    if any(op.f == READS_CUT for op in history.fault_events):
-        due = {json_of(op.key) for op in history.events if op.index > main_phase_end and op.process != NEMESIS}
-    checks = [partial(durable.check_final_read, shown.get(key)) for key, durable in keys.items() if key in due]
-    return [*checks, partial(_check_verified, keys, verdict), partial(_check_missed, history, keys, shown)]
+    if any(event.f == READS_CUT for event in history.fault_events):
+        final_events = (event for event in history.events if event.index > main_phase_end)
+        due = {json_of(event.key) for event in final_events if event.process != NEMESIS}
+    checks = [partial(_check_final_read, keys[key], entries.get(key)) for key in keys if key in due]
+    checks.append(partial(_check_verified_count, keys, verdict))
+    checks.append(partial(_check_missed_writes, history, keys, entries))
+    return checks
 
 
-class _Key:
-    """All reads and writes of one key."""
+def _find_main_phase_end(history: History) -> int:
+    """The index of the last event before the final reads; NEVER if the run did not get that far."""
+    if history.truncated or any(window.stop_index is None for window in fault_windows(history.events)):
+        return NEVER
+    end = -1
+    for event in history.events:
+        if event.f != READS_CUT and (event.process == NEMESIS or event.f != "read"):
+            end = max(end, event.index)
+    return end
 
-    def __init__(self, accesses: Accesses, of_key: Sequence[Access], main_phase_end: int) -> None:
-        self.accesses, self.of_key = accesses, of_key
-        self.finals = {
-            access.invoke: access for access in of_key if not access.wrote and access.invoke > main_phase_end
-        }
-        self.main_phase_end = main_phase_end
-        self.writes = {access.invoke: access for access in of_key if access.wrote and access.response != NEVER}
 
-    def check_final_read(self, entry: Mapping[str, Any] | None) -> str:
-        """Check that the final read in a certificate's entry is at least as new as every acknowledged write."""
-        if not self.writes:
-            return ""
-        if entry is None or entry["final"] not in self.finals:
-            return "no final read of a key is named."
-        final = self.finals[entry["final"]]
-        late = [index for index, write in self.writes.items() if not self.may_follow(final, write, entry["by"])]
-        return f"the final read {final.invoke} is older than the write {late[0]}." if late else ""
+class _DurableKey:
+    """All reads and writes of one key. `final_reads` and `acknowledged` writes are by invocation."""
 
-    def may_follow(self, final: Access, write: Access, by: str) -> bool:
-        """Whether a read may have returned this write or a later one, judged by versions or by real time."""
+    def __init__(self, accesses: Accesses, key: bytes, main_phase_end: int) -> None:
+        self.initial = accesses.initial
+        self.is_versioned = key in accesses.versioned
+        self.accesses = accesses.by_key[key]
+        self.final_reads: dict[int, TracedAccess] = {}
+        self.acknowledged: dict[int, TracedAccess] = {}
+        for access in self.accesses:
+            if access.wrote and access.response != NEVER:
+                self.acknowledged[access.invoke] = access
+            elif not access.wrote and access.invoke > main_phase_end:
+                self.final_reads[access.invoke] = access
+
+    def may_reflect(self, read: TracedAccess, write: TracedAccess, by: str) -> bool:
+        """Whether a read may have returned this write or a later one."""
         if by == "versions":
-            return (final.operation.version or ()) >= (write.operation.version or ())
-        return self.written_by.get(final.value, self.unwritten(final.value)) >= write.invoke
-
-    def unwritten(self, value: bytes) -> int:
-        """When a value that nobody wrote was in place: the initial one from the start, another at any time."""
-        return -1 if value == self.accesses.initial else NEVER
+            return (read.operation.version or ()) >= (write.operation.version or ())
+        if read.value in self.written_by:
+            return self.written_by[read.value] >= write.invoke
+        # Nobody wrote the value. The initial one precedes every write; any other may have appeared at any time.
+        return read.value != self.initial
 
     @cached_property
-    def observations(self) -> dict[bytes | None, list[Access]]:
-        return group((_observed_value(access), access) for access in self.of_key)
+    def observers(self) -> dict[bytes | None, list[TracedAccess]]:
+        """Value → the reads that returned it, and the successful compare-and-sets that replaced it."""
+        return group((_observed_value(access), access) for access in self.accesses)
 
     @cached_property
     def written_by(self) -> dict[bytes, int]:
-        """For each written value, the event by which it had been written for the last time."""
+        """Value → the event by which it had been written for the last time."""
+        writers = group((access.value, access) for access in self.accesses if access.wrote)
         deadlines = {}
-        for value, writers in group((access.value, access) for access in self.of_key if access.wrote).items():
-            deadlines[value] = max(write.response for write in writers)
-            if len(writers) == 1 and value != self.accesses.initial:
-                # The value was also in place once an operation had observed it.
-                ends = [access.response for access in self.observations.get(value, ())]
-                deadlines[value] = min([deadlines[value], *(end for end in ends if end > writers[0].invoke)])
+        for value, writes in writers.items():
+            deadline = max(write.response for write in writes)
+            if len(writes) == 1 and value != self.initial:
+                # The only write of a value had taken effect once an operation had observed it.
+                for observer in self.observers.get(value, ()):
+                    if observer.response > writes[0].invoke:
+                        deadline = min(deadline, observer.response)
+            deadlines[value] = deadline
         return deadlines
 
-    def last_seen(self, write: Access) -> int:
-        return max((access.response for access in self.observations.get(write.value, ())), default=-1)
+    def find_last_seen(self, write: TracedAccess) -> int:
+        """The last event at which an operation had observed the write's value, or -1."""
+        return max((observer.response for observer in self.observers.get(write.value, ())), default=-1)
 
-    def list_misses(self, by: str) -> Iterator[tuple[Access, list[Access]]]:
+    def list_misses(self, by: str) -> Iterator[tuple[TracedAccess, list[TracedAccess]]]:
         """Yield each read before the final ones that missed acknowledged writes, with these."""
-        writes = sorted(self.writes.values(), key=lambda write: write.response)
+        writes = sorted(self.acknowledged.values(), key=lambda write: write.response)
         responses = [write.response for write in writes]
-        newest: list[Access] = []  # of the writes up to each one
+        # newest[i] is the newest of writes[: i + 1]. A read that reflects it reflects them all.
+        newest: list[TracedAccess] = []
         for write in writes:
-            is_newer = not newest or _place(write, by) > _place(newest[-1], by)
-            newest.append(write if is_newer else newest[-1])
-        for read in self.of_key:
-            count = bisect_left(responses, read.invoke)
-            if read.wrote or read.invoke > self.main_phase_end or not count:
-                continue
-            if not self.may_follow(read, newest[count - 1], by):
-                yield read, [write for write in writes[:count] if not self.may_follow(read, write, by)]
-
-
-def _place(write: Access, by: str) -> tuple[int, ...]:
-    return (write.operation.version or ()) if by == "versions" else (write.invoke,)
-
-
-def _check_verified(keys: Mapping[bytes, _Key], verdict: Verdict) -> str:
-    returned = 0
-    for durable in keys.values():
-        values = {read.value for read in durable.finals.values()}
-        returned += sum(write.value in values for write in durable.writes.values())
-    verified = verdict.counts.get("verified_writes", 0)
-    return f"{verified} writes are called verified, but final reads return {returned}." if verified > returned else ""
-
-
-def _check_missed(history: History, keys: Mapping[bytes, _Key], shown: Mapping[bytes, Mapping[str, Any]]) -> str:
-    """Check that lag explains every read that missed a write. What compare-and-sets replaced is not re-checked."""
-    unexplained = []
-    reads_lag = False
-    for key, durable in keys.items():
-        if key not in shown:
-            continue
-        for read, writes in durable.list_misses(shown[key]["by"]):
-            if any(durable.last_seen(write) > read.invoke for write in writes):
-                reads_lag = True
+            if not newest or _rank(write, by) > _rank(newest[-1], by):
+                newest.append(write)
             else:
-                unexplained.append((read, [write for write in writes if durable.last_seen(write) < write.invoke]))
-    acknowledged = [write for durable in keys.values() for write in durable.writes.values()]
-    acknowledged.sort(key=lambda write: write.response)
+                newest.append(newest[-1])
+        for read in self.accesses:
+            if read.wrote or read.invoke in self.final_reads:
+                continue
+            count = bisect_left(responses, read.invoke)  # of the writes that ended before the read began
+            if count and not self.may_reflect(read, newest[count - 1], by):
+                yield read, [write for write in writes[:count] if not self.may_reflect(read, write, by)]
+
+
+def _rank(write: TracedAccess, by: str) -> tuple[int, ...]:
+    if by == "versions":
+        return write.operation.version or ()
+    return (write.invoke,)
+
+
+def _observed_value(access: TracedAccess) -> bytes | None:
+    if not access.wrote:
+        return access.value
+    if access.operation.f == "cas" and access.response != NEVER:
+        return json_of(access.operation.argument[0])
+    return None
+
+
+# ── invalid ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _check_lost_write(keys: Mapping[bytes, _DurableKey], anomaly: Anomaly) -> str:
+    if anomaly.rule != "lost-write":
+        return f"there is no rule {anomaly.rule!r}."
+    key = keys[json_of(anomaly.key)]
+    index = anomaly.certificate["write"]
+    by = anomaly.certificate["by"]
+    if index not in key.acknowledged:
+        return f"{index} is not an acknowledged write of the key."
+    if anomaly.certificate["final"] not in key.final_reads:
+        return f"{anomaly.certificate['final']} is not a final read of the key."
+    if by == "versions" and not key.is_versioned:
+        return "the versions are missing or contradict each other."
+    for read in key.final_reads.values():
+        if key.may_reflect(read, key.acknowledged[index], by):
+            return f"the final read {read.invoke} may show {index} or what came after it."
+    return ""
+
+
+# ── valid ────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _check_final_read(key: _DurableKey, entry: Mapping[str, Any] | None) -> str:
+    """Check that the final read in a certificate's entry is at least as new as every acknowledged write."""
+    if not key.acknowledged:
+        return ""
+    if entry is None or entry["final"] not in key.final_reads:
+        return "no final read of a key is named."
+    read = key.final_reads[entry["final"]]
+    for write in key.acknowledged.values():
+        if not key.may_reflect(read, write, entry["by"]):
+            return f"the final read {read.invoke} is older than the write {write.invoke}."
+    return ""
+
+
+def _check_verified_count(keys: Mapping[bytes, _DurableKey], verdict: Verdict) -> str:
+    returned = 0
+    for key in keys.values():
+        final_values = {read.value for read in key.final_reads.values()}
+        returned += sum(write.value in final_values for write in key.acknowledged.values())
+    verified = verdict.counts.get("verified_writes", 0)
+    if verified > returned:
+        return f"{verified} writes are called verified, but final reads return {returned}."
+    return ""
+
+
+def _check_missed_writes(
+    history: History, keys: Mapping[bytes, _DurableKey], entries: Mapping[bytes, Mapping[str, Any]]
+) -> str:
+    """Check that lag explains every read that missed a write. What compare-and-sets replaced is not re-checked.
+
+    A write may be lost and then overwritten, so that final reads cannot tell. Its only trace is a read that missed it.
+    """
+    suspects = []  # (a read whose missed writes nobody saw later, whether one of them was never seen at all)
+    is_lag_seen = False
+    for name, key in keys.items():
+        if name not in entries:
+            continue
+        for read, missed in key.list_misses(entries[name]["by"]):
+            if any(key.find_last_seen(write) > read.invoke for write in missed):
+                is_lag_seen = True
+            else:
+                is_never_seen = any(key.find_last_seen(write) < write.invoke for write in missed)
+                suspects.append((read, is_never_seen))
+    if not suspects:
+        return ""
+
     # Lag may also show at a key that was not read back, in a compare-and-set, or in what a node says it has applied.
-    may_lag = reads_lag or len(shown) < len(keys)
-    may_lag = may_lag or any(op.f == "cas" or op.applied is not None for op in history.events)
-    is_forwarded = bool(unexplained) and _take_turns(history, acknowledged)
-    for read, never_seen in unexplained:
-        may_lead = not is_forwarded or history.events[read.response].node is None
-        if (never_seen and not may_lag) or (may_lead and _is_by_leader(history, read, acknowledged)):
+    may_lag = (
+        is_lag_seen
+        or len(entries) < len(keys)
+        or any(event.f == "cas" or event.applied is not None for event in history.events)
+    )
+    acknowledged: list[TracedAccess] = []
+    for key in keys.values():
+        acknowledged.extend(key.acknowledged.values())
+    acknowledged.sort(key=lambda write: write.response)
+    are_writes_forwarded = _do_nodes_take_turns(history, acknowledged)
+    for read, is_never_seen in suspects:
+        is_only_node = history.events[read.response].node is None  # the history does not tell nodes apart
+        is_by_leader = is_only_node or (not are_writes_forwarded and _is_by_leader(history, read, acknowledged))
+        # A leader does not lag behind itself.
+        if is_by_leader or (is_never_seen and not may_lag):
             return f"the read {read.invoke} missed a write that nobody saw later."
     return ""
 
 
-def _take_turns(history: History, acknowledged: Sequence[Access]) -> bool:
-    """Whether, outside faults, the acknowledging node changed ten times or more, and at a fifth of the writes."""
+def _do_nodes_take_turns(history: History, acknowledged: Sequence[TracedAccess]) -> bool:
+    """Whether, outside faults, the acknowledging node changes too often to be the leader."""
     windows = fault_windows(history.fault_events)
     nodes = []
     for write in acknowledged:
         if not any(window.overlaps(write.response, write.response) for window in windows):
             nodes.append(history.events[write.response].node)
     changes = sum(before != after for before, after in pairwise(nodes))
-    return changes >= 10 and 5 * changes >= len(nodes)
+    return changes >= NODE_CHANGES_MIN and len(nodes) <= WRITES_PER_NODE_CHANGE_MAX * changes
 
 
-def _is_by_leader(history: History, read: Access, acknowledged: Sequence[Access]) -> bool:
-    """Whether the read's node acknowledged a write, and since that began there was no fault and no other writer."""
+def _is_by_leader(history: History, read: TracedAccess, acknowledged: Sequence[TracedAccess]) -> bool:
+    """Whether the read's node acknowledged a write, and since that began there was no fault and no other writer.
+
+    `acknowledged` has the writes of all keys, sorted by response.
+    """
     node = history.events[read.response].node
-    if node is None:
-        return True
-    since = max((op.index for op in history.fault_events if op.index < read.response), default=-1)
-    latest = -1
-    for index in reversed(range(bisect_left(acknowledged, read.invoke, key=lambda write: write.response))):
-        write = acknowledged[index]
-        if write.response < max(since, latest):
+    last_fault = max((event.index for event in history.fault_events if event.index < read.response), default=-1)
+    count = bisect_left(acknowledged, read.invoke, key=lambda write: write.response)
+    last_invoke = -1  # of the node's writes that ended before the read began
+    for position in reversed(range(count)):
+        write = acknowledged[position]
+        if write.response < max(last_fault, last_invoke):
             break
         if history.events[write.response].node != node:
             return False
-        latest = max(latest, write.invoke)
-    return latest > since
-
-
-def _observed_value(access: Access) -> bytes | None:
-    """The value that a read returned or a successful compare-and-set replaced."""
-    if access.wrote:
-        has_compared = access.operation.f == "cas" and access.response != NEVER
-        return json_of(access.operation.argument[0]) if has_compared else None
-    return access.value
-
-
-def _check_lost_write(keys: Mapping[bytes, _Key], anomaly: Anomaly) -> str:
-    if anomaly.rule != "lost-write":
-        return f"there is no rule {anomaly.rule!r}."
-    key = json_of(anomaly.key)
-    durable, index, by = keys[key], anomaly.certificate["write"], anomaly.certificate["by"]
-    if index not in durable.writes:
-        return f"{index} is not an acknowledged write of the key."
-    if anomaly.certificate["final"] not in durable.finals:
-        return f"{anomaly.certificate['final']} is not a final read of the key."
-    if by == "versions" and key not in durable.accesses.versioned:
-        return "the versions are missing or contradict each other."
-    may_show = [read.invoke for read in durable.finals.values() if durable.may_follow(read, durable.writes[index], by)]
-    return f"the final read {may_show[0]} may show {index} or what came after it." if may_show else ""
+        last_invoke = max(last_invoke, write.invoke)
+    return last_invoke > last_fault

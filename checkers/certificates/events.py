@@ -3,6 +3,9 @@
     for op in operations(history):
         op.f, op.argument, op.kind, op.result
 
+Time is the index of an event in the history. So `a.response < b.invoke` means that a ended before b began, and it is
+never true of an indeterminate a. Certificates name an operation by the index of its invocation.
+
 Verifiers compare keys and values as JSON text, in which 1, 1.0 and true differ.
 """
 
@@ -28,7 +31,7 @@ class Operation(msgspec.Struct, eq=False, gc=False):
 
     Attributes:
         begin, end: The two events; `end` is None if there was no answer.
-        invoke: Index of the first event, by which certificates name the operation.
+        invoke: Index of the first event.
         response: Index of the second event; NEVER if the operation is indeterminate.
         kind: ok, fail or info. An operation without an answer is info.
         session: The process, unless the history names a session.
@@ -55,19 +58,28 @@ class Operation(msgspec.Struct, eq=False, gc=False):
         """Whether it found a queue or stack empty: it returned null, or failed with "empty"."""
         return self.error == "empty" or (self.kind == "ok" and self.result is None)
 
+    @property
+    def is_marked_final(self) -> bool:
+        """Whether its request or its answer says that it is a final read."""
+        return bool(self.begin.final or (self.end is not None and self.end.final))
+
 
 T = TypeVar("T")
 
 
 def cache_latest(read: Callable[[History], T]) -> Callable[[History], T]:
     """Cache a function's result for the latest history, since several verdicts are about the same history."""
-    latest: list[Any] = []
+    cache: list[tuple[weakref.ref[History], T]] = []  # at most one entry
 
     def reader(history: History) -> T:
-        if not latest or latest[0]() is not history:
-            latest[:] = weakref.ref(history, lambda _: latest.clear()), read(history)
-        cached: T = latest[1]
-        return cached
+        for reference, result in cache:
+            if reference() is history:
+                return result
+        result = read(history)
+        # The result is large, so it is dropped together with its history.
+        reference = weakref.ref(history, lambda _: cache.clear())
+        cache[:] = [(reference, result)]
+        return result
 
     return reader
 
@@ -75,19 +87,32 @@ def cache_latest(read: Callable[[History], T]) -> Callable[[History], T]:
 @cache_latest
 def operations(history: History) -> Sequence[Operation]:
     """All client operations, in order of invocation."""
-    running: dict[Any, Operation] = {}
     ops = []
+    open_by_process: dict[Any, Operation] = {}
     for event in with_checkpoints(history.events):
         if event.type == "invoke" and event.process != NEMESIS:
-            session = event.process if event.session is None else event.session
-            ops.append(Operation(event, event.index, session, event.f, json_of(event.key), event.value))
-            running[event.process] = ops[-1]
-        elif (op := running.pop(event.process, None)) is not None:
-            op.end, op.kind, op.result = event, event.type, event.value
-            if event.type != "info":
-                op.response, op.version = event.index, event.version
-            if event.type == "fail":
-                op.error = (event.error or "").partition(":")[0]
+            invoked = Operation(
+                begin=event,
+                invoke=event.index,
+                session=event.process if event.session is None else event.session,
+                f=event.f,
+                key=json_of(event.key),
+                argument=event.value,
+            )
+            ops.append(invoked)
+            open_by_process[event.process] = invoked
+            continue
+        op = open_by_process.pop(event.process, None)
+        if op is None:
+            continue  # an event of the nemesis
+        op.end = event
+        op.kind = event.type
+        op.result = event.value
+        if event.type != "info":
+            op.response = event.index
+            op.version = event.version
+        if event.type == "fail":
+            op.error = (event.error or "").partition(":")[0]
     return ops
 
 
@@ -98,7 +123,11 @@ def select(ops: Iterable[Operation], *fs: str, kinds: Sequence[str] = ("ok", "in
 
 def timeline(ops: Iterable[Any]) -> list[tuple[int, Any]]:
     """(event index, operation) for every invocation and every response, in order."""
-    events = [(index, op) for op in ops for index in (op.invoke, op.response) if index != NEVER]
+    events = []
+    for op in ops:
+        events.append((op.invoke, op))
+        if op.response != NEVER:
+            events.append((op.response, op))
     return sorted(events, key=lambda event: event[0])
 
 

@@ -1,4 +1,11 @@
-"""Re-checks eventual consistency: each final read against the additions to its object.
+"""Re-checks verdicts on eventual consistency of sets and counters.
+
+Definition (Vogels, "Eventually consistent", 2009). Once updates stop and faults heal, every read reflects all updates.
+The final reads stand for that moment. An anomaly has one of these rules:
+
+    eventual:missing   a final read of a set lacks an element that had been acknowledged, or that an earlier read showed
+    eventual:sum       a final read of a counter is not the sum of the acknowledged additions and some of the others
+    eventual:invented  a read of a set, final or not, has an element whose addition had not begun
 
 The certificate of a valid verdict lists the final reads. That of a set's anomaly names the element.
 """
@@ -7,8 +14,8 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
-from splitbrain.checkers.certificates import Checks, GaveUpError
-from splitbrain.checkers.certificates.events import Operation, by_key, json_of, operations, select
+from splitbrain.checkers.certificates import Checks, GaveUpError, refute
+from splitbrain.checkers.certificates.events import NEVER, Operation, by_key, json_of, operations, select
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
@@ -18,49 +25,61 @@ BITS_MAX: Final = 1 << 26
 
 def verify_eventual(history: History, verdict: Verdict) -> Checks:
     """Check every object, or each anomaly."""
-    start = min((event.index for event in history.events if event.f == "final-reads"), default=len(history.events))
-    objects = {key: _Object(ops, start, history.header.initial) for key, ops in by_key(operations(history)).items()}
+    marks = (event.index for event in history.events if event.f == "final-reads")
+    mark = min(marks, default=len(history.events))
+    objects = {}
+    for key, ops in by_key(operations(history)).items():
+        objects[key] = _ReplicatedObject(ops, mark, history.header.initial)
     if verdict.answer != "valid":
         return [partial(objects[json_of(anomaly.key)].check_anomaly, anomaly) for anomaly in verdict.anomalies]
-    final_reads = sorted(read.invoke for one in objects.values() for read in one.final_reads)
+    final_reads = sorted(read.invoke for replicated in objects.values() for read in replicated.final_reads)
     if not final_reads or final_reads != list(verdict.certificate["final_reads"]):
-        return [lambda: "the certificate does not list the final reads."]
-    return [partial(one.check_valid, verdict.certificate["counters"]) for one in objects.values()]
+        return [refute("the certificate does not list the final reads.")]
+    return [partial(replicated.check_valid, verdict.certificate["counters"]) for replicated in objects.values()]
 
 
 def _elements(value: Any) -> set[bytes]:
     return {json_of(element) for element in value} if isinstance(value, list | tuple) else set()
 
 
-class _Object:
+class _ReplicatedObject:
     """The additions to one set or counter that may have happened, and its reads that succeeded."""
 
-    def __init__(self, ops: Sequence[Operation], start: int, initial: Any) -> None:
+    def __init__(self, ops: Sequence[Operation], mark: int, initial: Any) -> None:
         self.initial = initial
         self.adds = select(ops, "add", "increment")
         self.reads = select(ops, "read", kinds=["ok"])
-        self.final_reads = [op for op in self.reads if op.invoke > start or op.begin.final or (op.end and op.end.final)]
-        # By element: the index after which it may be there, and that after which it must be.
-        self.possible = dict.fromkeys(_elements(initial), -1)
-        self.certain = dict(self.possible)
+        self.final_reads = [op for op in self.reads if op.invoke > mark or op.is_marked_final]
+        # By element: the event after which it may be there, and that after which it must be.
+        self.possible_after = dict.fromkeys(_elements(initial), -1)
+        self.certain_after = dict(self.possible_after)
         for add in self.adds:
             element = json_of(add.argument)
-            self.possible.setdefault(element, add.invoke)
-            self.certain[element] = min(add.response, self.certain.get(element, add.response))
+            self.possible_after.setdefault(element, add.invoke)
+            self.certain_after[element] = min(add.response, self.certain_after.get(element, add.response))
+        # An indeterminate addition has happened once a read shows it.
         for read in set(self.reads) - set(self.final_reads):
             checkpoint()
             for element in _elements(read.result) - self._find_invented(read):
-                self.certain[element] = min(read.response, self.certain[element])
+                self.certain_after[element] = min(read.response, self.certain_after[element])
 
     def check_valid(self, is_counter: bool) -> str:
         for add in self.adds:
             if add.kind == "ok" and not any(read.response > add.invoke for read in self.final_reads):
                 return f"no final read follows the addition of event {add.invoke}."
-        for read in self.final_reads if is_counter else self.reads:
+        return self._check_counter() if is_counter else self._check_set()
+
+    def _check_counter(self) -> str:
+        for read in self.final_reads:
             checkpoint()
-            if is_counter and not self._is_sum(read):
+            if not self._is_sum(read):
                 return f"the final read of event {read.invoke} is no possible sum."
-            if not is_counter and (self._find_invented(read) or self._find_missing(read)):
+        return ""
+
+    def _check_set(self) -> str:
+        for read in self.reads:
+            checkpoint()
+            if self._find_invented(read) or self._find_missing(read):
                 return f"the read of event {read.invoke} lacks an element, or has one too many."
         return ""
 
@@ -78,15 +97,18 @@ class _Object:
 
     def _find_invented(self, read: Operation) -> set[bytes]:
         shown = _elements(read.result)
-        return {element for element in shown if self.possible.get(element, read.response) >= read.response}
+        return {element for element in shown if self.possible_after.get(element, NEVER) >= read.response}
 
     def _find_missing(self, read: Operation) -> set[bytes]:
         if read not in self.final_reads:
             return set()
-        return {element for element, since in self.certain.items() if since < read.invoke} - _elements(read.result)
+        required = {element for element, since in self.certain_after.items() if since < read.invoke}
+        return required - _elements(read.result)
 
     def _is_sum(self, read: Operation) -> bool:
-        """Bit i of `reachable` says whether the counter can be `lowest + i`."""
+        """Whether a read returned the sum of the additions that had ended, and some of those that were open."""
+        # Bit i of `reachable` says whether the counter can be `lowest + i`. After open additions of 2 and -1,
+        # `lowest` is -1 and `reachable` is 0b1111: the sums are -1, 0, 1 and 2.
         lowest = self.initial or 0
         reachable = 1
         for add in self.adds:
@@ -101,4 +123,4 @@ class _Object:
         value = 0 if read.result is None else read.result
         if type(value) not in (int, float) or value < lowest or value != int(value):
             return False
-        return bool(reachable >> (int(value) - lowest) & 1)
+        return bool((reachable >> (int(value) - lowest)) & 1)

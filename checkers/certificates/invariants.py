@@ -1,7 +1,15 @@
-"""Re-checks the simple invariants. Each is defined again here, as a function that describes a violation.
+"""Re-checks the simple invariants. They come from the tests of the same names in Jepsen (jepsen.io).
 
-A valid verdict is checked against all operations. An anomaly is checked against only the operations that it names, plus
-the writes that they may have read, so these alone must violate the invariant.
+    final set       a final read shows each element that was added, once, and no other
+    unique ids      no id is given out twice
+    counter bounds  a read lies between the least and the greatest possible sum of the additions
+    bank            all reads show the same accounts and the same total, and no debts
+    long fork       no two reads see two writes in opposite orders
+    comments        a read that sees a write also sees every write that ended before that one began
+
+Each is written out below as a function that describes a violation. A valid verdict is checked against all operations.
+An anomaly is checked against only the operations that it names, plus the writes that they may have read, so these alone
+must violate the invariant.
 """
 
 from collections import Counter
@@ -11,8 +19,8 @@ from itertools import combinations
 from typing import Any, Final
 
 from splitbrain.checkers.certificates import Checks, GaveUpError
-from splitbrain.checkers.certificates.events import Operation, by_key, entries, group, json_of, operations, select
-from splitbrain.checkers.certificates.objects import out_of_bounds
+from splitbrain.checkers.certificates.counters import find_out_of_bounds
+from splitbrain.checkers.certificates.events import Operation, by_key, json_of, operations, select
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
@@ -24,37 +32,118 @@ Definition = Callable[[Sequence[Operation], Certificate, Any], str]
 
 
 def verify_invariant(
-    definition: Definition, history: History, verdict: Verdict, *, each_key: bool = False, keeps: Sequence[str] = ()
+    definition: Definition, history: History, verdict: Verdict, *, per_key: bool = False, writes: Sequence[str] = ()
 ) -> Checks:
     """Check the whole history, or each anomaly.
 
-    Args:
-        definition: The invariant.
-        history: The raw events.
-        verdict: The checker's verdict.
-        each_key: Whether the invariant applies to each key separately.
-        keeps: Functions whose operations are added to those of every anomaly.
+    If `per_key`, the invariant applies to each key separately. The operations with one of the functions `writes` are
+    added to those of every anomaly.
     """
-    ops, initial = operations(history), history.header.initial
-    scopes = by_key(ops) if each_key else {b"": list(ops)}
+    initial = history.header.initial
+    ops = operations(history)
+    scopes = by_key(ops) if per_key else {b"": list(ops)}
     if verdict.answer == "valid":
         return [partial(definition, scope, verdict.certificate, initial) for scope in scopes.values()]
 
     def check(anomaly: Anomaly) -> str:
-        scope = scopes[json_of(anomaly.key) if each_key else b""]
-        chosen = [op for op in scope if op.invoke in anomaly.ops or op.f in keeps]
-        exist = {*anomaly.ops} <= {op.invoke for op in chosen} and anomaly.culprit in anomaly.ops
-        violated = exist and definition(chosen, anomaly.certificate, initial)
-        return "" if violated else f"{anomaly.rule}: the events do not show it."
+        scope = scopes[json_of(anomaly.key) if per_key else b""]
+        chosen = [op for op in scope if op.invoke in anomaly.ops or op.f in writes]
+        are_in_scope = set(anomaly.ops) <= {op.invoke for op in chosen}
+        if are_in_scope and anomaly.culprit in anomaly.ops and definition(chosen, anomaly.certificate, initial):
+            return ""
+        return f"{anomaly.rule}: the events do not show it."
 
     return [partial(check, anomaly) for anomaly in verdict.anomalies]
 
 
-def _reads(ops: Sequence[Operation]) -> list[Operation]:
+def _check_final_set(ops: Sequence[Operation], certificate: Certificate, _initial: Any) -> str:
+    """The final reads are those that are marked so, or else the last read."""
+    reads = _select_reads(ops)
+    final_reads = [read for read in reads if read.is_marked_final] or reads[-1:]
+    adds = select(ops, "add")
+    for read in final_reads:
+        shown = _list_elements(read)
+        possible = {json_of(add.argument) for add in adds if add.invoke < read.response}
+        required = {json_of(add.argument) for add in adds if add.response < read.invoke}
+        if "element" in certificate:  # an anomaly is about this element alone
+            culprit = json_of(certificate["element"])
+            shown = [element for element in shown if element == culprit]
+            required &= {culprit}
+        distinct = set(shown)
+        if len(distinct) < len(shown) or not required <= distinct <= possible:
+            return "the final read does not show what was added, once."
+    return ""
+
+
+def _check_unique_ids(ops: Sequence[Operation], certificate: Certificate, _initial: Any) -> str:
+    counts = Counter(json_of(op.result) for op in select(ops, certificate["f"], kinds=["ok"]))
+    if any(count > 1 for count in counts.values()):
+        return "an id was given out twice."
+    return ""
+
+
+def _check_counter_bounds(ops: Sequence[Operation], _certificate: Certificate, initial: Any) -> str:
+    index = find_out_of_bounds(select(ops, "add", "increment"), _select_reads(ops), initial or 0)
+    if index is not None:
+        return f"read {index} is out of bounds."
+    return ""
+
+
+def _check_bank(ops: Sequence[Operation], certificate: Certificate, _initial: Any) -> str:
+    reads = [op.result for op in _select_reads(ops) if isinstance(op.result, dict)]  # each is account → balance
+    balances = [balance for read in reads for balance in read.values()]
+    if any(type(balance) is not int for balance in balances):
+        return "a balance is not an integer."
+    account_sets = {frozenset(read) for read in reads}
+    totals = {sum(read.values()) for read in reads}
+    if "total" in certificate:
+        totals.add(certificate["total"])
+    if len(account_sets) > 1 or len(totals) > 1:
+        return "the reads differ in their accounts or their total."
+    if not certificate.get("overdraft") and any(balance < 0 for balance in balances):
+        return "an account is overdrawn."
+    return ""
+
+
+def _check_long_fork(ops: Sequence[Operation], _certificate: Certificate, _initial: Any) -> str:
+    """Each key is written once, so a read sees its write exactly if it finds a value."""
+    views = {_split_keys_by_presence(op) for op in ops}
+    if len(views) ** 2 > PAIRS_MAX:
+        raise GaveUpError(f"{len(views):,} different reads would have to be compared with one another")
+    for (first_saw, first_missed), (second_saw, second_missed) in combinations(views, 2):
+        if first_saw & second_missed and second_saw & first_missed:
+            return "two reads see two writes in opposite orders."
+    return ""
+
+
+def _split_keys_by_presence(op: Operation) -> tuple[frozenset[bytes], frozenset[bytes]]:
+    """The keys at which a transaction read a value, and those at which it read none. Its last read of a key counts."""
+    is_present = {}
+    for step in _as_list(op.result):
+        if op.kind == "ok" and len(_as_list(step)) == 3:
+            f, key, value = step
+            if f == "r":
+                is_present[json_of(key)] = value is not None
+    present = frozenset(key for key in is_present if is_present[key])
+    return present, frozenset(is_present) - present
+
+
+def _check_comments(ops: Sequence[Operation], _certificate: Certificate, _initial: Any) -> str:
+    writes = {json_of(op.argument): op for op in select(ops, "write", "add", "insert")}
+    for read in _select_reads(ops):
+        checkpoint()
+        seen = set(_list_elements(read))
+        last_invoke = max((writes[element].invoke for element in seen if element in writes), default=-1)
+        if any(write.response < last_invoke and element not in seen for element, write in writes.items()):
+            return f"read {read.invoke} sees a write without one before it."
+    return ""
+
+
+def _select_reads(ops: Sequence[Operation]) -> list[Operation]:
     return select(ops, "read", kinds=["ok"])
 
 
-def _elements(read: Operation) -> list[bytes]:
+def _list_elements(read: Operation) -> list[bytes]:
     return [json_of(element) for element in _as_list(read.result)]
 
 
@@ -63,154 +152,9 @@ def _as_list(value: Any) -> Sequence[Any]:
     return value if isinstance(value, list | tuple) else ()
 
 
-def _final_set(ops: Sequence[Operation], certificate: Certificate, _: Any) -> str:
-    """Each read that is marked as final, or else the last one, shows every element that was added, once."""
-    marked = [read for read in _reads(ops) if read.begin.final or (read.end and read.end.final)]
-    problems = (_compare_final_read(read, ops, certificate) for read in marked or _reads(ops)[-1:])
-    return next(filter(None, problems), "")
-
-
-def _compare_final_read(last: Operation, ops: Sequence[Operation], certificate: Certificate) -> str:
-    only = {json_of(certificate["element"])} if "element" in certificate else None
-    shown = Counter(element for element in _elements(last) if only is None or element in only)
-    begun = {json_of(op.argument) for op in select(ops, "add") if op.invoke < last.response}
-    acknowledged = {json_of(op.argument) for op in select(ops, "add", kinds=["ok"]) if op.response < last.invoke}
-    lost = acknowledged - shown.keys() if only is None else acknowledged & only - shown.keys()
-    wrong = lost or shown.keys() - begun or max(shown.values(), default=1) > 1
-    return "the final read does not show what was added, once." if wrong else ""
-
-
-def _unique_ids(ops: Sequence[Operation], certificate: Certificate, _: Any) -> str:
-    """No id is given out twice."""
-    ids = Counter(json_of(op.result) for op in select(ops, certificate["f"], kinds=["ok"]))
-    return "an id was given out twice." if max(ids.values(), default=1) > 1 else ""
-
-
-def _counter_bounds(ops: Sequence[Operation], _: Certificate, initial: Any) -> str:
-    """Every read lies between the smallest and the largest possible sum of additions."""
-    wrong = out_of_bounds(select(ops, "add", "increment"), _reads(ops), initial or 0)
-    return f"read {wrong} is out of bounds." if wrong is not None else ""
-
-
-def _bank(ops: Sequence[Operation], certificate: Certificate, _: Any) -> str:
-    """All reads show the same accounts, with one total and no debts."""
-    balances = [op.result for op in _reads(ops) if isinstance(op.result, dict)]
-    if any(type(balance) is not int for read in balances for balance in read.values()):
-        return "a balance is not an integer."
-    totals = {sum(read.values()) for read in balances} | ({certificate["total"]} if "total" in certificate else set())
-    if len({frozenset(read) for read in balances}) > 1 or len(totals) > 1:
-        return "the reads differ in their accounts or their total."
-    debts = not certificate.get("overdraft") and any(balance < 0 for read in balances for balance in read.values())
-    return "an account is overdrawn." if debts else ""
-
-
-def _long_fork(ops: Sequence[Operation], _: Certificate, __: Any) -> str:
-    """No two reads see two writes in opposite orders; each key is written once."""
-    views = {}
-    for op in ops:
-        parts = [part for part in _as_list(op.result) if op.kind == "ok" and len(_as_list(part)) == 3]
-        view = {json_of(key): value is not None for f, key, value in parts if f == "r"}
-        views[frozenset(view.items())] = view
-    if len(views) ** 2 > PAIRS_MAX:
-        raise GaveUpError(f"{len(views):,} different reads would have to be compared with one another")
-    for first, other in combinations(views.values(), 2):
-        if {(first[key], other[key]) for key in first.keys() & other.keys()} >= {(True, False), (False, True)}:
-            return "two reads see two writes in opposite orders."
-    return ""
-
-
-def _comments(ops: Sequence[Operation], _: Certificate, __: Any) -> str:
-    """A read that sees a write also sees every write that completed before that write began."""
-    writes = {json_of(op.argument): op for op in select(ops, "write", "add", "insert")}
-    for read in _reads(ops):
-        checkpoint()
-        seen = {*_elements(read)}
-        last = max((writes[element].invoke for element in seen if element in writes), default=-1)
-        if any(op.response < last and element not in seen for element, op in writes.items()):
-            return f"read {read.invoke} sees a write without one before it."
-    return ""
-
-
-# ── a queue that keeps no order ──────────────────────────────────────────────────────────────────────────────────────
-
-
-def verify_total_queue(history: History, verdict: Verdict) -> Checks:
-    """Check that no element is duplicated or invented, and that indeterminate dequeues explain missing elements."""
-    queues = {key: _Queue(ops) for key, ops in by_key(operations(history)).items()}
-    if verdict.answer == "valid":
-        uncertain = entries(verdict.certificate, "doubtful")
-        return [partial(queue.check_valid, uncertain.get(key)) for key, queue in queues.items() if queue.used]
-
-    def check(anomaly: Anomaly) -> str:
-        return "" if queues[json_of(anomaly.key)].confirms(anomaly) else "the events do not show it."
-
-    return [partial(check, anomaly) for anomaly in verdict.anomalies]
-
-
-class _Queue:
-    """The enqueues and dequeues of one queue, by element, and the dequeues that found it empty."""
-
-    def __init__(self, ops: Sequence[Operation]) -> None:
-        self.by_index = {op.invoke: op for op in ops}
-        self.used = select(ops, "enqueue", "dequeue", kinds=["ok", "fail", "info"])
-        dequeues = select(ops, "dequeue", kinds=["ok", "fail"])
-        self.empties = [op for op in dequeues if op.found_nothing]
-        self.enqueues_of = group((json_of(op.argument), op) for op in select(ops, "enqueue"))
-        delivered = [op for op in dequeues if op.kind == "ok" and not op.found_nothing]
-        self.dequeues_of = group((json_of(op.result), op) for op in delivered)
-
-    def check_valid(self, uncertain: Sequence[tuple[int, int]] | None) -> str:
-        """Check the queue, given pairs (enqueue, indeterminate dequeue that is claimed to have taken its element)."""
-        for element, dequeues in self.dequeues_of.items():
-            if len(dequeues) > len(self.enqueues_of.get(element, ())) or self._precedes_enqueue(dequeues):
-                return f"element {element.decode()} came out twice, or before it was put in."
-        takers = {enqueue: self.by_index[dequeue] for enqueue, dequeue in uncertain or ()}
-        if uncertain is None or len({*takers.values()}) < len(uncertain):
-            return "two elements went to the same dequeue, or the certificate omits the queue."
-        for element, enqueues in self.enqueues_of.items():
-            missing = [op for op in enqueues if op.kind == "ok" and self._is_unaccounted_for(op, takers.get(op.invoke))]
-            if len(missing) > len(self.dequeues_of.get(element, ())):
-                return f"no client can have received the element of event {missing[-1].invoke}."
-        return ""
-
-    def _precedes_enqueue(self, dequeues: Sequence[Operation]) -> bool:
-        begun = min((op.invoke for op in self.enqueues_of.get(json_of(dequeues[0].result), ())), default=-1)
-        return begun < 0 or any(op.response < begun for op in dequeues)
-
-    def _is_unaccounted_for(self, enqueue: Operation, taker: Operation | None) -> bool:
-        """Whether `taker` cannot have removed the element before the queue was next found empty."""
-        if taker is None or (taker.f, taker.kind) != ("dequeue", "info"):
-            return True
-        return any(enqueue.response < empty.invoke and empty.response < taker.invoke for empty in self.empties)
-
-    def confirms(self, anomaly: Anomaly) -> bool:
-        """Whether the events show the anomaly."""
-        claim = anomaly.certificate
-        if anomaly.culprit not in anomaly.ops or not {*anomaly.ops} <= self.by_index.keys():
-            return False
-        if anomaly.rule == "queue-invented":
-            dequeue = self.by_index[claim["dequeue"]]
-            return dequeue.kind == "ok" and self._precedes_enqueue([dequeue])
-        if anomaly.rule == "queue-twice":
-            [element] = {json_of(self.by_index[index].result) for index in claim["dequeues"]}
-            return len(self.dequeues_of[element]) > len(self.enqueues_of[element])
-        # Lost: more elements vanished before the queue was found empty than indeterminate dequeues can have taken.
-        pairs = [(self.by_index[enqueue], self.by_index[empty]) for enqueue, empty in claim["pairs"]]
-        for enqueue, empty in pairs:
-            element = json_of(enqueue.argument)
-            if enqueue not in self.enqueues_of[element] or enqueue.kind != "ok" or empty not in self.empties:
-                return False
-            all_came_out = len(self.dequeues_of.get(element, ())) >= len(self.enqueues_of[element])
-            if empty.invoke < enqueue.response or all_came_out:
-                return False
-        limit = max(empty.response for _, empty in pairs)
-        takers = [op for op in self.used if (op.f, op.kind) == ("dequeue", "info") and op.invoke < limit]
-        return anomaly.rule == "queue-lost" and len({enqueue for enqueue, _ in pairs}) > len(takers)
-
-
-verify_final_set = partial(verify_invariant, _final_set, each_key=True, keeps=("add",))
-verify_unique_ids = partial(verify_invariant, _unique_ids)
-verify_counter_bounds = partial(verify_invariant, _counter_bounds, each_key=True, keeps=("add", "increment"))
-verify_bank = partial(verify_invariant, _bank)
-verify_long_fork = partial(verify_invariant, _long_fork)
-verify_comments = partial(verify_invariant, _comments)
+verify_final_set = partial(verify_invariant, _check_final_set, per_key=True, writes=("add",))
+verify_unique_ids = partial(verify_invariant, _check_unique_ids)
+verify_counter_bounds = partial(verify_invariant, _check_counter_bounds, per_key=True, writes=("add", "increment"))
+verify_bank = partial(verify_invariant, _check_bank)
+verify_long_fork = partial(verify_invariant, _check_long_fork)
+verify_comments = partial(verify_invariant, _check_comments)

@@ -1,12 +1,19 @@
-"""Checks that an order of operations is legal, and searches for a legal order.
+"""Checks that an order of operations is a linearization, and searches for one.
 
-Both work on steps and a transition function. The caller defines what a step does and what a state is.
+Definition (Herlihy and Wing, "Linearizability: a correctness condition for concurrent objects", 1990). An order of the
+operations on an object is a linearization if
+
+1. the object, running them one at a time in this order, gives the answers that were recorded;
+2. it has every completed operation once, and each indeterminate operation at most once;
+3. an operation that ended before another began comes first.
+
+The caller says what the object is, with a `Transition`.
 """
 
 from bisect import insort
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
@@ -15,123 +22,156 @@ from splitbrain.checkers.certificates.events import NEVER, timeline
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 
-CONFIGURATIONS: Final = 200_000
-REPEATED: Final = 3_000
-"""Limits on the configurations in `has_order`: in the exact pass, and in the pass where steps may repeat."""
+EXACT_CONFIGURATIONS_MAX: Final = 200_000
+RELAXED_CONFIGURATIONS_MAX: Final = 3_000
+"""Limits for the two passes of `has_order`."""
 
 
-class Step(msgspec.Struct, frozen=True, gc=False):
-    """One operation: open from event `invoke` to event `response`. Steps with an equal `does` do the same."""
+class TimedAction(msgspec.Struct, frozen=True, gc=False):
+    """An operation that takes effect between the events `invoke` and `response`. Equal actions do the same."""
 
     invoke: int
     response: int
-    does: Any
+    action: Any
 
 
-Transition = Callable[[Any, Any], Any]
-"""(state, what a step does) → the state after it, or IMPOSSIBLE where the object cannot have been in that state."""
+Transition: TypeAlias = Callable[[Any, Any], Any]
+"""(state, action) → the state after it, or IMPOSSIBLE if the action cannot have found that state."""
+
+_Configuration: TypeAlias = tuple[Any, frozenset[int]]
+"""The object's state, and the invocations of the open operations that have already taken effect."""
 
 
 def reachable(starts: Iterable[Any], successors: Callable[[Any], Iterable[Any]], limit: int = NEVER) -> Iterator[Any]:
-    """Yield every node of a graph that can be reached, once, depth first.
-
-    Args:
-        starts: Hashable nodes to start from; they are yielded too.
-        successors: Returns the nodes that follow a node.
-        limit: How many nodes to visit at most.
+    """Yield each node of a graph that can be reached from `starts`, these included, once, depth first.
 
     Raises:
-        GaveUpError: There are more nodes than that.
+        GaveUpError: There are more than `limit` such nodes.
     """
     visited = set(starts)
-    todo = list(visited)
-    while todo:
+    stack = list(visited)
+    while stack:
         checkpoint()
-        yield todo[-1]
-        new = [node for node in dict.fromkeys(successors(todo.pop())) if node not in visited]
-        visited.update(new)
-        todo += new
+        node = stack.pop()
+        yield node
+        for successor in successors(node):
+            if successor not in visited:
+                visited.add(successor)
+                stack.append(successor)
         if len(visited) > limit:
             raise GaveUpError(f"more than {limit:,} configurations are possible")
 
 
-def wrong_order(order: Sequence[int], steps: Mapping[int, Step], state: Any, step: Transition) -> str:
+def check_linearization(order: Sequence[int], ops: Mapping[int, TimedAction], state: Any, step: Transition) -> str:
     """Describe why an order is not a linearization, or return "".
 
     Args:
-        order: Invocations.
-        steps: Everything that may have taken effect, by invocation.
+        order: Invocations, in the order in which they are claimed to take effect.
+        ops: Everything that may have taken effect, by invocation.
         state: The initial state.
-        step: See `Transition`.
+        step: What an action does to a state.
     """
-    unplaced = dict(steps)
+    # 1. The object gives the recorded answers.
+    unplaced = dict(ops)
     for index in with_checkpoints(order):
-        if unplaced.pop(index, None) is None:
+        op = unplaced.pop(index, None)
+        if op is None:
             return f"the order names event {index} twice, or it is no operation of this object that may have happened."
-        before, state = state, step(state, steps[index].does)
-        if state is IMPOSSIBLE:
-            text = before.decode() if isinstance(before, bytes) else repr(before)
+        after = step(state, op.action)
+        if after is IMPOSSIBLE:
+            text = state.decode() if isinstance(state, bytes) else repr(state)
             return f"in the order, event {index} cannot have found the state {text}."
-    if missing := [op.invoke for op in unplaced.values() if op.response != NEVER]:
-        return f"the order leaves out event {missing[0]}, which happened."
-    soonest = NEVER
+        state = after
+
+    # 2. Only indeterminate operations are left out.
+    for op in unplaced.values():
+        if op.response != NEVER:
+            return f"the order leaves out event {op.invoke}, which happened."
+
+    # 3. No operation began after one that comes later in the order had ended.
+    earliest_end = NEVER  # of the operations that come later
     for index in reversed(order):
-        if index > soonest:
-            return f"the order puts event {index} before an operation that had ended at event {soonest}."
-        soonest = min(soonest, steps[index].response)
+        if index > earliest_end:
+            return f"the order puts event {index} before an operation that had ended at event {earliest_end}."
+        earliest_end = min(earliest_end, ops[index].response)
     return ""
 
 
 def has_order(
-    steps: Iterable[Step], states: Iterable[Any], step: Transition, must: Collection[int], until: int = NEVER
+    ops: Iterable[TimedAction], states: Iterable[Any], step: Transition, required: Collection[int], until: int = NEVER
 ) -> bool:
-    """Whether some order lets all steps in `must` take effect while they were open.
+    """Whether there is a linearization that has the required operations, and any of the others.
 
-    All other steps are optional. A cheap first pass lets them take effect any number of times, so it need not remember
-    which did. If even that finds no order, none exists.
+    A cheap, relaxed pass comes first. It lets the other operations take effect any number of times, so it need not
+    remember which did. If even that finds no order, none exists.
 
     Args:
-        steps: everything that may have taken effect.
-        states: the states that are possible at first.
-        step: see `Transition`.
-        must: invocations of steps.
-        until: the event at which to stop.
+        ops: Everything that may have taken effect.
+        states: The states that are possible at first.
+        step: What an action does to a state.
+        required: Invocations of the operations that must take effect; at least one.
+        until: The last event to consider.
 
     Raises:
-        GaveUpError: there are too many possibilities.
+        GaveUpError: There are too many possibilities.
     """
-    steps, start = list(steps), {(state, frozenset[int]()) for state in states}
-    until = min(until, max(op.response for op in steps if op.invoke in must))
-    events = [(moment, op) for moment, op in timeline(steps) if moment <= until]
+    ops = list(ops)
+    start = {(state, frozenset[int]()) for state in states}
+    last_response = max(op.response for op in ops if op.invoke in required)
+    until = min(until, last_response)
+    events = [(index, op) for index, op in timeline(ops) if index <= until]
     with suppress(GaveUpError):
-        if not _survives(events, start, step, must, repeat=True):
+        if not _search(events, start, step, required, relaxed=True):
             return False
-    return _survives(events, start, step, must, repeat=False)
+    return _search(events, start, step, required, relaxed=False)
 
 
-def _survives(events: list[Any], reached: set[Any], step: Transition, must: Collection[int], *, repeat: bool) -> bool:
-    """Follow the events with every possible configuration: (state, open steps that have taken effect)."""
-    open_now: dict[Hashable, list[Step]] = {}
+def _search(
+    events: Sequence[tuple[int, TimedAction]],
+    configurations: set[_Configuration],
+    step: Transition,
+    required: Collection[int],
+    *,
+    relaxed: bool,
+) -> bool:
+    """Follow the events with every possible configuration, and return whether one is left at the end.
 
-    def successors(configuration: Any) -> Iterator[Any]:
+    This is just-in-time linearization (Lowe, "Testing for linearizability", 2017): operations take effect only when
+    some operation is about to end.
+    """
+    limit = RELAXED_CONFIGURATIONS_MAX if relaxed else EXACT_CONFIGURATIONS_MAX
+    # The open operations, in groups that are interchangeable. Each group is sorted by response.
+    open_groups: dict[Hashable, list[TimedAction]] = {}
+
+    def successors(configuration: _Configuration) -> Iterator[_Configuration]:
         state, done = configuration
-        for alike in open_now.values():
-            # Among steps that do the same, the one that ends first goes first.
-            chosen = next((other for other in alike if other.invoke not in done), None)
-            if chosen is not None and (after := step(state, chosen.does)) is not IMPOSSIBLE:
-                yield after, done if repeat and chosen.invoke not in must else done | {chosen.invoke}
+        for alike in open_groups.values():
+            # Of interchangeable operations it is enough to try the one that ends first.
+            candidate = next((op for op in alike if op.invoke not in done), None)
+            if candidate is None:
+                continue
+            after = step(state, candidate.action)
+            if after is IMPOSSIBLE:
+                continue
+            if relaxed and candidate.invoke not in required:
+                yield after, done
+            else:
+                yield after, done | {candidate.invoke}
 
-    for moment, op in events:
-        alike = open_now.setdefault((op.invoke in must, op.does), [])
-        if moment == op.invoke:
+    # Invariant: every linearization of the events so far has a prefix that leads to one of `configurations`.
+    for index, op in events:
+        is_required = op.invoke in required
+        label = (is_required, op.action)
+        alike = open_groups.setdefault(label, [])
+        if index == op.invoke:
             insort(alike, op, key=lambda other: other.response)
             continue
-        # Steps take effect only when an operation is about to be acknowledged.
-        possible = reachable(reached, successors, REPEATED if repeat else CONFIGURATIONS)
-        reached = {
-            (state, done - {op.invoke}) for state, done in possible if op.invoke in done or op.invoke not in must
-        }
+        survivors = set()
+        for state, done in reachable(configurations, successors, limit):
+            if op.invoke in done or not is_required:
+                survivors.add((state, done - {op.invoke}))
+        configurations = survivors
         alike.remove(op)
         if not alike:
-            del open_now[op.invoke in must, op.does]
-    return bool(reached)
+            del open_groups[label]
+    return bool(configurations)

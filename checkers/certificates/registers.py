@@ -1,39 +1,62 @@
 """Re-checks verdicts on linearizability of registers and mutexes.
 
-A verdict "valid" has an order of the operations of each key, which is replayed. An anomaly has one of these rules:
+Definition (Herlihy and Wing, 1990; see `orders`). The operations on each key have an order that respects real time, in
+which a read returns the value written last, and a compare-and-set succeeds exactly if it finds the expected value. A
+mutex is a register whose acquire changes "free" to "held", and whose release changes it back.
+
+A valid verdict has such an order for each key, which is replayed. An anomaly has one of these rules:
 
     unwritten-value  an operation that happened saw a value that nothing can have written
     double-cas       two compare-and-sets that happened replaced the same value, which was there once at most
     cas-cycle        compare-and-sets that happened, each of which needs another of them first
     chain-order      [first, then]: `first` must precede `then`, yet began after its end
-    blocks           [a, b, c, d]: a ended before b began, c before d; a and d belong to one written value, b and c to
-                     another, and each of these values was written once
+    blocks           [a, b, c, d]: a ended before b began, c before d; a and d belong to one chain, b and c to another
     search           between the events `since` and `until` the listed operations have no order, whatever else happened
 
-An indeterminate operation happened if only it can have written what another saw. An operation belongs to the write that
-its value goes back to by compare-and-sets.
+An indeterminate operation happened if only it can have written what another saw. A chain is a write, the
+compare-and-sets that go back to it, and the reads of their values. If each of these values is written once, a
+linearization cannot interleave two chains (for plain writes: Gibbons and Korach, "Testing shared memories", 1997).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.checkers.certificates import Checks
+from splitbrain.checkers.certificates import Checks, refute
 from splitbrain.checkers.certificates.events import NEVER, Operation, by_key, entries, group, json_of, operations
-from splitbrain.checkers.certificates.orders import Step, has_order, reachable, wrong_order
+from splitbrain.checkers.certificates.orders import TimedAction, check_linearization, has_order, reachable
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
+FREE: Final = b"free"
+HELD: Final = b"held"
+INITIAL_WRITE: Final = -1
+"""Stands for the event that wrote the initial value."""
 
-class Effect(msgspec.Struct, frozen=True, gc=False):
-    """What an operation does to a register, as JSON.
+
+def verify_registers(history: History, verdict: Verdict) -> Checks:
+    """Check the order of each key, or each anomaly."""
+    registers = {key: _RegisterHistory(ops, history.header) for key, ops in by_key(operations(history)).items()}
+    if verdict.answer == "invalid":
+        return [partial(_check_anomaly, registers, anomaly) for anomaly in verdict.anomalies]
+    orders = entries(verdict.certificate, "order")
+    checks = [partial(register.check_order, orders.get(key, ())) for key, register in registers.items()]
+    unknown_keys = [refute(f"the history has no key {key.decode()}.") for key in orders.keys() - registers.keys()]
+    return [*checks, *unknown_keys]
+
+
+# ── what an operation does ───────────────────────────────────────────────────────────────────────────────────────────
+
+
+class RegisterEffect(msgspec.Struct, frozen=True, gc=False):
+    """What an operation does to a register. Values are JSON text; None means that the field does not apply.
 
     Attributes:
         sees: The value that the register must hold.
@@ -48,197 +71,278 @@ class Effect(msgspec.Struct, frozen=True, gc=False):
     impossible: bool = False
 
 
-def take_effect(state: bytes, effect: Effect) -> Any:
+def take_effect(state: bytes, effect: RegisterEffect) -> Any:
     """The state after an effect; IMPOSSIBLE if it cannot have found this one."""
-    if effect.impossible or effect.refuses == state or effect.sees not in (None, state):
+    if effect.impossible or effect.refuses == state:
         return IMPOSSIBLE
-    return state if effect.writes is None else effect.writes
+    if effect.sees is not None and effect.sees != state:
+        return IMPOSSIBLE
+    if effect.writes is None:
+        return state
+    return effect.writes
 
 
-def effect_of(operation: Operation, header: Header) -> Effect | None:
+def effect_of(op: Operation, header: Header) -> RegisterEffect | None:
     """The effect of an operation on a register or a mutex; None if it neither changes nor reveals the state."""
-    f, argument, result = operation.f, operation.argument, operation.result
+    f = op.f
     if f == "read":
-        return Effect(sees=json_of(result)) if operation.kind == "ok" else None
-    if f == "cas" and operation.kind == "fail":
-        is_implied = not operation.error and not header.splitbrain  # other tools record no error for a mismatch
-        if header.fail_cas == "drop" or not (is_implied or operation.error.startswith("mismatch")):
-            return None
-        old = json_of(argument[0])
-        if header.fail_cas == "returned" and isinstance(result, list | tuple) and len(result) == 3:
-            return Effect(sees=json_of(result[2]), impossible=json_of(result[2]) == old)
-        return Effect(refuses=old)
-    if operation.kind == "fail":
-        return None
+        return RegisterEffect(sees=json_of(op.result)) if op.kind == "ok" else None
+    if op.kind == "fail":
+        return _effect_of_failed_cas(op, header) if f == "cas" else None
     if f == "write":
-        return Effect(writes=json_of(argument))
+        return RegisterEffect(writes=json_of(op.argument))
     if f == "cas":
-        return Effect(json_of(argument[0]), writes=json_of(argument[1]))
-    return {"acquire": Effect(b"free", writes=b"held"), "release": Effect(b"held", writes=b"free")}.get(f)
+        return RegisterEffect(sees=json_of(op.argument[0]), writes=json_of(op.argument[1]))
+    if f == "acquire":
+        return RegisterEffect(sees=FREE, writes=HELD)
+    if f == "release":
+        return RegisterEffect(sees=HELD, writes=FREE)
+    return None
 
 
-def register_effects(history: History) -> Iterator[tuple[Operation, Effect]]:
+def _effect_of_failed_cas(op: Operation, header: Header) -> RegisterEffect | None:
+    """A compare-and-set reveals something only if it failed because it found another value."""
+    if header.fail_cas == "drop":
+        return None
+    is_mismatch_implied = not op.error and not header.splitbrain  # other tools record no error for a mismatch
+    if not is_mismatch_implied and not op.error.startswith("mismatch"):
+        return None
+    expected = json_of(op.argument[0])
+    if header.fail_cas == "returned" and isinstance(op.result, list | tuple) and len(op.result) == 3:
+        actual = json_of(op.result[2])  # the answer is [expected, new, actual]
+        return RegisterEffect(sees=actual, impossible=actual == expected)
+    return RegisterEffect(refuses=expected)
+
+
+def register_effects(history: History) -> Iterator[tuple[Operation, RegisterEffect]]:
     """Yield each read, write and compare-and-set that has an effect."""
     for op in with_checkpoints(operations(history)):
-        if op.f in ("read", "write", "cas") and (effect := effect_of(op, history.header)) is not None:
-            yield op, effect
+        if op.f in ("read", "write", "cas"):
+            effect = effect_of(op, history.header)
+            if effect is not None:
+                yield op, effect
 
 
-def verify_registers(history: History, verdict: Verdict) -> Checks:
-    """Check the order of each key, or each anomaly."""
-    keys = {key: Register(ops, history.header) for key, ops in by_key(operations(history)).items()}
-    if verdict.answer == "invalid":
-        return [partial(_check_anomaly, keys.get(json_of(anomaly.key)), anomaly) for anomaly in verdict.anomalies]
-    orders = entries(verdict.certificate, "order")
-    unknown = [partial(str, f"the history has no key {key.decode()}.") for key in orders.keys() - keys.keys()]
-    return [partial(register.wrong_order, orders.get(key, ())) for key, register in keys.items()] + unknown
+class _ChainPosition(NamedTuple):
+    """Where an operation stands in its chain. Within one chain, a linearization has the smaller position first.
 
+    Attributes:
+        chain: The invocation of the write that starts the chain, or INITIAL_WRITE.
+        depth: How many compare-and-sets lead from that write to the operation's value.
+        is_read: Whether it only read the value, and so follows the operation that wrote it.
+    """
 
-def _check_anomaly(register: Register | None, anomaly: Anomaly) -> str:
-    return "there is no such key." if register is None else register.check_anomaly(anomaly)
+    chain: int
+    depth: int
+    is_read: bool
 
 
 @dataclass
-class Register:
+class _RegisterHistory:
     """The operations on one key."""
 
-    ops: Sequence[Operation]
+    recorded: Sequence[Operation]
     header: Header
 
     @cached_property
     def initial(self) -> bytes:
-        """The state before the first operation."""
-        return b"free" if self.ops[0].f in ("acquire", "release") else json_of(self.header.initial)
+        if self.recorded[0].f in ("acquire", "release"):
+            return FREE
+        return json_of(self.header.initial)
 
     @cached_property
-    def steps(self) -> Mapping[int, Step]:
+    def ops(self) -> Mapping[int, TimedAction]:
         """Everything that happened or may have, by invocation."""
-        steps = {}
-        for op in with_checkpoints(self.ops):
+        ops = {}
+        for op in with_checkpoints(self.recorded):
             effect = effect_of(op, self.header)
             if effect is not None:
-                steps[op.invoke] = Step(op.invoke, op.response, effect)
-        return steps
+                ops[op.invoke] = TimedAction(invoke=op.invoke, response=op.response, action=effect)
+        return ops
 
     @cached_property
-    def writers(self) -> Mapping[bytes | None, list[Any]]:
-        """Value → the steps that wrote it or may have."""
-        return group((step.does.writes, step) for step in self.steps.values() if step.does.writes is not None)
+    def writes(self) -> list[TimedAction]:
+        """The operations that wrote or may have, in order of invocation."""
+        return [op for op in self.ops.values() if op.action.writes is not None]
+
+    @cached_property
+    def writers(self) -> Mapping[bytes | None, list[TimedAction]]:
+        """Value → the operations that wrote it or may have."""
+        return group((op.action.writes, op) for op in self.writes)
 
     @cached_property
     def happened(self) -> set[int]:
         """The operations that completed, and those that alone can have written what such an operation saw."""
-        return set(reachable((index for index, step in self.steps.items() if step.response != NEVER), self.only_writer))
+        completed = (op.invoke for op in self.ops.values() if op.response != NEVER)
+        return set(reachable(completed, self.find_only_writer))
 
-    def only_writer(self, index: int) -> list[int]:
+    def find_only_writer(self, index: int) -> list[int]:
         """[the write that an operation must have seen], or [] if there is no single candidate."""
-        value = self.steps[index].does.sees
+        value = self.ops[index].action.sees
         writers = self.writers.get(value, ())
-        return [writers[0].invoke] if len(writers) == 1 and value != self.initial else []
+        if len(writers) == 1 and value != self.initial:
+            return [writers[0].invoke]
+        return []
 
-    def wrong_order(self, order: Sequence[int]) -> str:
-        """What is wrong with an order of the operations, or ""."""
-        return wrong_order(order, self.steps, self.initial, take_effect)
+    def check_order(self, order: Sequence[int]) -> str:
+        return check_linearization(order, self.ops, self.initial, take_effect)
 
-    def check_anomaly(self, anomaly: Anomaly) -> str:
-        """What is wrong with an anomaly, or ""."""
-        indices = anomaly.certificate.get("ops", ())
-        proof, shown = {index for index in indices if index is not None}, set(anomaly.ops)
-        if not proof or not proof <= self.steps.keys():
-            return "an event that it names is not an operation on this key that may have happened."
-        if not (proof <= shown or (shown <= proof and anomaly.rule == "search")) or anomaly.culprit not in shown:
-            return "the operations that it shows are not those of its certificate."
-        if not proof <= self.happened:
-            return "an operation that it names need not have happened."
-        if anomaly.rule == "search":
-            return self._check_search(proof, anomaly.certificate["since"], anomaly.certificate["until"])
-        named = [None if index is None else self.steps[index] for index in indices]
-        rule = _RULES.get(anomaly.rule)
-        return "" if rule is not None and rule(self, *named) else "the events do not show it."
-
-    def _check_search(self, proof: set[int], since: int, until: int) -> str:
-        if any(index < since or self.steps[index].response > until for index in proof):
-            return "an operation that it lists does not lie in the window."
-        writes = [step for step in self.steps.values() if step.does.writes is not None]
-        window = [step for step in writes if step.response >= since and step.invoke not in proof]
-        listed = [self.steps[index] for index in proof]
-        linearizable = has_order([*listed, *window], self._states_before(writes, since), take_effect, proof, until)
-        return "the operations have an order." if linearizable else ""
-
-    def _states_before(self, writes: Sequence[Any], moment: int) -> set[bytes]:
+    def find_values_before(self, moment: int) -> set[bytes]:
         """Every value that the register can have just before an event.
 
-        A value is gone if another was written, by an operation that began after all writes of it had ended.
+        A write is overwritten by a write of another value that began after its end, and ended before the event.
         """
-        # `writes` are in order of invocation, so the last write of each value wins.
-        last_begun = {step.does.writes: step.invoke for step in writes if step.response < moment}
-        newest = sorted(last_begun.items(), key=lambda item: -item[1])[:2]  # at least one is of another value
-        ends = [(self.initial, -1), *((step.does.writes, step.response) for step in writes if step.invoke < moment)]
-        return {value for value, end in ends if all(end >= begun for other, begun in newest if other != value)}
+        last_invoke = {}  # value → the invocation of its last write that has ended
+        for write in self.writes:
+            if write.response < moment:
+                last_invoke[write.action.writes] = write.invoke
+        # The two latest are enough: whatever the value, one of them is the latest write of another.
+        overwriters = sorted(last_invoke.items(), key=lambda item: item[1])[-2:]
 
-    def origin(self, step: Any) -> tuple[int, int, int] | None:
-        """An operation's position: (the write that starts its chain, compare-and-sets since, 1 if it only read).
+        candidates = [(self.initial, INITIAL_WRITE)]
+        candidates += [(write.action.writes, write.response) for write in self.writes if write.invoke < moment]
+        values = set()
+        for value, response in candidates:
+            is_overwritten = any(other != value and response < invoke for other, invoke in overwriters)
+            if not is_overwritten:
+                values.add(value)
+        return values
 
-        -1 stands for the write of the initial value. None if a value on the way back was written twice or never.
+    def locate(self, op: TimedAction | None) -> _ChainPosition | None:
+        """Follow an operation's value back through compare-and-sets; `op` is None for the initial write.
+
+        Returns None if a value on the way was written twice or never.
         """
-        if step is None:
-            return -1, 0, 0
-        value, only_saw = (step.does.sees, 1) if step.does.writes is None else (step.does.writes, 0)
-        for changes in range(len(self.steps) + 1):
+        if op is None:
+            return _ChainPosition(chain=INITIAL_WRITE, depth=0, is_read=False)
+        is_read = op.action.writes is None
+        value = op.action.sees if is_read else op.action.writes
+        for depth in range(len(self.ops) + 1):
             checkpoint()
             writers = self.writers.get(value, ())
             if value == self.initial and not writers:
-                return -1, changes, only_saw
+                return _ChainPosition(chain=INITIAL_WRITE, depth=depth, is_read=is_read)
             if value == self.initial or len(writers) != 1:
                 return None
-            if writers[0].does.sees is None:
-                return writers[0].invoke, changes, only_saw
-            value = writers[0].does.sees
-        return None
+            writer = writers[0]
+            if writer.action.sees is None:
+                return _ChainPosition(chain=writer.invoke, depth=depth, is_read=is_read)
+            value = writer.action.sees
+        return None  # the compare-and-sets form a cycle
 
 
-def _is_cas(step: Any) -> bool:
-    """Whether a step is a compare-and-set that took effect."""
-    return step is not None and None not in (step.does.sees, step.does.writes)
+# ── anomalies ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _is_unwritten(register: Register, step: Any) -> bool:
-    seen = {register.steps[index].does.sees for index in reachable([step.invoke], register.only_writer)}
-    return bool(step.does.impossible or seen - {None, register.initial} - register.writers.keys())
+def _check_anomaly(registers: Mapping[bytes, _RegisterHistory], anomaly: Anomaly) -> str:
+    register = registers.get(json_of(anomaly.key))
+    if register is None:
+        return "there is no such key."
+    indices = anomaly.certificate.get("ops", ())  # None stands for the initial write
+    listed = {index for index in indices if index is not None}
+    if not listed or not listed <= register.ops.keys():
+        return "an event that it names is not an operation on this key that may have happened."
+
+    shown = set(anomaly.ops)
+    is_excerpt_of_search = anomaly.rule == "search" and shown <= listed
+    if not (listed <= shown or is_excerpt_of_search) or anomaly.culprit not in shown:
+        return "the operations that it shows are not those of its certificate."
+    if not listed <= register.happened:
+        return "an operation that it names need not have happened."
+
+    if anomaly.rule == "search":
+        return _check_search(register, listed, anomaly.certificate["since"], anomaly.certificate["until"])
+    ops = [None if index is None else register.ops[index] for index in indices]
+    if anomaly.rule in _RULES and _RULES[anomaly.rule](register, *ops):
+        return ""
+    return "the events do not show it."
 
 
-def _is_double_cas(register: Register, first: Any, second: Any) -> bool:
-    if first is second or not (_is_cas(first) and _is_cas(second) and first.does.sees == second.does.sees):
+def _check_search(register: _RegisterHistory, listed: set[int], since: int, until: int) -> str:
+    """Search again, from every possible value, with the help of every write that may fall into the window."""
+    required = [register.ops[index] for index in listed]
+    if any(op.invoke < since or op.response > until for op in required):
+        return "an operation that it lists does not lie in the window."
+    optional = [write for write in register.writes if write.response >= since and write.invoke not in listed]
+    if has_order([*required, *optional], register.find_values_before(since), take_effect, listed, until):
+        return "the operations have an order."
+    return ""
+
+
+def _is_cas(op: TimedAction | None) -> bool:
+    """Whether an operation is a compare-and-set that did not fail."""
+    return op is not None and op.action.sees is not None and op.action.writes is not None
+
+
+def _is_unwritten(register: _RegisterHistory, op: TimedAction) -> bool:
+    """Whether the operation, or a compare-and-set that it depends on, saw a value that nothing wrote."""
+    for index in reachable([op.invoke], register.find_only_writer):
+        value = register.ops[index].action.sees
+        if value is not None and value != register.initial and value not in register.writers:
+            return True
+    return bool(op.action.impossible)
+
+
+def _is_double_cas(register: _RegisterHistory, first: TimedAction, second: TimedAction) -> bool:
+    if first is second or not _is_cas(first) or not _is_cas(second):
         return False
-    times = len(register.writers.get(first.does.sees, ())) + int(first.does.sees == register.initial)
-    return times <= 1
-
-
-def _is_cas_cycle(register: Register, *steps: Any) -> bool:
-    if not all(_is_cas(step) and step.does.sees != register.initial for step in steps):
+    value = first.action.sees
+    if second.action.sees != value:
         return False
-    return all(writer in steps for step in steps for writer in register.writers.get(step.does.sees, ()))
+    times_written = len(register.writers.get(value, ()))
+    if value == register.initial:
+        times_written += 1
+    return times_written <= 1
 
 
-def _breaks_chain_order(register: Register, first: Any, then: Any) -> bool:
-    earlier, later = register.origin(first), register.origin(then)
-    if first is None or then is None or earlier is None or later is None:
+def _is_cas_cycle(register: _RegisterHistory, *ops: TimedAction) -> bool:
+    """Whether none of the compare-and-sets can be first, because only they write the values that they expect."""
+    for op in ops:
+        if not _is_cas(op) or op.action.sees == register.initial:
+            return False
+        if any(writer not in ops for writer in register.writers.get(op.action.sees, ())):
+            return False
+    return True
+
+
+def _breaks_chain_order(register: _RegisterHistory, first: TimedAction | None, then: TimedAction | None) -> bool:
+    if first is None or then is None:
         return False
-    return earlier[0] == later[0] and earlier[1:] < later[1:] and then.response < first.invoke
-
-
-def _blocks_overlap(register: Register, a: Any, b: Any, c: Any, d: Any) -> bool:
-    origins = [register.origin(step) for step in (a, b, c, d)]
-    if None in origins or None in (b, c, d):
+    earlier = register.locate(first)
+    later = register.locate(then)
+    if earlier is None or later is None:
         return False
-    first, second, third, fourth = (origin[0] for origin in origins if origin is not None)
-    return first == fourth != second == third and (a is None or a.response < b.invoke) and c.response < d.invoke
+    must_precede = earlier.chain == later.chain and earlier < later
+    return must_precede and then.response < first.invoke
 
 
-_RULES: Final[Mapping[str, Any]] = {
+def _chains_interleave(
+    register: _RegisterHistory,
+    a: TimedAction | None,
+    b: TimedAction | None,
+    c: TimedAction | None,
+    d: TimedAction | None,
+) -> bool:
+    """Whether each of two chains has an operation that precedes one of the other. `a` may be the initial write."""
+    if b is None or c is None or d is None:
+        return False
+    chains = []
+    for op in (a, b, c, d):
+        position = register.locate(op)
+        if position is None:
+            return False
+        chains.append(position.chain)
+    chain_a, chain_b, chain_c, chain_d = chains
+    if chain_a != chain_d or chain_b != chain_c or chain_a == chain_b:
+        return False
+    a_precedes_b = a is None or a.response < b.invoke
+    return a_precedes_b and c.response < d.invoke
+
+
+_RULES: Final[Mapping[str, Callable[..., bool]]] = {
     "unwritten-value": _is_unwritten,
     "double-cas": _is_double_cas,
     "cas-cycle": _is_cas_cycle,
     "chain-order": _breaks_chain_order,
-    "blocks": _blocks_overlap,
+    "blocks": _chains_interleave,
 }

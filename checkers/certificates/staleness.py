@@ -1,7 +1,15 @@
-"""Re-checks staleness: for every read how many finished writes it missed (k - 1 of them), and for how long (delta).
+"""Re-checks verdicts on bounded staleness.
 
-    valid     the stalest read is as stale as the certificate says, which is within the bounds
-    invalid   each read missed as many finished writes, for as long, as is claimed, and that is above a bound
+Definition. A read missed a write if the write had finished before the read began, and is newer than what the read
+returned. Two figures say how stale the read is:
+
+    k       one more than the number of writes that it missed (Aiyer, Alvisi and Bazzi, "On the availability of
+            non-strict quorum systems", 2005)
+    delta   the time from the end of the first of them to the start of the read (Golab, Li and Shah, "Analyzing
+            consistency properties for fun and profit", 2011)
+
+In a valid verdict, the stalest read is as stale as the certificate says, which is within the bounds. In an anomaly, the
+read has the figures that are claimed, and one of them is above its bound.
 
 Writes are ranked by version if the key's versions are consistent, and otherwise by invocation. In that case a value
 that was read ranks at the first completion that wrote or returned it, so a write counts as newer only if it must be.
@@ -10,80 +18,125 @@ Figures about whole keys (gamma, and the k that a search finds) are not re-check
 """
 
 from bisect import bisect_right, insort
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, Final, NamedTuple
 
 from splitbrain.checkers.certificates import Checks
-from splitbrain.checkers.certificates.accesses import Access, Accesses, accesses_of
+from splitbrain.checkers.certificates.accesses import TracedAccess, accesses_of
 from splitbrain.checkers.certificates.events import NEVER
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 
-Figures = Mapping[int, tuple[int, int]]
-"""Read → (k, delta in nanoseconds)."""
+_RANK_OF_INITIAL_VALUE: Final = (-1,)
+
+
+class _ReadStaleness(NamedTuple):
+    k: int
+    delta_ns: int
 
 
 def verify_staleness(history: History, verdict: Verdict) -> Checks:
     """Check the stalest read, or each anomaly."""
     accesses = accesses_of(history)
-    figures = {read: measured for key in accesses.by_key for read, measured in _measure_reads(accesses, key)}
-    if verdict.answer == "valid":
-        return [partial(_check_valid, figures, verdict.certificate)] if verdict.certificate else []
-    return [partial(_check_anomaly, figures, anomaly) for anomaly in verdict.anomalies]
+    reads: dict[int, _ReadStaleness] = {}
+    for key, of_key in accesses.by_key.items():
+        reads.update(_measure_reads(of_key, is_versioned=key in accesses.versioned))
+    if verdict.answer != "valid":
+        return [partial(_check_anomaly, reads, anomaly) for anomaly in verdict.anomalies]
+    if not verdict.certificate:
+        return []
+    return [partial(_check_valid, reads, verdict.certificate)]
 
 
-def _check_valid(figures: Figures, certificate: Mapping[str, Any]) -> str:
-    k, delta_ns = (max(measured[column] for measured in figures.values()) for column in (0, 1))
-    worst = certificate["worst"]
-    if (k, delta_ns, len(figures)) != (worst["k"], worst["delta_ns"], worst["reads"]):
-        return f"the worst k and delta are {k} and {delta_ns} ns, of {len(figures)} reads."
-    return "a read is staler than allowed." if _exceeds(k, delta_ns, certificate["bounds"]) else ""
+def _check_valid(reads: Mapping[int, _ReadStaleness], certificate: Mapping[str, Any]) -> str:
+    worst = _ReadStaleness(
+        k=max(read.k for read in reads.values()),
+        delta_ns=max(read.delta_ns for read in reads.values()),
+    )
+    claim = certificate["worst"]
+    if (claim["k"], claim["delta_ns"], claim["reads"]) != (worst.k, worst.delta_ns, len(reads)):
+        return f"the worst k and delta are {worst.k} and {worst.delta_ns} ns, of {len(reads)} reads."
+    if _exceeds(worst, certificate["bounds"]):
+        return "a read is staler than allowed."
+    return ""
 
 
-def _check_anomaly(figures: Figures, anomaly: Anomaly) -> str:
+def _check_anomaly(reads: Mapping[int, _ReadStaleness], anomaly: Anomaly) -> str:
     claim = anomaly.certificate
-    measured = figures.get(claim["read"])
-    if measured is None or measured != (claim["k"], claim["delta_ns"]):
-        return f"the read {claim['read']} has other figures: {measured}."
-    return "" if _exceeds(*measured, claim["bounds"]) else f"the read {claim['read']} is not staler than allowed."
+    index = claim["read"]
+    if index not in reads:
+        return f"the read {index} has other figures: None."
+    measured = reads[index]
+    if measured.k != claim["k"] or measured.delta_ns != claim["delta_ns"]:
+        return f"the read {index} has other figures: {tuple(measured)}."
+    if not _exceeds(measured, claim["bounds"]):
+        return f"the read {index} is not staler than allowed."
+    return ""
 
 
-def _exceeds(k: int, delta_ns: int, bounds: Mapping[str, Any]) -> bool:
-    k_max, delta_ms_max = bounds["k_max"], bounds["delta_ms_max"]
-    return (k_max is not None and k > k_max) or (delta_ms_max is not None and delta_ns > delta_ms_max * 1e6)
+def _exceeds(staleness: _ReadStaleness, bounds: Mapping[str, Any]) -> bool:
+    k_max = bounds["k_max"]
+    delta_ms_max = bounds["delta_ms_max"]
+    if k_max is not None and staleness.k > k_max:
+        return True
+    return delta_ms_max is not None and staleness.delta_ns > delta_ms_max * 1e6
 
 
-def _measure_reads(accesses: Accesses, key: bytes) -> Iterator[tuple[int, tuple[int, int]]]:
-    """Yield (invocation, (k, delta in nanoseconds)) for every read of a key whose source is known."""
-    of_key, versioned = accesses.by_key[key], key in accesses.versioned
-    first: dict[Access, Access] = {}  # for each write, the first operation to complete with its value
+def _measure_reads(of_key: Sequence[TracedAccess], *, is_versioned: bool) -> Iterator[tuple[int, _ReadStaleness]]:
+    """Yield (invocation, staleness) for every read of a key whose source is known."""
+    first_completion = _find_first_completions(of_key)
+    # An indeterminate write counts as finished once a read has returned it.
+    finished_by = {write: first if write.response == NEVER else write for write, first in first_completion.items()}
+    events = [(finisher.response, write) for write, finisher in finished_by.items()]
+    events += [(read.invoke, read) for read in of_key if not read.wrote and read.traced]
+    events.sort(key=lambda event: event[0])
+
+    # About the writes that have finished so far:
+    sorted_ranks: list[Any] = []
+    finishers: list[TracedAccess] = []  # in order of response
+    highest_ranks: list[Any] = []  # highest_ranks[i] is the highest rank among the writes of finishers[: i + 1]
+    for _, access in events:
+        checkpoint()
+        rank: Any
+        if access.wrote:
+            rank = access.version if is_versioned else (access.invoke,)
+            insort(sorted_ranks, rank)
+            finishers.append(finished_by[access])
+            highest_ranks.append(sorted_ranks[-1])
+            continue
+        if access.source is None:
+            rank = _RANK_OF_INITIAL_VALUE
+        elif is_versioned:
+            rank = access.source.version
+        else:
+            rank = (first_completion[access.source].response,)
+        missed = len(sorted_ranks) - bisect_right(sorted_ranks, rank)
+        delta_ns = 0
+        if missed:
+            first_missed = finishers[bisect_right(highest_ranks, rank)]
+            delta_ns = _measure_gap_ns(first_missed, access)
+        yield access.invoke, _ReadStaleness(k=1 + missed, delta_ns=delta_ns)
+
+
+def _find_first_completions(of_key: Sequence[TracedAccess]) -> dict[TracedAccess, TracedAccess]:
+    """For each write that is known to have happened, the first to complete of it and the reads that returned it."""
+    first: dict[TracedAccess, TracedAccess] = {}
     for access in of_key:
         checkpoint()
         write = access if access.wrote else access.source
-        if write is not None and access.response < (first[write].response if write in first else NEVER):
-            first[write] = access
-    # An indeterminate write counts as finished once a read has returned it.
-    over = [write if write.response != NEVER else access for write, access in first.items()]
-    finished = sorted(zip(over, first, strict=True), key=lambda item: item[0].response)
-    events: list[tuple[int, Access, bool]] = [(end.response, write, True) for end, write in finished]
-    events += [(read.invoke, read, False) for read in of_key if not read.wrote and read.traced]
-    ranks: list[Any] = []  # of the finished writes, sorted
-    newest: list[Any] = []  # running maximum of the ranks, in order of finishing
-    for _, access, is_over in sorted(events, key=lambda event: event[0]):
-        checkpoint()
-        if is_over:
-            rank = access.version if versioned else (access.invoke,)
-            insort(ranks, rank)
-            newest.append(max([rank, *newest[-1:]]))
+        if write is None or access.response == NEVER:
             continue
-        source, rank = access.source, (-1,)
-        if source is not None:
-            rank = source.version if versioned else (first[source].response,)
-        missed, delta_ns = len(ranks) - bisect_right(ranks, rank), 0
-        if missed:
-            end = finished[bisect_right(newest, rank)][0].operation.end
-            if end is not None and end.time is not None and access.operation.begin.time is not None:
-                delta_ns = max(0, access.operation.begin.time - end.time)
-        yield access.invoke, (1 + missed, delta_ns)
+        if write not in first or access.response < first[write].response:
+            first[write] = access
+    return first
+
+
+def _measure_gap_ns(earlier: TracedAccess, later: TracedAccess) -> int:
+    """The time from the end of one access to the start of another; 0 if the history has no times."""
+    end = earlier.operation.end
+    begin = later.operation.begin
+    if end is None or end.time is None or begin.time is None:
+        return 0
+    return max(0, begin.time - end.time)

@@ -1,5 +1,11 @@
 """Re-checks valid verdicts on transactions: replays the order in the certificate and checks every read against it.
 
+Definitions. Under serializability, transactions run one at a time. Under snapshot isolation (Berenson et al., "A
+critique of ANSI SQL isolation levels", 1995), a transaction reads the state at its start, and of two concurrent writers
+of a key only the first commits. The weak levels, from monotonic atomic view to parallel snapshot isolation, share one
+axiom (Biswas and Enea 2019): a read returns the newest of the writes that are visible to it. They differ only in what
+is visible; see `transaction_levels`.
+
 The certificate has one of these fields:
 
     order      a serial order
@@ -7,205 +13,283 @@ The certificate has one of these fields:
     commits    an order of commits; at the weak levels, where values repeat, `writers` names the source of each read
     versions   parallel snapshot isolation: the writers of each key, in order
 
-The weak levels, from monotonic atomic view to parallel snapshot isolation, share one axiom (Biswas and Enea 2019):
-a read returns the newest of the writes that are visible to it. They differ only in what is visible.
+The functions here yield what is wrong. Only the first problem is meaningful.
 """
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from graphlib import TopologicalSorter
 from itertools import pairwise
-from typing import Any
+from typing import Any, Final, NamedTuple
 
 from splitbrain.checkers.certificates.events import group, json_of, timeline
-from splitbrain.checkers.certificates.transaction_facts import LEVELS, Facts, Level, Read, Strength, Txn
+from splitbrain.checkers.certificates.transaction_facts import ExternalRead, Txn, TxnHistory
+from splitbrain.checkers.certificates.transaction_levels import LEVELS, LevelDefinition, Strength
 from splitbrain.harness.base.deadline import checkpoint
 
+START: Final = 0
+COMMIT: Final = 1
 
-def check_order(facts: Facts, certificate: Mapping[str, Any]) -> Iterator[str]:
-    """Yield what is wrong with a certificate. Only the first problem is meaningful."""
+
+def list_order_problems(facts: TxnHistory, certificate: Mapping[str, Any]) -> Iterator[str]:
+    """Yield what is wrong with the certificate of a valid verdict."""
     level = LEVELS[certificate["level"]]
-    strength, order = level
-    if order == "real-time" and not facts.real_time:
+    if level.order == "real-time" and not facts.has_real_time:
         yield "the history has no real-time order."
     elif "order" in certificate:
-        yield from _check_schedule(facts, [(index, end) for index in certificate["order"] for end in (0, 1)], order)
-    elif "schedule" in certificate and strength == Strength.SNAPSHOT:
-        yield from _check_schedule(facts, certificate["schedule"], order)
-    elif "commits" in certificate and strength <= Strength.PARALLEL:
+        # In a serial order, each transaction commits right after its start. That satisfies every level.
+        schedule = [(index, event) for index in certificate["order"] for event in (START, COMMIT)]
+        yield from _check_schedule(facts, schedule, level.order)
+    elif "schedule" in certificate and level.strength == Strength.SNAPSHOT:
+        yield from _check_schedule(facts, certificate["schedule"], level.order)
+    elif "commits" in certificate and level.strength <= Strength.PARALLEL:
         txns = [facts.txns[index] for index in certificate["commits"]]
-        yield from _check_commits(facts, txns, level, certificate.get("writers"))
-    elif "versions" in certificate and strength == Strength.PARALLEL:
-        yield from _check_commits(facts, _sort_by_versions(facts, certificate["versions"], order), level, None)
+        yield from _check_commits(facts, txns, level, named_sources=certificate.get("writers"))
+    elif "versions" in certificate and level.strength == Strength.PARALLEL:
+        txns = _sort_by_versions(facts, certificate["versions"], level.order)
+        yield from _check_commits(facts, txns, level, named_sources=None)
     else:
         yield "there is no order for this level."
 
 
-def _check_spans(facts: Facts, spans: Sequence[tuple[Txn, int, int]], order: str) -> Iterator[str]:
-    """Check that (transaction, position of start, position of commit) are complete and respect the level's order."""
-    starts, commits = {txn: start for txn, start, _ in spans}, {txn: commit for txn, _, commit in spans}
-    if len(starts) < len(spans) or any(txn.kind == "fail" for txn in starts):
+# ── what every level demands ─────────────────────────────────────────────────────────────────────────────────────────
+
+
+class _PlacedTxn(NamedTuple):
+    """A transaction, with the positions of its start and its commit in the certificate."""
+
+    txn: Txn
+    start: int
+    commit: int
+
+
+def _check_placement(facts: TxnHistory, placed: Sequence[_PlacedTxn], order: str) -> Iterator[str]:
+    """Check that the right transactions are placed, and that they respect sessions or real time as `order` says."""
+    places = {place.txn: place for place in placed}
+    if len(places) < len(placed) or any(txn.kind == "fail" for txn in places):
         yield "the order has a transaction twice, or one that failed."
-    if missing := [txn.invoke for txn in facts.txns.values() if txn.kind == "ok" and txn not in starts]:
-        yield f"the transaction of event {missing[0]} happened and is not in the order."
-    for txn, previous in _session_predecessors(starts).items() if order == "session" else ():
-        if previous is not None and commits[previous] > starts[txn]:
-            yield f"in the order, event {txn.invoke} comes before event {previous.invoke} of its session."
-    latest = (-1, -1)  # (commit, invocation) of the completed transaction that commits last
-    for moment, txn in timeline(starts) if order == "real-time" else ():
-        if moment == txn.response:
-            latest = max(latest, (commits[txn], txn.invoke))
-        elif starts[txn] < latest[0]:
-            yield f"in the order, event {txn.invoke} comes before event {latest[1]}, which was over when it began."
+    for txn in facts.txns.values():
+        if txn.kind == "ok" and txn not in places:
+            yield f"the transaction of event {txn.invoke} happened and is not in the order."
+    if order == "session":
+        for txn, previous in _find_session_predecessors(places).items():
+            if previous is not None and places[previous].commit > places[txn].start:
+                yield f"in the order, event {txn.invoke} comes before event {previous.invoke} of its session."
+    if order == "real-time":
+        last = None  # of the transactions that have ended, the one that commits last
+        for index, txn in timeline(places):
+            place = places[txn]
+            if index == txn.response:
+                if last is None or place.commit > last.commit:
+                    last = place
+            elif last is not None and place.start < last.commit:
+                ended = last.txn.invoke
+                yield f"in the order, event {txn.invoke} comes before event {ended}, which was over when it began."
 
 
-def _session_predecessors(txns: Iterable[Txn]) -> dict[Txn, Txn | None]:
+def _find_session_predecessors(txns: Iterable[Txn]) -> dict[Txn, Txn | None]:
     """For each transaction, the last one before it in its session that ended ok."""
-    previous, last = {}, dict[Any, Txn]()
+    predecessors = {}
+    last_of_session: dict[Any, Txn] = {}
     for txn in sorted(txns, key=lambda txn: txn.invoke):
-        previous[txn] = last.get(txn.session)
+        predecessors[txn] = last_of_session.get(txn.session)
         if txn.kind == "ok":
-            last[txn.session] = txn
-    return previous
+            last_of_session[txn.session] = txn
+    return predecessors
 
 
-def _check_schedule(facts: Facts, steps: Iterable[tuple[int, int]], order: str) -> Iterator[str]:
+# ── serializability and snapshot isolation ───────────────────────────────────────────────────────────────────────────
+
+
+def _check_schedule(facts: TxnHistory, schedule: Iterable[tuple[int, int]], order: str) -> Iterator[str]:
     """Replay starts and commits: a transaction reads at its start, and the first of two concurrent writers wins."""
-    started, spans, last_commit = {}, [], dict[bytes, int]()
-    written = defaultdict[bytes, list[bytes]](list)
-    for moment, (index, is_commit) in enumerate(steps):
+    starts: dict[Txn, int] = {}
+    placed = []
+    written = defaultdict[bytes, list[bytes]](list)  # by key, the committed values in order
+    last_commit: dict[bytes, int] = {}  # by key
+    for position, (index, is_commit) in enumerate(schedule):
         checkpoint()
         txn = facts.txns[index]
         if not is_commit:
-            started[txn] = moment
-            for _, key, value in txn.reads:
-                if value != (tuple(written[key]) if key in facts.lists else (written[key] or [facts.initial[key]])[-1]):
+            starts[txn] = position
+            for read in txn.reads:
+                if read.value != _state_after(facts, read.key, written[read.key]):
                     yield f"event {index} does not read what was committed when it started."
             continue
-        if txn.torn or any(last_commit.get(key, -1) > started[txn] for key in txn.wrote):
+        if txn.inconsistent_keys or any(last_commit.get(key, -1) > starts[txn] for key in txn.wrote):
             yield f"event {index} misses its own writes, or writes a key that changed after it started."
         for key, values in txn.wrote.items():
             written[key] += values
-            last_commit[key] = moment
-        spans.append((txn, started[txn], moment))
-    yield from _check_spans(facts, spans, order)
+            last_commit[key] = position
+        placed.append(_PlacedTxn(txn=txn, start=starts[txn], commit=position))
+    yield from _check_placement(facts, placed, order)
 
 
-def _check_commits(facts: Facts, txns: Sequence[Txn], level: Level, writers: Any) -> Iterator[str]:
-    """Check an order of commits; `writers` are the certificate's [reader, step, key, writer], or None."""
-    yield from _check_spans(facts, [(txn, i, i) for i, txn in enumerate(txns)], level.order)
+def _state_after(facts: TxnHistory, key: bytes, written: Sequence[bytes]) -> tuple[bytes, ...] | bytes:
+    if key in facts.lists:
+        return tuple(written)
+    return written[-1] if written else facts.initial[key]
+
+
+# ── the weaker levels ────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _check_commits(facts: TxnHistory, txns: Sequence[Txn], level: LevelDefinition, named_sources: Any) -> Iterator[str]:
+    """Check an order of commits; `named_sources` are the certificate's [reader, step, key, writer], or None."""
+    placed = [_PlacedTxn(txn=txn, start=position, commit=position) for position, txn in enumerate(txns)]
+    yield from _check_placement(facts, placed, level.order)
     if level.strength == Strength.UNCOMMITTED:
-        yield from _check_uncommitted(facts, txns)
-        return
-    if level.strength == Strength.COMMITTED:
-        yield from _check_committed(facts, txns)
-        return
-    appended = group((key, value) for txn in txns for key in txn.wrote for value in txn.wrote[key])
-    named = {(reader, step, json_of(key)): writer for reader, step, key, writer in writers or ()}
-    sources: dict[Txn, dict[Read, Any]] = {txn: {} for txn in txns}
-    for txn, read in [(reader, read) for reader in txns for read in reader.reads]:
+        yield from _check_read_uncommitted(facts, txns)
+    elif level.strength == Strength.COMMITTED:
+        yield from _check_read_committed(facts, txns)
+    else:
+        yield from _check_weak_level(facts, txns, level, named_sources)
+
+
+def _collect_writes(txns: Iterable[Txn]) -> defaultdict[bytes, list[bytes]]:
+    """For each key, the values that the transactions write, in order."""
+    written = defaultdict[bytes, list[bytes]](list)
+    for txn in txns:
+        for key, values in txn.wrote.items():
+            written[key] += values
+    return written
+
+
+def _is_prefix(value: tuple[bytes, ...] | bytes, elements: Sequence[bytes]) -> bool:
+    return value == tuple(elements[: len(value)])
+
+
+def _check_read_uncommitted(facts: TxnHistory, txns: Sequence[Txn]) -> Iterator[str]:
+    """Each value that was read was written, and acknowledged writes follow the order of commits."""
+    positions = {txn: position for position, txn in enumerate(txns)}
+    acknowledged = [txn for txn in txns if txn.kind == "ok"]
+    written = _collect_writes(acknowledged)
+    for txn in acknowledged:
         checkpoint()
-        if writers is None:
-            [source] = facts.sources(read)
-        else:
-            # The certificate may name only the first of several equal reads.
-            first = next(step for step, key, value in txn.reads if (key, value) == (read.key, read.value))
-            index = named.get((txn.invoke, read.step, read.key), named.get((txn.invoke, first, read.key)))
-            source = None if index is None else facts.txns[index]
-        is_initial = read.value in ((), facts.initial[read.key])
-        if not (source.wrote[read.key][-1] == read.elements[-1] if source else is_initial):
-            yield f"event {txn.invoke} reads a value that its source did not commit."
-        if read.key in facts.lists and tuple(appended.get(read.key, [])[: len(read.value)]) != read.value:
-            yield f"event {txn.invoke} reads a list whose elements are not in the order of commits."
-        sources[txn][read] = source
+        for read in txn.reads:
+            versions = [(read.key, element) for element in read.elements]
+            is_written = all(version in facts.writers or version in facts.aborted_writers for version in versions)
+            if not is_written and read.value != facts.initial[read.key]:
+                yield f"event {txn.invoke} reads a value that nobody wrote."
+            if isinstance(read.value, tuple):
+                lasting = facts.keep_acknowledged(read.key, read.value)
+                if not _is_prefix(lasting, written[read.key]):
+                    yield f"event {txn.invoke} reads a list whose elements are not in the order of commits."
+        for key in txn.wrote:
+            if any(positions[other] > positions[txn] for other in facts.overwritten_by(txn, key)):
+                yield f"event {txn.invoke} overwrites what is committed after it."
+
+
+def _check_read_committed(facts: TxnHistory, txns: Sequence[Txn]) -> Iterator[str]:
+    """Each read returns the initial state, or a state that an earlier commit left."""
+    committed: set[tuple[bytes, bytes]] = set()  # (key, the last value that a transaction wrote to it)
+    written = defaultdict[bytes, list[bytes]](list)
+    for txn in txns:
+        checkpoint()
+        if txn.inconsistent_keys:
+            yield f"event {txn.invoke} misses its own writes."
+        for read in txn.reads:
+            if not facts.is_initial(read) and (read.key, read.elements[-1]) not in committed:
+                yield f"event {txn.invoke} reads a value that was not committed before it."
+            if read.key in facts.lists and not _is_prefix(read.value, written[read.key]):
+                yield f"event {txn.invoke} reads a list whose elements are not in the order of commits."
+        for key, values in txn.wrote.items():
+            committed.add((key, values[-1]))
+            written[key] += values
+
+
+def _check_weak_level(
+    facts: TxnHistory, txns: Sequence[Txn], level: LevelDefinition, named_sources: Any
+) -> Iterator[str]:
+    """Each read returns what its source committed, and no newer write is visible to it."""
+    written = _collect_writes(txns)
+    named = {(reader, step, json_of(key)): writer for reader, step, key, writer in named_sources or ()}
+    sources: dict[Txn, dict[ExternalRead, Txn | None]] = {}
+    for txn in txns:
+        sources[txn] = {}
+        for read in txn.reads:
+            checkpoint()
+            if named_sources is None:
+                [source] = facts.sources(read)
+            else:
+                index = _look_up_source(named, txn, read)
+                source = None if index is None else facts.txns[index]
+            if not _explains(facts, source, read):
+                yield f"event {txn.invoke} reads a value that its source did not commit."
+            if read.key in facts.lists and not _is_prefix(read.value, written[read.key]):
+                yield f"event {txn.invoke} reads a list whose elements are not in the order of commits."
+            sources[txn][read] = source
     yield from _check_visibility(sources, level)
 
 
-def _check_visibility(sources: Mapping[Txn, Mapping[Read, Any]], level: Level) -> Iterator[str]:
+def _explains(facts: TxnHistory, source: Txn | None, read: ExternalRead) -> bool:
+    if source is None:
+        return facts.is_initial(read)
+    return source.wrote[read.key][-1] == read.elements[-1]
+
+
+def _look_up_source(named: Mapping[tuple[int, int, bytes], int | None], txn: Txn, read: ExternalRead) -> int | None:
+    """The invocation of a read's source, or None. The certificate may name only the first of several equal reads."""
+    if (txn.invoke, read.step, read.key) in named:
+        return named[txn.invoke, read.step, read.key]
+    first = next(other for other in txn.reads if other.key == read.key and other.value == read.value)
+    return named.get((txn.invoke, first.step, read.key))
+
+
+def _check_visibility(
+    sources: Mapping[Txn, Mapping[ExternalRead, Txn | None]], level: LevelDefinition
+) -> Iterator[str]:
     """Check the axiom of the weak levels. `sources` is in commit order; the source None is the initial state."""
-    position = {txn: i for i, txn in enumerate([None, *sources])}
-    strength = level.strength
-    previous = _session_predecessors(sources) if level.order else dict.fromkeys(sources)
-    writers = defaultdict[bytes, list[Txn]](list)
-    past = defaultdict[Any, int](int)  # the causal past of each transaction, with one bit per position
-    for txn, reads in sources.items():
+    positions = {txn: position for position, txn in enumerate([None, *sources])}
+    predecessors = _find_session_predecessors(sources) if level.order else {}
+    writers = defaultdict[bytes, list[Txn]](list)  # by key, those that have committed so far
+    past = defaultdict[Txn | None, int](int)  # the causal past of each transaction, with one bit per position
+
+    def is_visible(writer: Txn, reader: Txn, read: ExternalRead) -> bool:
+        if level.strength >= Strength.CAUSAL:
+            return bool((past[reader] >> positions[writer]) & 1)
+        if level.strength == Strength.ATOMIC:
+            is_in_session = bool(level.order) and writer.precedes_in_session(reader)
+            return is_in_session or writer in sources[reader].values()
+        return any(source is writer and other.step < read.step for other, source in sources[reader].items())
+
+    for txn, source_of in sources.items():
         checkpoint()
-        if txn.torn or any(position[source] >= position[txn] for source in reads.values()):
+        if txn.inconsistent_keys or any(positions[source] >= positions[txn] for source in source_of.values()):
             yield f"event {txn.invoke} misses its own writes, or reads what is committed after it."
-        conflicts = [other for key in txn.wrote for other in writers[key][-1:] if strength == Strength.PARALLEL]
-        for other in (previous[txn], *reads.values(), *conflicts) if strength >= Strength.CAUSAL else ():
-            past[txn] |= past[other] | 1 << position[other]
-        for read, source in reads.items():
+        if level.strength >= Strength.CAUSAL:
+            seen_directly = [predecessors.get(txn), *source_of.values()]
+            if level.strength == Strength.PARALLEL:
+                seen_directly += [writers[key][-1] for key in txn.wrote if writers[key]]
+            for other in seen_directly:
+                past[txn] |= past[other] | (1 << positions[other])
+        for read, source in source_of.items():
             for newer in reversed(writers[read.key]):
                 if newer is source:
                     break
-                if strength >= Strength.CAUSAL:
-                    visible = bool(past[txn] >> position[newer] & 1)
-                elif strength == Strength.ATOMIC:
-                    visible = (bool(level.order) and newer.precedes(txn)) or newer in reads.values()
-                else:
-                    read_before = [reads[other] for other in reads if other.step < read.step]
-                    visible = newer in read_before
-                if visible and newer.wrote[read.key][-1] != read.value:
+                # A newer write of the same value would explain the read just as well.
+                if is_visible(newer, txn, read) and newer.wrote[read.key][-1] != read.value:
                     yield f"event {txn.invoke} must see event {newer.invoke}, but reads an older version of a key."
         for key in txn.wrote:
             writers[key].append(txn)
 
 
-def _check_uncommitted(facts: Facts, txns: Sequence[Txn]) -> Iterator[str]:
-    """Read uncommitted: each value that was read was written, and acknowledged writes follow the order of commits."""
-    position = {txn: i for i, txn in enumerate(txns)}
-    acknowledged = [txn for txn in txns if txn.kind == "ok"]
-    appended = group((key, value) for txn in acknowledged for key in txn.wrote for value in txn.wrote[key])
-    for txn in acknowledged:
-        checkpoint()
-        for read in txn.reads:
-            versions = [(read.key, element) for element in read.elements]
-            is_written = all(version in facts.writers or version in facts.failed for version in versions)
-            if not is_written and read.value != facts.initial[read.key]:
-                yield f"event {txn.invoke} reads a value that nobody wrote."
-            if isinstance(read.value, tuple):
-                lasting = facts.without_dirty(read.key, read.value)
-                if tuple(appended.get(read.key, [])[: len(lasting)]) != lasting:
-                    yield f"event {txn.invoke} reads a list whose elements are not in the order of commits."
-        if any(position[other] > position[txn] for key in txn.wrote for other in facts.overwritten_by(txn, key)):
-            yield f"event {txn.invoke} overwrites what is committed after it."
-
-
-def _check_committed(facts: Facts, txns: Sequence[Txn]) -> Iterator[str]:
-    """Read committed: each read returns the initial state, or a state that an earlier commit left."""
-    left: set[tuple[bytes, bytes]] = set()
-    appended = defaultdict[bytes, list[bytes]](list)
-    for txn in txns:
-        checkpoint()
-        if txn.torn:
-            yield f"event {txn.invoke} misses its own writes."
-        for read in txn.reads:
-            is_initial = read.value in ((), facts.initial[read.key])
-            if not is_initial and (read.key, read.elements[-1]) not in left:
-                yield f"event {txn.invoke} reads a value that was not committed before it."
-            if read.key in facts.lists and tuple(appended[read.key][: len(read.value)]) != read.value:
-                yield f"event {txn.invoke} reads a list whose elements are not in the order of commits."
-        for key, values in txn.wrote.items():
-            left.add((key, values[-1]))
-            appended[key] += values
-
-
-def _sort_by_versions(facts: Facts, entries: Iterable[Mapping[str, Any]], order: str) -> list[Txn]:
+def _sort_by_versions(facts: TxnHistory, entries: Iterable[Mapping[str, Any]], order: str) -> list[Txn]:
     """Derive an order of commits from reads, the version order of each key, and sessions if `order` keeps them.
 
     Raises:
         ValueError: The versions are not those that were written, or the dependencies form a cycle.
     """
-    txns = [*filter(facts.happened, facts.txns.values())]
-    orders = {json_of(entry["key"]): entry["order"] for entry in entries}
-    graph = TopologicalSorter[Any]()
-    for key, writers in group((key, txn.invoke) for txn in txns for key in txn.wrote).items():
-        if sorted(orders[key]) != writers:
+    txns = [txn for txn in facts.txns.values() if facts.happened(txn)]
+    version_orders = {json_of(entry["key"]): entry["order"] for entry in entries}
+    writers = group((key, txn.invoke) for txn in txns for key in txn.wrote)
+    graph = TopologicalSorter[int]()
+    for key in writers:
+        if sorted(version_orders[key]) != writers[key]:
             raise ValueError(f"the versions of key {key.decode()} are not those that were written")
-        for first, then in pairwise(orders[key]):
+        for first, then in pairwise(version_orders[key]):
             graph.add(then, first)
-    for txn, previous in _session_predecessors(txns).items():
+    for txn, previous in _find_session_predecessors(txns).items():
         before = [source for read in txn.reads for source in facts.sources(read)]
         if order:
             before.append(previous)

@@ -1,7 +1,15 @@
-"""Re-checks verdicts about watch streams. docs/logs-and-watches.md defines the rules.
+"""Re-checks verdicts about watch streams.
 
-The certificate of a valid verdict is an execution: {"writes": [[invocation, revision], …]}. The verifier replays it on
-an empty store, and compares every answer and every stream with the result.
+Definition (docs/logs-and-watches.md, after etcd's "API guarantees"). The history is valid if some execution of a
+correct store explains it. In such an execution:
+
+1. the acknowledged writes, and any of the indeterminate ones, happen one at a time in an order that respects real time;
+2. a write that changes something gets a higher revision than all before it, and than all that a client had seen;
+3. a stream delivers exactly the changes that it asked for, from its start, in order, once, and each revision in one
+   response. A bookmark says that everything up to its revision has been delivered.
+
+The certificate of a valid verdict is such an execution: {"writes": [[invocation, revision], …]}. The verifier replays
+it on an empty store, and compares every answer and every stream with the result.
 
 For an anomaly, the raw events must show it at the operation that it blames, the `culprit`.
 
@@ -9,7 +17,7 @@ Limits: the verifier gives up on an anomaly that only a search among several ind
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import accumulate
@@ -26,16 +34,20 @@ Ops = Sequence[Operation]
 WRITES: Final = ("put", "delete", "txn")
 GONE: Final = b""
 """The state of a key that does not exist. Any other state is the JSON text of a value."""
+NULL: Final = b"null"
+"""The previous value of a key that did not exist, or that held null."""
 NEEDS_SEARCH: Final = "only a search among the writes without a revision shows it"
 
-_revision: Final = attrgetter("revision")
+_BY_REVISION: Final = attrgetter("revision")
 
 
 def verify_watch(history: History, verdict: Verdict) -> Checks:
     """Return one check for each anomaly, or one for the execution of a valid verdict."""
 
     def check_anomaly(anomaly: Anomaly) -> str:
-        return "" if _shows(operations(history), anomaly) else f"{anomaly.name}: the events do not show it."
+        if _is_shown(operations(history), anomaly):
+            return ""
+        return f"{anomaly.name}: the events do not show it."
 
     if verdict.anomalies:
         return [partial(check_anomaly, anomaly) for anomaly in verdict.anomalies]
@@ -45,8 +57,8 @@ def verify_watch(history: History, verdict: Verdict) -> Checks:
 # ── reading the events ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
-class _Change(NamedTuple):
-    """A key's new state. `previous` is JSON text, or None if it is not told. A bookmark has no key."""
+class _KeyChange(NamedTuple):
+    """A key's new state. `previous` is JSON text, or None if it is not reported. A bookmark has no key."""
 
     revision: Any
     key: str | None
@@ -54,8 +66,24 @@ class _Change(NamedTuple):
     previous: bytes | None = None
 
 
+class _KeyWrite(NamedTuple):
+    """The state that a write leaves in one key. `existed` is what the answer to a delete says, or None."""
+
+    state: bytes
+    existed: bool | None = None
+
+    @property
+    def found_nothing(self) -> bool:
+        """Whether it is a delete that certainly changed nothing."""
+        return self.existed is False
+
+    @property
+    def is_certain_change(self) -> bool:
+        return self.state != GONE or bool(self.existed)
+
+
 @dataclass
-class _Stream:
+class _WatchStream:
     """A watch, and the successful calls of `events` up to the next watch of its process."""
 
     watch: Operation
@@ -63,22 +91,30 @@ class _Stream:
 
     @property
     def start(self) -> int:
+        """The first revision that it must deliver."""
         return int(self.watch.argument.get("from") or _revision_of(self.watch) + 1)
+
+    @property
+    def responses(self) -> list[Any]:
+        return [response for op in self.batches for response in op.result]
 
     def wants(self, key: Any) -> bool:
         asked = self.watch.argument
-        return bool(key == asked["key"] if "key" in asked else str(key).startswith(asked["prefix"]))
+        if "key" in asked:
+            return bool(key == asked["key"])
+        return str(key).startswith(asked["prefix"])
 
 
-def _list_streams(ops: Ops) -> list[_Stream]:
+def _list_streams(ops: Ops) -> list[_WatchStream]:
     streams = []
-    current = {}
+    stream_of_process = {}
     for op in select(ops, "watch", "events", kinds=["ok"]):
         if op.f == "watch":
-            streams.append(_Stream(op, []))
-            current[op.begin.process] = streams[-1]
+            stream = _WatchStream(watch=op, batches=[])
+            streams.append(stream)
+            stream_of_process[op.begin.process] = stream
         else:
-            current[op.begin.process].batches.append(op)
+            stream_of_process[op.begin.process].batches.append(op)
     return streams
 
 
@@ -87,117 +123,141 @@ def _revision_of(op: Operation) -> Any:
     return op.version[1] if op.kind == "ok" and op.version else None
 
 
-def _steps(op: Operation) -> dict[str, tuple[bytes, bool | None]]:
-    """For each key of a write: the state that it leaves, and whether a delete was told that the key existed."""
+def _parse_write(op: Operation) -> dict[str, _KeyWrite]:
+    """What a put, a delete or a transaction does to each of its keys."""
     value = op.result if op.kind == "ok" and op.f != "put" else op.argument
-    steps: dict[str, tuple[bytes, bool | None]] = {}
-    for kind, key, *rest in value if op.f == "txn" else [[op.f, op.begin.key, value]]:
+    steps = value if op.f == "txn" else [[op.f, op.begin.key, value]]
+    writes: dict[str, _KeyWrite] = {}
+    for kind, key, *rest in steps:
         if kind == "put":
-            steps[key] = (json_of(rest[0]), None)
-        elif rest and op.kind == "ok" and key not in steps:
-            steps[key] = (GONE, rest[0])
+            writes[key] = _KeyWrite(state=json_of(rest[0]))
+        elif rest and op.kind == "ok" and key not in writes:
+            # Only the first step on a key says something about the state before the transaction.
+            writes[key] = _KeyWrite(state=GONE, existed=rest[0])
         else:
-            steps[key] = (GONE, None)
-    return steps
+            writes[key] = _KeyWrite(state=GONE)
+    return writes
 
 
-def _parse(response: Any) -> list[_Change]:
+def _is_idle(op: Operation) -> bool:
+    """Whether a write only deletes keys that it did not find."""
+    return all(write.found_nothing for write in _parse_write(op).values())
+
+
+def _parse_response(response: Any) -> list[_KeyChange]:
+    """A response is a bookmark's revision, or events [kind, key, value, revision, perhaps the previous value]."""
     if isinstance(response, int):
-        return [_Change(response, None, GONE)]
+        return [_KeyChange(revision=response, key=None, state=GONE)]
     changes = []
     for kind, key, value, revision, *rest in response:
         state = json_of(value) if kind == "put" else GONE
-        changes.append(_Change(revision, key, state, json_of(rest[0]) if rest else None))
+        previous = json_of(rest[0]) if rest else None
+        changes.append(_KeyChange(revision=revision, key=key, state=state, previous=previous))
     return changes
 
 
-def _changes(*ops: Operation) -> Iterator[_Change]:
-    """Yield the events and bookmarks that operations got, and the changes whose revision their answers tell."""
+def _list_changes(*ops: Operation) -> Iterator[_KeyChange]:
+    """Yield the events and bookmarks that operations got, and the changes whose revision their answers give."""
     for op in ops:
         if op.f == "events" and op.kind == "ok":
             for response in op.result:
-                yield from _parse(response)
+                yield from _parse_response(response)
         elif op.f in WRITES and _revision_of(op) is not None:
-            for key, (state, existed) in _steps(op).items():
-                if state != GONE or existed:
-                    yield _Change(_revision_of(op), key, state)
+            for key, write in _parse_write(op).items():
+                if write.is_certain_change:
+                    yield _KeyChange(revision=_revision_of(op), key=key, state=write.state)
 
 
-class _Floors:
-    """Tells the highest revision that any client had seen before an event."""
+def _owns_revision(write: Operation) -> bool:
+    """Whether a write's answer shows that it made the revision in that answer, by changing something."""
+    return any(_list_changes(write))
+
+
+class _SeenRevisions:
+    """The highest revision that any client had seen before an event."""
 
     def __init__(self, ops: Ops) -> None:
-        sights = [
-            (op.response, _revision_of(op)) for op in select(ops, *WRITES, "watch") if _revision_of(op) is not None
-        ]
+        sightings = []  # (event, revision)
+        for op in select(ops, *WRITES, "watch"):
+            if _revision_of(op) is not None:
+                sightings.append((op.response, _revision_of(op)))
         for op in select(ops, "events", kinds=["ok"]):
             for response in op.result:
                 revisions = [response] if isinstance(response, int) else [event[3] for event in response]
-                sights.append((op.response, max(revisions, default=-1)))
-        sights.sort()
-        self._ends = [end for end, _ in sights]
-        self._highest = list(accumulate((revision for _, revision in sights), max, initial=-1))
+                sightings.append((op.response, max(revisions, default=-1)))
+        sightings.sort()
+        self._events = [event for event, _ in sightings]
+        # _highest[i] is the highest revision among the first i sightings.
+        self._highest = list(accumulate((revision for _, revision in sightings), max, initial=-1))
 
     def before(self, index: int) -> int:
-        return int(self._highest[bisect_left(self._ends, index)])
+        return int(self._highest[bisect_left(self._events, index)])
 
 
 # ── a valid verdict ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def _check_execution(ops: Ops, execution: Sequence[Sequence[int]]) -> str:
-    left = {op.invoke: op for op in select(ops, *WRITES)}
-    floors = _Floors(ops)
+    unplaced = {op.invoke: op for op in select(ops, *WRITES)}
+    seen = _SeenRevisions(ops)
     store: dict[str, bytes] = {}
-    log: list[_Change] = []
-    current = -1
-    latest_invoke = -1
+    log: list[_KeyChange] = []
+    store_revision = -1
+    last_invoke = -1
     for invoke, revision in with_checkpoints(execution):
-        op = left.pop(invoke)
-        if op.response < latest_invoke:
+        op = unplaced.pop(invoke)
+        if op.response < last_invoke:
             return f"write {invoke} comes after a write that began when it had ended."
-        latest_invoke = max(latest_invoke, invoke)
-        length = len(log)
-        for key, (state, existed) in _steps(op).items():
+        last_invoke = max(last_invoke, invoke)
+
+        has_changed = False
+        for key, write in _parse_write(op).items():
             before = store.get(key, GONE)
-            if existed is not None and existed != (before != GONE):
+            existed = before != GONE
+            if write.existed is not None and write.existed != existed:
                 return f"write {invoke} was told otherwise whether {key} existed."
-            if state != GONE or before != GONE:
-                log.append(_Change(revision, key, state, b"null" if before == GONE else before))
-            store[key] = state
-        least = max(current, floors.before(invoke))
-        if len(log) > length:
+            if existed or write.state != GONE:
+                previous = before if existed else NULL
+                log.append(_KeyChange(revision=revision, key=key, state=write.state, previous=previous))
+                has_changed = True
+            store[key] = write.state
+
+        least = max(store_revision, seen.before(invoke))
+        if has_changed:
             least += 1
         if revision < least or _revision_of(op) not in (None, revision):
             return f"write {invoke} cannot have revision {revision}."
-        current = revision
-    if any(op.kind == "ok" for op in left.values()):
+        store_revision = revision
+    if any(op.kind == "ok" for op in unplaced.values()):
         return "an acknowledged write is missing from the execution."
 
-    by_key = group((change.key, change) for change in log)
+    log_of_key = group((change.key, change) for change in log)
     for stream in _list_streams(ops):
         asked = stream.watch.argument
-        if not _delivers(stream, by_key.get(asked["key"], []) if "key" in asked else log):
+        relevant = log_of_key.get(asked["key"], []) if "key" in asked else log
+        if not _delivers(stream, relevant):
             return f"the stream of watch {stream.watch.invoke} differs from the execution."
     return ""
 
 
-def _delivers(stream: _Stream, log: list[_Change]) -> bool:
+def _delivers(stream: _WatchStream, log: list[_KeyChange]) -> bool:
     """Whether each response has exactly the wanted changes between the one before it and its own last revision."""
     position = stream.start - 1
-    responses = [response for op in stream.batches for response in op.result if response != []]
-    for response in with_checkpoints(responses):
-        got = _parse(response)
-        reached = got[-1].revision
-        if reached < position or got != sorted(got, key=_revision):
+    for response in with_checkpoints(stream.responses):
+        events = _parse_response(response)
+        if not events:
+            continue
+        reached = events[-1].revision
+        if reached < position or events != sorted(events, key=_BY_REVISION):
             return False
-        between = log[bisect_right(log, position, key=_revision) : bisect_right(log, reached, key=_revision)]
-        due = {change[:3]: change.previous for change in between if stream.wants(change.key)}
-        for event in got:
+        start = bisect_right(log, position, key=_BY_REVISION)
+        end = bisect_right(log, reached, key=_BY_REVISION)
+        due = {(change.revision, change.key): change for change in log[start:end] if stream.wants(change.key)}
+        for event in events:
             if event.key is None:
                 continue
-            previous = due.pop(event[:3], None)
-            if previous is None or event.previous not in (None, previous):
+            change = due.pop((event.revision, event.key), None)
+            if change is None or event.state != change.state or event.previous not in (None, change.previous):
                 return False
         if due:
             return False
@@ -208,161 +268,210 @@ def _delivers(stream: _Stream, log: list[_Change]) -> bool:
 # ── anomalies ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _shows(ops: Ops, anomaly: Anomaly) -> bool:
+def _is_shown(ops: Ops, anomaly: Anomaly) -> bool:
     """Whether the events show an anomaly. Its certificate names a revision."""
     revision = anomaly.certificate["revision"]
     [culprit] = (op for op in ops if op.invoke == anomaly.culprit)
     witnesses = [op for op in ops if op.invoke in anomaly.ops]
     match anomaly.name:
         case "revision-goes-back" if culprit.f in WRITES:
-            floor = _Floors(witnesses).before(culprit.invoke)
-            is_change = any(_changes(culprit))
-            return _revision_of(culprit) == revision and (revision < floor or (revision == floor and is_change))
+            least = _SeenRevisions(witnesses).before(culprit.invoke)
+            if _owns_revision(culprit):
+                least += 1
+            return bool(_revision_of(culprit) == revision and revision < least)
         case "divergent-event" if _disagree(witnesses, revision):
             return True
         case "revision-goes-back" | "divergent-event" | "invented-event" | "partial-transaction":
-            return _Knowledge(ops).lacks_writer(revision)
+            return _KnownRevisions(ops).lacks_writer(revision)
         case "vanished-key" | "resurrected-key" | "wrong-previous" | "missing-event":
-            return _Knowledge(ops).contradicts(culprit, anomaly.key, revision)
+            return _KnownRevisions(ops).contradicts(culprit, anomaly.key, revision)
         case "lost-event" | "resume-gap":
-            if not any(change[:2] == (revision, anomaly.key) for change in _changes(*witnesses)):
+            changes = _list_changes(*witnesses)
+            if not any(change.revision == revision and change.key == anomaly.key for change in changes):
                 return False
-    streams = [stream for stream in _list_streams(ops) if culprit in stream.batches]
-    return bool(streams) and _stream_shows(streams[0], anomaly)
+    for stream in _list_streams(ops):
+        if culprit in stream.batches:
+            return _is_shown_by_stream(stream, anomaly)
+    return False
 
 
 def _disagree(witnesses: Ops, revision: int) -> bool:
     """Whether the witnesses show two changes of one key at a revision, or two acknowledged writes."""
-    here = {change[1:3] for change in _changes(*witnesses) if change.revision == revision and change.key is not None}
-    owners = [op for op in select(witnesses, *WRITES) if _revision_of(op) == revision and any(_changes(op))]
-    return len(owners) > 1 or len(dict(here)) < len(here)
+    states: dict[str, bytes] = {}
+    for change in _list_changes(*witnesses):
+        if change.revision != revision or change.key is None:
+            continue
+        if states.setdefault(change.key, change.state) != change.state:
+            return True
+    owners = [op for op in select(witnesses, *WRITES) if _revision_of(op) == revision and _owns_revision(op)]
+    return len(owners) > 1
 
 
-def _stream_shows(stream: _Stream, anomaly: Anomaly) -> bool:
-    """Apply the rules that concern only one stream."""
+def _is_shown_by_stream(stream: _WatchStream, anomaly: Anomaly) -> bool:
+    """Apply the rules that concern only one stream. They are about its last event of a key and revision."""
     key = anomaly.key
     revision = anomaly.certificate["revision"]
-    is_wanted = revision >= stream.start and stream.wants(key)
-    delivered = [change[:2] for change in _changes(*stream.batches)]
-    copies = [index for index, each in enumerate(delivered) if each == (revision, key)]
+    is_wanted = bool(revision >= stream.start and stream.wants(key))
+    delivered = list(_list_changes(*stream.batches))
+    copies = [index for index, event in enumerate(delivered) if event.revision == revision and event.key == key]
     earlier = delivered[: copies[-1]] if copies else delivered
-    reached = max([stream.start - 1, *(number for number, _ in earlier)])
+    reached = max([stream.start - 1, *(event.revision for event in earlier)])
     if anomaly.name in ("lost-event", "resume-gap"):
         return is_wanted and revision <= reached and not copies
+    if not copies:
+        return False
 
-    is_after_bookmark = any(revision <= number for number, name in earlier if name is None)
-    responses = [response for op in stream.batches for response in op.result if isinstance(response, list)]
-    rules = {
-        "wrong-filter": not is_wanted,
-        "repeated-event": len(copies) > 1,
-        "bad-bookmark": revision < reached if key is None else is_after_bookmark,
-        "unordered-event": revision < reached,
-        "split-revision": sum(any(event[3] == revision for event in events) for events in responses) > 1,
-    }
-    return bool(copies) and rules[anomaly.name]
+    match anomaly.name:
+        case "wrong-filter":
+            return not is_wanted
+        case "repeated-event":
+            return len(copies) > 1
+        case "bad-bookmark" if key is not None:  # an event at or below an earlier bookmark
+            return any(event.key is None and revision <= event.revision for event in earlier)
+        case "bad-bookmark" | "unordered-event":
+            return bool(revision < reached)
+        case "split-revision":
+            responses_with_revision = 0
+            for response in stream.responses:
+                if any(event.key is not None and event.revision == revision for event in _parse_response(response)):
+                    responses_with_revision += 1
+            return responses_with_revision > 1
+    raise KeyError(anomaly.name)
 
 
-class _Knowledge:
-    """What the whole history tells about each revision, and which writes have none."""
+class _KnownRevisions:
+    """What the whole history says about each revision.
+
+    Attributes:
+        changes: Revision → key → state, for the changes that a stream or an answer shows.
+        states: The same, and the keys that the revision's owner deleted without saying whether it found them.
+        owners: Revision → the write whose answer shows that it made it.
+        spans: Each stream, with the revisions that it has got past.
+    """
 
     def __init__(self, ops: Ops) -> None:
         self.writes = select(ops, *WRITES)
-        self.floors = _Floors(ops)
-        self.known: dict[int, dict[str, bytes]] = {}
-        for change in _changes(*ops):
+        self.seen = _SeenRevisions(ops)
+        self.changes: dict[int, dict[str, bytes]] = {}
+        for change in _list_changes(*ops):
             if change.key is not None:
-                self.known.setdefault(change.revision, {})[change.key] = change.state
-        self.owners = {_revision_of(op): op for op in self.writes if any(_changes(op))}
-        # A delete of an acknowledged transaction leaves its key absent, whether or not it found it.
-        self.states = {revision: dict(changes) for revision, changes in self.known.items()}
+                self.changes.setdefault(change.revision, {})[change.key] = change.state
+        self.owners = {_revision_of(op): op for op in self.writes if _owns_revision(op)}
+        self.states = {revision: dict(changes) for revision, changes in self.changes.items()}
         for revision, op in self.owners.items():
-            for key, (state, existed) in _steps(op).items():
-                if existed is not False:
-                    self.states[revision].setdefault(key, state)
+            for key, write in _parse_write(op).items():
+                if not write.found_nothing:
+                    self.states[revision].setdefault(key, write.state)
         self.spans = []
         for stream in _list_streams(ops):
-            reached = max(map(_revision, _changes(*stream.batches)), default=-1)
+            reached = max((change.revision for change in _list_changes(*stream.batches)), default=-1)
             self.spans.append((stream, range(stream.start, reached + 1)))
-
-    def is_watched(self, key: str, revision: int) -> bool:
-        return any(revision in span and stream.wants(key) for stream, span in self.spans)
-
-    def may_get(self, op: Operation, revision: int) -> bool:
-        """Whether nothing that is known rules out that a write got a revision."""
-        if _revision_of(op) not in (None, revision) or self.owners.get(revision, op) is not op:
-            return False
-        if revision <= self.floors.before(op.invoke):
-            return False
-        steps = _steps(op)
-        made = {key: state for key, (state, existed) in steps.items() if existed is not False}
-        known = self.known.get(revision, {})
-        silent = [key for key in made if key not in known and (made[key] != GONE or steps[key][1])]
-        return known.items() <= made.items() and not any(self.is_watched(key, revision) for key in silent)
 
     def lacks_writer(self, revision: int) -> bool:
         """Whether no write is left for a revision that has an event."""
-        if revision not in self.known:
+        if revision not in self.changes:
             return False
-        writers = {op for op in self.writes if self.may_get(op, revision)}
-        if not writers:
+        candidates = {op for op in self.writes if self._may_get(op, revision)}
+        if not candidates:
             return True
-        # Count the revisions that only these writes can have got.
-        floating = [op for op in self.writes if self.owners.get(_revision_of(op)) is not op]
+        # Each write makes one revision. Count the revisions that only these writes can have made.
+        unowning = [op for op in self.writes if self.owners.get(_revision_of(op)) is not op]
         needed = 0
-        for other in self.known.keys() - self.owners.keys():
+        for other in self.changes.keys() - self.owners.keys():
             checkpoint()
-            if writers.issuperset(op for op in floating if self.may_get(op, other)):
+            if candidates.issuperset(op for op in unowning if self._may_get(op, other)):
                 needed += 1
-        if needed > len(writers):
+        if needed > len(candidates):
             return True
-        for op in writers:
-            if not any(self.contradicts_state(key, revision, [GONE]) for key in self.list_silent_deletes(op, revision)):
-                return self.give_up()
-        return True
-
-    def list_silent_deletes(self, op: Operation, revision: int) -> list[str]:
-        """The keys that a write at this revision must have found absent, since a stream has no event of them."""
-        deleted = [key for key, (state, _) in _steps(op).items() if state == GONE]
-        return [key for key in deleted if key not in self.known[revision] and self.is_watched(key, revision)]
+        if all(self._lacks_delete_event(op, revision) for op in candidates):
+            return True
+        self._give_up_unless_all_is_known()
+        return False
 
     def contradicts(self, culprit: Operation, key: str, revision: int) -> bool:
-        """Whether the culprit tells a state of a key, before a revision, that no write can have left."""
-        claims: list[list[bytes] | None] = []
-        for change in _changes(culprit):
-            if change[:2] == (revision, key) and change.state == GONE:
-                claims.append(None)
-            if change[:2] == (revision, key) and change.previous is not None:
-                claims.append([change.previous, GONE] if change.previous == b"null" else [change.previous])
-        if culprit.f in WRITES and _revision_of(culprit) == revision and _steps(culprit).get(key) == (GONE, False):
-            if all(existed is False for _, existed in _steps(culprit).values()):
-                revision += 1  # it changed nothing, so it came after the write that got its revision
-                claims.append([GONE])
-            elif any(_changes(culprit)):
-                claims.append([GONE])
-        return any(self.contradicts_state(key, revision, states) for states in claims) or self.give_up()
-
-    def contradicts_state(self, key: str, revision: int, states: list[bytes] | None) -> bool:
-        """Whether a key cannot have had one of these states before a revision. None stands for every value."""
-
-        def fits(state: bytes) -> bool:
-            return state != GONE if states is None else state in states
-
-        last = max((number for number in self.states if number < revision and key in self.states[number]), default=-1)
-        if fits(self.states[last][key] if last >= 0 else GONE):
-            return False
-        for op in self.writes:
-            step = _steps(op).get(key)
-            if step is None or not fits(step[0]):
+        """Whether the culprit reports a state of a key, before a revision, that no write can have left."""
+        claims: list[Callable[[bytes], bool]] = []  # each says whether a state fits what the culprit reports
+        for change in _list_changes(culprit):
+            if change.revision != revision or change.key != key:
                 continue
-            for number in with_checkpoints(range(last + 1, revision)):
-                if self.may_get(op, number) and step[1] is not False and not self.is_watched(key, number):
-                    return False
+            if change.state == GONE:
+                claims.append(_exists)
+            if change.previous is not None:
+                claims.append(partial(_fits_previous, change.previous))
+        if culprit.f in WRITES and _revision_of(culprit) == revision:
+            write = _parse_write(culprit).get(key)
+            if write is not None and write.found_nothing:
+                if _is_idle(culprit):
+                    revision += 1  # it changed nothing, so it came after the write that made its revision
+                    claims.append(_is_gone)
+                elif _owns_revision(culprit):
+                    claims.append(_is_gone)
+        if any(not self._may_have_state(key, revision, fits) for fits in claims):
+            return True
+        self._give_up_unless_all_is_known()
+        return False
+
+    def _is_watched(self, key: str, revision: int) -> bool:
+        """Whether some stream would have shown a change of the key at this revision."""
+        return any(revision in span and stream.wants(key) for stream, span in self.spans)
+
+    def _may_get(self, op: Operation, revision: int) -> bool:
+        """Whether nothing that is known rules out that a write got a revision."""
+        if _revision_of(op) not in (None, revision) or self.owners.get(revision, op) is not op:
+            return False
+        if revision <= self.seen.before(op.invoke):
+            return False
+        writes = _parse_write(op)
+        known = self.changes.get(revision, {})
+        # It must make every change that is known,
+        for key, state in known.items():
+            if key not in writes or writes[key].found_nothing or writes[key].state != state:
+                return False
+        # and none that a stream would have shown.
+        for key, write in writes.items():
+            if key not in known and write.is_certain_change and self._is_watched(key, revision):
+                return False
         return True
 
-    def give_up(self) -> bool:
+    def _lacks_delete_event(self, op: Operation, revision: int) -> bool:
+        """Whether a write at this revision would delete a key that must exist, although a stream shows no deletion."""
+        for key, write in _parse_write(op).items():
+            is_silent = write.state == GONE and key not in self.changes[revision] and self._is_watched(key, revision)
+            if is_silent and not self._may_have_state(key, revision, _is_gone):
+                return True
+        return False
+
+    def _may_have_state(self, key: str, revision: int, fits: Callable[[bytes], bool]) -> bool:
+        """Whether, just before a revision, a key may have had a state that fits."""
+        known = (earlier for earlier, states in self.states.items() if earlier < revision and key in states)
+        last = max(known, default=-1)
+        last_state = self.states[last][key] if last >= 0 else GONE
+        if fits(last_state):
+            return True
+        # Or a write left such a state since then, and no stream was there to show it.
+        for op in self.writes:
+            write = _parse_write(op).get(key)
+            if write is None or write.found_nothing or not fits(write.state):
+                continue
+            for between in with_checkpoints(range(last + 1, revision)):
+                if self._may_get(op, between) and not self._is_watched(key, between):
+                    return True
+        return False
+
+    def _give_up_unless_all_is_known(self) -> None:
         """No simple rule confirms the anomaly. That refutes it only if every write has its revision."""
         for op in self.writes:
-            is_idle = all(existed is False for _, existed in _steps(op).values())
-            if _revision_of(op) is None or not (is_idle or any(_changes(op))):
+            if _revision_of(op) is None or not (_is_idle(op) or _owns_revision(op)):
                 raise GaveUpError(NEEDS_SEARCH)
-        return False
+
+
+def _exists(state: bytes) -> bool:
+    return state != GONE
+
+
+def _is_gone(state: bytes) -> bool:
+    return state == GONE
+
+
+def _fits_previous(previous: bytes, state: bytes) -> bool:
+    return state == previous or (state == GONE and previous == NULL)

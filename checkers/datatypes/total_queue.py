@@ -24,7 +24,7 @@ from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from splitbrain.checkers.certificates.invariants import verify_total_queue
+from splitbrain.checkers.certificates.total_queue import verify_total_queue
 from splitbrain.checkers.datatypes.calls import Call, by_key, first_anomalies, first_to_end
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo

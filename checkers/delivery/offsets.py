@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from splitbrain.checkers.certificates.logs import verify_offsets
+from splitbrain.checkers.certificates.offsets import verify_offsets
 from splitbrain.checkers.datatypes.calls import Call, calls_of
 from splitbrain.checkers.delivery.groups import list_commits
 from splitbrain.checkers.json_values import Token, token_of

@@ -32,7 +32,7 @@ def renamed(value: Any, names: dict[Any, Any]) -> Any:
 @pytest.mark.parametrize("name", NAMED)
 def test_values_that_look_alike_are_told_apart(name: str, seeds: Seeds, monkeypatch: pytest.MonkeyPatch) -> None:
     if name in ("queue", "stack"):  # these grow for ever in the verifier's first pass, so let it give up sooner
-        monkeypatch.setattr("splitbrain.checkers.certificates.orders.REPEATED", 300)
+        monkeypatch.setattr("splitbrain.checkers.certificates.orders.RELAXED_CONFIGURATIONS_MAX", 300)
     broken = 0
     for seed in seeds:
         random, spec = Random(seed), OBJECTS[name]

@@ -95,7 +95,7 @@ def run_to_end(turns: Generator[int, None, Any]) -> Any:
 @pytest.mark.parametrize("name", ["queue", "stack", "log", "grow-set", "kv", "multi-register"])
 def test_a_proof_against_a_valid_history_is_refused(name: str, seeds: Seeds, monkeypatch: pytest.MonkeyPatch) -> None:
     if name in ("queue", "stack"):  # these grow for ever in the verifier's first pass, so let it give up sooner
-        monkeypatch.setattr("splitbrain.checkers.certificates.orders.REPEATED", 300)
+        monkeypatch.setattr("splitbrain.checkers.certificates.orders.RELAXED_CONFIGURATIONS_MAX", 300)
     refused = 0
     for seed in seeds:
         history, random = crowd(name, seed, FEW), Random(seed)

@@ -5,8 +5,9 @@ from itertools import combinations
 import msgspec
 import pytest
 
-from splitbrain.checkers.certificates.repeated_values import Witness
-from splitbrain.checkers.certificates.transaction_facts import LEVELS, Facts
+from splitbrain.checkers.certificates.repeated_values import WitnessOrders
+from splitbrain.checkers.certificates.transaction_facts import TxnHistory
+from splitbrain.checkers.certificates.transaction_levels import LEVELS
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions import Transactions, checker, stream, witness
 from splitbrain.checkers.transactions.stream import EVERY, WINDOW, StreamingTransactions
@@ -32,14 +33,14 @@ def test_levels_match_their_definitions_where_ranges_and_predicates_are_read(see
 def witness_of(facts, txns, level):
     """The verifier's witness of some transactions, with all their reads that no other transaction can explain."""
     certificate = {"ops": [txn.invoke for txn in txns], "reads": []}
-    empty = Witness(facts, certificate, LEVELS[level])
+    empty = WitnessOrders(facts, certificate, LEVELS[level])
     certificate["reads"] = [
         [txn.invoke, read.step, *map(msgspec.json.decode, read[1:])]
         for txn in txns
         for read in txn.reads
-        if not empty._has_other_writer(txn, read)
+        if not empty.has_other_writer(txn, read)
     ]
-    return Witness(facts, certificate, LEVELS[level])
+    return WitnessOrders(facts, certificate, LEVELS[level])
 
 
 def draw_cases(seeds, levels, most):
@@ -60,7 +61,7 @@ def test_no_proof_has_fewer_transactions_than_the_witness(seeds, monkeypatch):
     for seed, level, history in draw_cases(seeds, ORDERED, most=8):
         anomalies = Transactions().check(history, Budget(600)).anomalies
         if anomalies and anomalies[0].rule == "txn-witness":
-            facts, witnesses = Facts(history), witnesses + 1
+            facts, witnesses = TxnHistory(history), witnesses + 1
             fewer = combinations([txn for txn in facts.txns.values() if txn.kind != "fail"], len(anomalies[0].ops) - 1)
             assert not any(witness_of(facts, txns, level).is_confirmed() for txns in fewer), seed
     seeds.note(witnesses)
@@ -71,7 +72,7 @@ def test_no_proof_has_fewer_transactions_than_the_witness(seeds, monkeypatch):
 def test_the_verifier_derives_a_cycle_only_where_there_is_no_order(seeds):
     cycles = 0
     for seed, level, history in draw_cases(seeds, ORDERED, most=5):
-        facts = Facts(history)
+        facts = TxnHistory(history)
         if witness_of(facts, [txn for txn in facts.txns.values() if txn.kind != "fail"], level).has_forced_cycle():
             cycles += 1
             assert not oracle.holds(history.events, level, history.header.initial), seed

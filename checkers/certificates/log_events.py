@@ -1,0 +1,212 @@
+"""Reads what the operations on logs sent, read and committed, for the verifiers `logs` and `offsets`.
+
+docs/logs-and-watches.md describes the events. A message is the JSON text of [key, value].
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Literal, NamedTuple
+
+from splitbrain.checkers.certificates.events import NEVER, Operation, group, json_of
+from splitbrain.harness.base.deadline import with_checkpoints
+
+Ops = Sequence[Operation]
+
+
+def message_of(key: str, value: Any) -> bytes:
+    """The JSON text that identifies a message."""
+    return json_of([key, value])
+
+
+def end_of(op: Operation) -> int:
+    """The index of an operation's answer, even of an indeterminate one; NEVER if it has none."""
+    return op.end.index if op.end else NEVER
+
+
+def list_reads(op: Operation) -> list[tuple[bytes, int]]:
+    """The messages that an operation read, with their offsets."""
+    return [(message_of(key, value), offset) for key, offset, value in _list_records(op)]
+
+
+def list_sends(op: Operation) -> list[bytes]:
+    """The messages that an operation sent or tried to send."""
+    if op.f not in ("send", "poll", "txn"):
+        return []
+    return [message_of(key, value) for _, key, value in _select_steps(op.argument, "send")]
+
+
+def find_promised_offsets(op: Operation) -> dict[bytes, int]:
+    """Message → offset, from the answers to an operation's sends, which are ["send", key, [offset, value]]."""
+    if op.kind != "ok" and op.result == op.argument:
+        return {}  # the answer only repeats the request
+    promised = {}
+    for _, key, record in _select_steps(_list_answer_steps(op), "send"):
+        if isinstance(record, list):
+            offset, value = record
+            if offset is not None:
+                promised[message_of(key, value)] = offset
+    return promised
+
+
+def find_commits(op: Operation) -> dict[str, int]:
+    """Key → the offset that an operation commits for its group."""
+    if op.f == "commit":
+        return dict(op.argument)
+    commits: dict[str, int] = {}
+    if op.f == "txn":
+        for _, offsets in _select_steps([*op.argument, *_list_answer_steps(op)], "commit"):
+            commits.update(offsets)
+    return commits
+
+
+def _select_steps(steps: Any, *words: str) -> list[Any]:
+    """Select the steps that begin with one of `words` and have arguments, such as ["send", key, value]."""
+    selected = []
+    for step in steps or ():
+        if isinstance(step, list) and len(step) > 1 and step[0] in words and step[1] is not None:
+            selected.append(step)
+    return selected
+
+
+def _list_answer_steps(op: Operation) -> Any:
+    """The steps of an operation's answer. A drain counts as one poll."""
+    if op.f == "drain" and isinstance(op.result, dict):
+        return [["poll", op.result]]
+    if op.f in ("send", "poll", "txn") and isinstance(op.result, list):
+        return op.result
+    return []
+
+
+def _list_records(op: Operation) -> list[tuple[str, int, Any]]:
+    """(key, offset, value) of all that an operation read."""
+    records = []
+    for _, logs in _select_steps(_list_answer_steps(op), "poll"):
+        for key in logs:
+            for offset, value in logs[key]:
+                records.append((key, offset, value))
+    return records
+
+
+# ── readers that keep their own position ─────────────────────────────────────────────────────────────────────────────
+
+
+class ReaderMove(NamedTuple):
+    """An operation read the record at `offset`. Its `position` was the offset just before the one that it wanted."""
+
+    op: Operation
+    key: str
+    position: int
+    offset: int
+
+
+def list_moves(ops: Ops) -> Iterator[ReaderMove]:
+    """Yield a move for each record that was read from a known position."""
+    positions_of_process: dict[Any, dict[str, int]] = {}
+    for op, subscription in with_subscriptions(ops):
+        positions = positions_of_process.setdefault(op.begin.process, {})
+        if subscription:
+            positions.clear()  # between two operations, the group may move its member
+        if op.f == "assign" and op.kind == "ok":
+            positions_of_process[op.begin.process] = _assign(positions, op.argument)
+        yield from _follow_polls(op, positions)
+        if op.kind == "info":
+            positions.clear()  # it may have read more than it reported
+
+
+def _assign(positions: dict[str, int], starts: dict[str, int | None]) -> dict[str, int]:
+    """The positions after an assignment. A start of None continues where the reader was."""
+    assigned = {}
+    for key, start in starts.items():
+        if start is not None:
+            assigned[key] = start - 1
+        elif key in positions:
+            assigned[key] = positions[key]
+    return assigned
+
+
+def _follow_polls(op: Operation, positions: dict[str, int]) -> Iterator[ReaderMove]:
+    """Yield the moves of one operation, and update its reader's `positions`."""
+    if op.f == "drain":
+        current = dict.fromkeys(op.argument, -1)  # it starts at the beginning, and does not move the reader
+    elif op.kind == "fail":
+        current = dict(positions)  # the reader goes back afterwards
+    else:
+        current = positions
+    for word, logs in _select_steps(_list_answer_steps(op), "poll", "rebalance"):
+        for key in logs:
+            if word == "rebalance":
+                positions.pop(key, None)
+                current.pop(key, None)
+                continue
+            for offset, _ in logs[key]:
+                if key in current:
+                    yield ReaderMove(op=op, key=key, position=current[key], offset=offset)
+                current[key] = offset
+
+
+# ── consumer groups ──────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def with_subscriptions(ops: Ops) -> Iterator[tuple[Operation, Operation | None]]:
+    """Yield each operation with the subscription that its process had when it began."""
+    subscriptions: dict[Any, Operation] = {}
+    for op in with_checkpoints(ops):
+        process = op.begin.process
+        yield op, subscriptions.get(process)
+        if op.kind == "ok" and op.f == "subscribe":
+            subscriptions[process] = op
+        elif op.kind == "ok" and op.f == "assign":
+            subscriptions.pop(process, None)
+
+
+def find_group_name(op: Operation, subscription: Operation | None) -> Any:
+    """The group for which an operation commits, or whose offsets it asks for."""
+    if op.begin.key is None and subscription:
+        return subscription.begin.key
+    return op.begin.key
+
+
+class GroupAct(NamedTuple):
+    """What an operation did for a group in one log.
+
+    Attributes:
+        kind: "read", by a member; "process", for a message that a transaction would commit; "commit", which may pass
+            messages; "rewind", which may reopen some; "roam", for a member that may do both at any time.
+    """
+
+    kind: Literal["read", "process", "commit", "rewind", "roam"]
+    op: Operation
+    offset: int = 0
+
+
+def collect_group_acts(ops: Ops) -> dict[tuple[bytes, str], list[GroupAct]]:
+    """(group, key) → the acts of the operations that did not fail."""
+    acts: list[tuple[tuple[bytes, str], GroupAct]] = []
+    for op, subscription in with_subscriptions(ops):
+        if op.kind != "fail" and op.f != "drain":
+            acts += _list_acts(op, subscription)
+    return group(acts)
+
+
+def _list_acts(op: Operation, subscription: Operation | None) -> Iterator[tuple[tuple[bytes, str], GroupAct]]:
+    if op.f == "subscribe" and op.kind == "ok" and isinstance(op.argument, dict):
+        for key, start in op.argument.items():
+            if start is None:
+                yield (op.key, key), GroupAct(kind="roam", op=op)
+
+    offsets_read = group((key, offset) for key, offset, _ in _list_records(op))
+    name = json_of(find_group_name(op, subscription))
+    commits = find_commits(op)
+    for key, offset in commits.items():
+        if key not in offsets_read:
+            yield (name, key), GroupAct(kind="rewind", op=op, offset=offset)
+        # A member that commits no more than it has just read passes nothing that its reads do not pass.
+        if not subscription or key not in offsets_read or offset > max(offsets_read[key]) + 1:
+            yield (name, key), GroupAct(kind="commit", op=op, offset=offset)
+
+    commits_all_reads = subscription is not None and not commits
+    for key, offsets in offsets_read.items():
+        for offset in set(offsets):
+            if subscription:
+                yield (subscription.key, key), GroupAct(kind="read", op=op, offset=offset)
+            if op.f == "txn" and (commits_all_reads or offset < commits.get(key, 0)):
+                yield (name, key), GroupAct(kind="process", op=op, offset=offset)

@@ -1,0 +1,106 @@
+"""Re-checks verdicts on a queue that keeps no order.
+
+Definition (after `total-queue` in Jepsen, jepsen.io). What goes in comes out, once, and nothing else does:
+
+    queue-invented  a dequeue returned an element whose enqueue had not begun
+    queue-twice     an element came out more often than it can have been put in
+    queue-lost      the queue was found empty after more acknowledged elements had vanished than indeterminate dequeues
+                    can have taken
+
+The certificate of a valid verdict pairs each element that vanished with an indeterminate dequeue that may have it.
+"""
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+
+from splitbrain.checkers.certificates import Checks
+from splitbrain.checkers.certificates.events import Operation, by_key, entries, group, json_of, operations, select
+from splitbrain.harness.history import History
+from splitbrain.harness.history.verdict import Anomaly, Verdict
+
+
+def verify_total_queue(history: History, verdict: Verdict) -> Checks:
+    """Check each queue, or each anomaly."""
+    queues = {key: _QueueHistory(ops) for key, ops in by_key(operations(history)).items()}
+    if verdict.answer != "valid":
+        return [partial(_check_anomaly, queues, anomaly) for anomaly in verdict.anomalies]
+    pairs = entries(verdict.certificate, "doubtful")
+    return [partial(queue.check_valid, pairs.get(key)) for key, queue in queues.items() if queue.is_used]
+
+
+class _QueueHistory:
+    """The operations on one queue. `enqueues_of` and `dequeues_of` are by element, and leave out those that failed."""
+
+    def __init__(self, ops: Sequence[Operation]) -> None:
+        self.by_index = {op.invoke: op for op in ops}
+        self.is_used = any(op.f in ("enqueue", "dequeue") for op in ops)
+        self.enqueues_of = group((json_of(op.argument), op) for op in select(ops, "enqueue"))
+        delivered = [op for op in select(ops, "dequeue", kinds=["ok"]) if not op.found_nothing]
+        self.dequeues_of = group((json_of(op.result), op) for op in delivered)
+        self.empty_dequeues = [op for op in select(ops, "dequeue", kinds=["ok", "fail"]) if op.found_nothing]
+        self.indeterminate_dequeues = select(ops, "dequeue", kinds=["info"])
+
+    def check_valid(self, pairs: Sequence[tuple[int, int]] | None) -> str:
+        """Check the queue, given pairs (enqueue, indeterminate dequeue that is claimed to have taken its element)."""
+        for element, dequeues in self.dequeues_of.items():
+            is_duplicated = len(dequeues) > len(self.enqueues_of.get(element, ()))
+            first_dequeue = min(dequeues, key=lambda op: op.response)
+            if is_duplicated or self._is_invented(first_dequeue):
+                return f"element {element.decode()} came out twice, or before it was put in."
+
+        takers = {enqueue: self.by_index[dequeue] for enqueue, dequeue in pairs or ()}
+        if pairs is None or len(set(takers.values())) < len(pairs):
+            return "two elements went to the same dequeue, or the certificate omits the queue."
+        for element, enqueues in self.enqueues_of.items():
+            untaken = [op for op in enqueues if op.kind == "ok" and not self._may_take(takers.get(op.invoke), op)]
+            if len(untaken) > len(self.dequeues_of.get(element, ())):
+                return f"no client can have received the element of event {untaken[-1].invoke}."
+        return ""
+
+    def _may_take(self, taker: Operation | None, enqueue: Operation) -> bool:
+        """Whether `taker` is an indeterminate dequeue that began before the queue was next found empty."""
+        if taker is None or taker.f != "dequeue" or taker.kind != "info":
+            return False
+        for empty in self.empty_dequeues:
+            if enqueue.response < empty.invoke and empty.response < taker.invoke:
+                return False
+        return True
+
+    def shows(self, anomaly: Anomaly) -> bool:
+        """Whether the events show the anomaly."""
+        claim = anomaly.certificate
+        if anomaly.culprit not in anomaly.ops or not set(anomaly.ops) <= self.by_index.keys():
+            return False
+        if anomaly.rule == "queue-invented":
+            dequeue = self.by_index[claim["dequeue"]]
+            return dequeue.kind == "ok" and self._is_invented(dequeue)
+        if anomaly.rule == "queue-twice":
+            [element] = {json_of(self.by_index[index].result) for index in claim["dequeues"]}
+            return len(self.dequeues_of[element]) > len(self.enqueues_of[element])
+        return self._are_lost(claim["pairs"]) and anomaly.rule == "queue-lost"
+
+    def _is_invented(self, dequeue: Operation) -> bool:
+        enqueues = self.enqueues_of.get(json_of(dequeue.result), ())
+        return all(dequeue.response < enqueue.invoke for enqueue in enqueues)
+
+    def _are_lost(self, indices: Sequence[tuple[int, int]]) -> bool:
+        """Check pairs (acknowledged enqueue whose element never came out, later dequeue that found nothing)."""
+        pairs = [(self.by_index[enqueue], self.by_index[empty]) for enqueue, empty in indices]
+        for enqueue, empty in pairs:
+            element = json_of(enqueue.argument)
+            if enqueue not in self.enqueues_of[element] or enqueue.kind != "ok":
+                return False
+            if empty not in self.empty_dequeues or empty.invoke < enqueue.response:
+                return False
+            if len(self.dequeues_of.get(element, ())) >= len(self.enqueues_of[element]):
+                return False
+        vanished = {enqueue for enqueue, _ in pairs}
+        last_found_empty = max(empty.response for _, empty in pairs)
+        takers = [op for op in self.indeterminate_dequeues if op.invoke < last_found_empty]
+        return len(vanished) > len(takers)
+
+
+def _check_anomaly(queues: Mapping[bytes, _QueueHistory], anomaly: Anomaly) -> str:
+    if queues[json_of(anomaly.key)].shows(anomaly):
+        return ""
+    return "the events do not show it."
