@@ -28,7 +28,7 @@ STEPS_PER_CLOCK_CHECK: Final = 10_000
 
 
 @dataclass(frozen=True)
-class Part:
+class Formula:
     """An independent set of conditions.
 
     Attributes:
@@ -49,7 +49,7 @@ class OutOfStepsError(Exception):
     """The solver has done all the work that it was granted."""
 
 
-class Search:
+class ClauseSearch:
     """Solves one part.
 
     Args:
@@ -60,7 +60,7 @@ class Search:
         steps: The work done so far.
     """
 
-    def __init__(self, part: Part, likely: Callable[[int], bool]) -> None:
+    def __init__(self, part: Formula, likely: Callable[[int], bool]) -> None:
         self.steps = 0
         self._next_clock_check = STEPS_PER_CLOCK_CHECK
         self._arcs = part.arcs

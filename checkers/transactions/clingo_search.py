@@ -10,7 +10,7 @@ from importlib import import_module
 from importlib.util import find_spec
 from typing import Any, Final
 
-from splitbrain.checkers.transactions.clause_learning import OutOfTimeError, Part
+from splitbrain.checkers.transactions.clause_learning import Formula, OutOfTimeError
 
 WAIT_S: Final = 0.1
 """The longest single wait for the solver. Python handles Ctrl-C and other signals only between two waits."""
@@ -23,7 +23,7 @@ def is_installed() -> bool:
     return find_spec("clingo") is not None
 
 
-def solve_with_clingo(part: Part, seconds: float, conflicts_max: float = math.inf) -> set[int] | None:
+def solve_with_clingo(part: Formula, seconds: float, conflicts_max: float = math.inf) -> set[int] | None:
     """Return the true variables of a solution, or None if there is no solution.
 
     Each part gets a new solver. A solver that is given more edges between calls can wrongly answer "unsatisfiable".

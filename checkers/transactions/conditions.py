@@ -16,7 +16,7 @@ from typing import Final
 
 import numpy as np
 
-from splitbrain.checkers.transactions.clause_learning import Arc, OutOfStepsError, OutOfTimeError, Part, Search
+from splitbrain.checkers.transactions.clause_learning import Arc, ClauseSearch, Formula, OutOfStepsError, OutOfTimeError
 from splitbrain.checkers.transactions.graph import tarjan
 from splitbrain.checkers.transactions.precedence import Precedence
 from splitbrain.checkers.transactions.table import Ints
@@ -193,7 +193,7 @@ class Conditions:
         used = {abs(literal) for condition in conditions for literal in condition}
         arcs = {number: self._arcs[number] for number in used if number in self._arcs}
         components = {component[a] for a, _ in arcs.values()}
-        part = Part(conditions, arcs, [arc for number in sorted(components) for arc in known.get(number, ())])
+        part = Formula(conditions, arcs, [arc for number in sorted(components) for arc in known.get(number, ())])
         try:
             true = self._solve_part(part, holds)
         except (OutOfTimeError, OutOfStepsError):
@@ -202,11 +202,11 @@ class Conditions:
             raise UnsolvableError(numbers)
         return true
 
-    def _solve_part(self, part: Part, holds: Callable[[int], bool]) -> set[int] | None:
+    def _solve_part(self, part: Formula, holds: Callable[[int], bool]) -> set[int] | None:
         """Run our own search, and hand over to clingo if that takes many steps."""
         if self.is_exhausted():  # an easy part never looks at the clock, but there can be thousands
             raise OutOfTimeError
-        search = Search(part, holds)
+        search = ClauseSearch(part, holds)
         try:
             return search.solve(self.seconds_left, min(OWN_SEARCH_STEPS, self.steps_left))
         except OutOfStepsError:

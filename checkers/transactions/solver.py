@@ -31,7 +31,7 @@ DEPTH_MAX: Final = 200
 CYCLES_MAX: Final = 100
 
 
-class Pair(NamedTuple):
+class WriterPair(NamedTuple):
     """Two writers of a key: rows, and the steps that wrote."""
 
     one: int
@@ -39,22 +39,22 @@ class Pair(NamedTuple):
     first: int
     then: int
 
-    def swapped(self) -> Pair:
+    def swapped(self) -> WriterPair:
         """Return the pair in the opposite order."""
-        return Pair(self.other, self.one, self.then, self.first)
+        return WriterPair(self.other, self.one, self.then, self.first)
 
 
 @dataclass(frozen=True)
 class Decision:
     """An ordered pair: either assumed, or forced because the opposite order would close a cycle."""
 
-    pair: Pair
+    pair: WriterPair
     round: int
     assumed: bool = False
 
 
 @dataclass(frozen=True)
-class Proof:
+class Refutation:
     """A proof that no order exists: forced decisions, followed by a cycle or by a case split.
 
     Attributes:
@@ -62,10 +62,10 @@ class Proof:
         split, both: A pair, and a proof for each of its two orders.
     """
 
-    decisions: tuple[tuple[Pair, Cycle], ...]
+    decisions: tuple[tuple[WriterPair, Cycle], ...]
     cycle: Cycle | None = None
-    split: Pair | None = None
-    both: tuple[Proof, ...] = ()
+    split: WriterPair | None = None
+    both: tuple[Refutation, ...] = ()
 
     def cycles(self) -> Iterator[Cycle]:
         """Yield all cycles in the proof."""
@@ -81,7 +81,7 @@ class Proof:
 
 
 @dataclass
-class Problem:
+class Polygraph:
     """Known edges, and pairs of versions in unknown order.
 
     Attributes:
@@ -97,17 +97,17 @@ class Problem:
     rows: int
     strength: int
     links: list[Link]
-    pairs: list[Pair]
+    pairs: list[WriterPair]
     readers: dict[int, list[tuple[int, int]]]
     extra: int = 0
     ranks: Sequence[int] = ()
     spent: Callable[[], bool] = bool
 
-    def solve(self) -> list[Pair] | Proof | str:
+    def solve(self) -> list[WriterPair] | Refutation | str:
         """Return the ordered pairs, a proof that no order exists, or the reason for giving up."""
         return _Search(self).run(_State(list(self.pairs)))
 
-    def schedule(self, pairs: list[Pair]) -> list[tuple[int, bool]]:
+    def schedule(self, pairs: list[WriterPair]) -> list[tuple[int, bool]]:
         """Return (row, is_commit) in topological order. Only snapshot isolation has separate starts."""
         search = _Search(self)
         for pair in pairs:
@@ -124,7 +124,7 @@ class Problem:
 class _State:
     """A node of the search tree."""
 
-    open: list[Pair]
+    open: list[WriterPair]
     decisions: list[Decision] = field(default_factory=list)
     depth: int = 0
 
@@ -132,7 +132,7 @@ class _State:
 class _Search:
     """A backtracking search on a graph whose most recent links can be removed."""
 
-    def __init__(self, problem: Problem) -> None:
+    def __init__(self, problem: Polygraph) -> None:
         self.problem = problem
         self.split = problem.strength == SNAPSHOT  # whether a transaction is two nodes: start and commit
         self.is_parallel = problem.strength == PARALLEL
@@ -243,7 +243,7 @@ class _Search:
             self.masks[step] = mask
         return mask
 
-    def _is_impossible(self, pair: Pair) -> bool:
+    def _is_impossible(self, pair: WriterPair) -> bool:
         """Whether a pair in this order would close a forbidden cycle."""
         if self.reach[self._begin(pair.other)] >> self._end(pair.one) & 1:
             return True
@@ -252,14 +252,14 @@ class _Search:
             return False
         return bool(self.reach[self._end(pair.other)] & mask & ~(1 << self._begin(pair.other)))
 
-    def new_links(self, pair: Pair) -> Iterator[Link]:
+    def new_links(self, pair: WriterPair) -> Iterator[Link]:
         """Yield the links that a pair in this order implies."""
         yield Link(pair.one, pair.other, WW, pair.first, pair.then)
         for row, step in self.problem.readers.get(pair.first, ()):
             if row not in (pair.other, pair.one):
                 yield Link(row, pair.other, RW, step, pair.then)
 
-    def _decide(self, state: _State, pair: Pair, assumed: bool = False) -> None:
+    def _decide(self, state: _State, pair: WriterPair, assumed: bool = False) -> None:
         decision = Decision(pair, self.round, assumed)
         state.decisions.append(decision)
         for link in self.new_links(pair):
@@ -267,7 +267,7 @@ class _Search:
 
     # ── the search ───────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def run(self, state: _State) -> list[Pair] | Proof | str:
+    def run(self, state: _State) -> list[WriterPair] | Refutation | str:
         """Search the subtree below a state."""
         first_decision = len(state.decisions)
         order = self._saturate(state)
@@ -285,7 +285,7 @@ class _Search:
             return f"{len(state.open):,} pairs of versions are left whose order was not found"
         return self._branch(state, first_decision, order)
 
-    def _dive(self, state: _State) -> list[Pair] | None:
+    def _dive(self, state: _State) -> list[WriterPair] | None:
         """Orient the pairs greedily in batches, with smaller batches after a failure. Return None at a dead end."""
         before = len(self.links)
         dive = _State(state.open[:], state.decisions[:])
@@ -322,10 +322,10 @@ class _Search:
         self._truncate(before)
         return None
 
-    def _branch(self, state: _State, first_decision: int, order: list[int]) -> list[Pair] | Proof | str:
+    def _branch(self, state: _State, first_decision: int, order: list[int]) -> list[WriterPair] | Refutation | str:
         position = {node: number for number, node in enumerate(order)}
         pair = self._orient(state.open[len(state.open) // 2], position)
-        failed: list[Proof] = []
+        failed: list[Refutation] = []
         for choice in (pair, pair.swapped()):
             links = len(self.links)
             self.round += 1
@@ -333,7 +333,7 @@ class _Search:
             child = _State(rest, state.decisions[:], state.depth + 1)
             self._decide(child, choice, assumed=True)
             result = self.run(child)
-            if not isinstance(result, Proof):
+            if not isinstance(result, Refutation):
                 return result
             failed.append(result)
             self._truncate(links)
@@ -341,9 +341,9 @@ class _Search:
             d for proof in failed for cycle in proof.cycles() for d in self._find_causes(cycle)
         )
         own = {id(decision) for decision in state.decisions[first_decision:]}
-        return Proof(tuple(self._justify(d) for d in needed if id(d) in own), None, pair, tuple(failed))
+        return Refutation(tuple(self._justify(d) for d in needed if id(d) in own), None, pair, tuple(failed))
 
-    def _orient(self, pair: Pair, position: dict[int, int]) -> Pair:
+    def _orient(self, pair: WriterPair, position: dict[int, int]) -> WriterPair:
         return pair if position[self._end(pair.one)] < position[self._end(pair.other)] else pair.swapped()
 
     def _saturate(self, state: _State) -> list[int] | None:
@@ -357,7 +357,7 @@ class _Search:
             if self.is_parallel and any(self._closes_cycle(link) for link in self.links):
                 return None
             self.round += 1
-            remaining: list[Pair] = []
+            remaining: list[WriterPair] = []
             for pair in state.open:
                 if self._is_impossible(pair.swapped()):
                     self._decide(state, pair)
@@ -391,11 +391,11 @@ class _Search:
     # ── proofs ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
     @overtime()
-    def _build_proof(self, state: _State, first_decision: int) -> Proof:
+    def _build_proof(self, state: _State, first_decision: int) -> Refutation:
         cycle = self._find_cycle()
         own = {id(decision) for decision in state.decisions[first_decision:]}
         needed = self._collect_premises(self._find_causes(cycle))
-        return Proof(tuple(self._justify(decision) for decision in needed if id(decision) in own), cycle)
+        return Refutation(tuple(self._justify(decision) for decision in needed if id(decision) in own), cycle)
 
     def _find_causes(self, cycle: Cycle) -> list[Decision]:
         """Return the decisions that added the links of a cycle."""
@@ -419,7 +419,7 @@ class _Search:
                     waiting += self._find_causes(self._justify(decision)[1])
         return sorted((d for d in needed.values() if not d.assumed), key=lambda d: d.round)
 
-    def _justify(self, decision: Decision) -> tuple[Pair, Cycle]:
+    def _justify(self, decision: Decision) -> tuple[WriterPair, Cycle]:
         """Return the pair of a decision, and the cycle that its opposite would close."""
         for link in self.new_links(decision.pair.swapped()):
             source, target = self._ends(link)

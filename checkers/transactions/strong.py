@@ -19,7 +19,7 @@ from splitbrain.checkers.transactions.dependencies import RW, THROUGH, Edges, de
 from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.graph import barriers
-from splitbrain.checkers.transactions.solver import Pair, Problem, Proof
+from splitbrain.checkers.transactions.solver import Polygraph, Refutation, WriterPair
 from splitbrain.checkers.transactions.table import Ints
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.levels import REAL_TIME, SERIAL, SESSION, SNAPSHOT, Level
@@ -36,9 +36,9 @@ class Outcome:
 
     serial: Ints | None = None
     schedule: list[tuple[int, bool]] = field(default_factory=list)
-    pairs: list[Pair] | None = None
+    pairs: list[WriterPair] | None = None
     cycles: list[Cycle] = field(default_factory=list)
-    proof: Proof | None = None
+    proof: Refutation | None = None
     why_not: str = ""
 
 
@@ -72,7 +72,7 @@ class Strong(DependencyGraph):
 
     # ── by search ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def problem(self, level: Level) -> Problem:
+    def problem(self, level: Level) -> Polygraph:
         """Build the solver's input from the transactions that happened."""
         node_of = np.full(len(self.table) + self.hubs, -1)
         node_of[self.rows] = np.arange(len(self.rows))
@@ -91,7 +91,7 @@ class Strong(DependencyGraph):
                 for a, b in zip(sources.tolist(), targets.tolist(), strict=True)
             ]
         pairs, readers, known = self._list_pairs(node_of, level)
-        return Problem(
+        return Polygraph(
             len(self.rows), level.strength, links + known, pairs, readers, extra, self._guess_ranks(), self.spent
         )
 
@@ -131,14 +131,14 @@ class Strong(DependencyGraph):
 
     def _list_pairs(
         self, node_of: Ints, level: Level
-    ) -> tuple[list[Pair], dict[int, list[tuple[int, int]]], list[Link]]:
+    ) -> tuple[list[WriterPair], dict[int, list[tuple[int, int]]], list[Link]]:
         """Return the unordered pairs, the readers of each version, and the rw links from reads of the initial state."""
         facts, txn, key_of = self.facts, self.table.step_txn, self.table.step_key
         by_key: dict[int, list[int]] = {}
         for step in self._find_unordered_writes(level).tolist():
             by_key.setdefault(int(key_of[step]), []).append(step)
         pairs = [
-            Pair(int(node_of[txn[first]]), int(node_of[txn[second]]), first, second)
+            WriterPair(int(node_of[txn[first]]), int(node_of[txn[second]]), first, second)
             for steps in by_key.values()
             for first, second in combinations(steps, 2)
         ]
@@ -177,33 +177,33 @@ class Strong(DependencyGraph):
         result = problem.solve()
         if isinstance(result, str):
             return Outcome(why_not=result)
-        if isinstance(result, Proof):
+        if isinstance(result, Refutation):
             return Outcome(proof=self._translate_proof(result))
         rows = self.rows
         schedule = [(int(rows[row]), commits) for row, commits in problem.schedule(result)]
-        pairs = [Pair(int(rows[p.one]), int(rows[p.other]), p.first, p.then) for p in result]
+        pairs = [WriterPair(int(rows[p.one]), int(rows[p.other]), p.first, p.then) for p in result]
         if level.strength == SERIAL:
             return Outcome(serial=np.array([row for row, _ in schedule], np.int64))
         return Outcome(schedule=schedule, pairs=pairs)
 
-    def _translate_proof(self, proof: Proof) -> Proof:
+    def _translate_proof(self, proof: Refutation) -> Refutation:
         """Translate a proof from the solver's nodes to rows of the table, without barriers."""
         rows = self.rows.tolist()
 
-        def pair(nodes: Pair) -> Pair:
-            return Pair(rows[nodes.one], rows[nodes.other], nodes.first, nodes.then)
+        def pair(nodes: WriterPair) -> WriterPair:
+            return WriterPair(rows[nodes.one], rows[nodes.other], nodes.first, nodes.then)
 
         def cycle(original: Cycle) -> Cycle:
             return remove_barriers(original.links, rows)
 
-        return Proof(
+        return Refutation(
             tuple((pair(decided), cycle(why)) for decided, why in proof.decisions),
             None if proof.cycle is None else cycle(proof.cycle),
             None if proof.split is None else pair(proof.split),
             tuple(self._translate_proof(part) for part in proof.both),
         )
 
-    def version_orders(self, pairs: list[Pair]) -> list[tuple[int, list[int]]]:
+    def version_orders(self, pairs: list[WriterPair]) -> list[tuple[int, list[int]]]:
         """Return the writers of each key in order: first the known ones, then those that `pairs` orders."""
         txn, key_of = self.table.step_txn.tolist(), self.table.step_key.tolist()
         orders: dict[int, list[int]] = {}

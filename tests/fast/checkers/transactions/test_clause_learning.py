@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from splitbrain.checkers.transactions.clause_learning import OutOfStepsError, OutOfTimeError, Part, Search
+from splitbrain.checkers.transactions.clause_learning import ClauseSearch, Formula, OutOfStepsError, OutOfTimeError
 from splitbrain.checkers.transactions.clingo_search import solve_with_clingo
 
 
@@ -17,7 +17,7 @@ def random_part(seed):
         [random.choice((1, 1, -1)) * name for name in random.sample(range(1, 9), random.randint(1, 3))]
         for _ in range(random.randint(4, 16))
     ]
-    return Part(conditions, arcs, [(0, 1), (1, 2)])
+    return Formula(conditions, arcs, [(0, 1), (1, 2)])
 
 
 def is_solution(part, true):
@@ -46,22 +46,22 @@ def compare(solve, count):
 
 
 def test_search_agrees_with_brute_force():
-    compare(lambda part: Search(part, lambda name: name % 2 == 0).solve(lambda: 60.0), 400)
+    compare(lambda part: ClauseSearch(part, lambda name: name % 2 == 0).solve(lambda: 60.0), 400)
 
 
 def chain_of_arcs(length):
     """A part without a conflict, in which each arc makes the search walk all earlier ones."""
     arcs = {number: (number, number - 1) for number in range(1, length + 1)}
-    return Part([[number] for number in arcs], arcs, [])
+    return Formula([[number] for number in arcs], arcs, [])
 
 
 def test_search_looks_at_the_clock_even_if_it_meets_no_conflict():
     with pytest.raises(OutOfTimeError):
-        Search(chain_of_arcs(300), bool).solve(lambda: 0.0)
+        ClauseSearch(chain_of_arcs(300), bool).solve(lambda: 0.0)
 
 
 def test_search_stops_after_the_granted_steps_and_can_resume():
-    search = Search(chain_of_arcs(300), bool)
+    search = ClauseSearch(chain_of_arcs(300), bool)
     with pytest.raises(OutOfStepsError):
         search.solve(lambda: 60.0, steps_max=1_000)
     assert 1_000 < search.steps < 1_200
