@@ -36,7 +36,7 @@ READ_NUMBERS: Final = (
 )
 READ_MATCHING: Final = {sign: f"{READ_NUMBERS} {sign} %s" for sign in COMPARISONS}
 DUPLICATE: Final = "23"
-READ_ONLY: Final = "25"
+READ_ONLY: Final = "25006"
 UNKNOWN: Final = "40003"
 """The server does not know whether the statement happened. All other codes of class 40 are rollbacks."""
 LEVELS: Final = ("read-committed", "repeatable-read", "serializable")
@@ -194,7 +194,7 @@ class SqlStore:
         try:
             return connection.execute(statement, parameters)
         except Exception as error:
-            if _sqlstate(error).startswith(READ_ONLY):  # the primary has moved
+            if _sqlstate(error) == READ_ONLY:  # the primary has moved
                 self.close()
             raise self._classify(error) from error
 

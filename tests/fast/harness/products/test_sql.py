@@ -154,11 +154,12 @@ def test_a_refused_statement_fails_and_a_lost_commit_is_indeterminate(product: S
             store.transact(transfer)
         store.close()
     store, connection = open_store(product)
-    for code, outcome in (("25006", Refused), ("57P01", RuntimeError), ("40003", RuntimeError)):
+    for code, outcome in (("57P01", RuntimeError), ("40003", RuntimeError), ("25006", Refused)):
         connection.failures["INSERT"] = failure(code)
         with pytest.raises(outcome):
             store.put("new", "1", 0)
     assert store.put("new", "1", 0) == 1
+    assert product.connections[-1] is not connection  # a read-only server is no longer the primary
     assert store.put("new", "2", 0) is None  # somebody was first
     assert store.put("new", "2", 7) is None
     assert store.put("new", "2", 1) == 2
