@@ -303,6 +303,9 @@ def _format_option(parser: Parser, option: str, *, is_own: bool = False) -> list
     if option in _COMMANDS:
         label += " CMD"
         text = text if is_own else _COMMANDS[option]
+    elif action.choices and len(f"  {label} {'|'.join(action.choices)}") > WIDTH:
+        label += " VALUE"
+        text = f"{', '.join(action.choices)}: {text}"
     elif action.choices:
         label += f" {'|'.join(action.choices)}"
     elif action.metavar:

@@ -363,6 +363,7 @@ MODELS: Final[Mapping[str, Functions]] = {
     "stack": {"push": (ANYTHING, None), "pop": (None, ANYTHING)},
     "total-queue": {**_QUEUE, "drain": (None, _ELEMENTS)},
     "transactions": _TRANSACTIONS,
+    "unique-ids": {"generate": (None, ANYTHING)},
     "watch": _WATCH,
 }
 """The functions of the built-in models."""
