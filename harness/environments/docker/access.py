@@ -73,7 +73,7 @@ def _read_greeting(address: str, port: int) -> bytes:
         return b""
 
 
-class Access:
+class NodeAccess:
     """The way to the nodes of one run.
 
     Attributes:

@@ -19,7 +19,6 @@ import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
@@ -29,6 +28,7 @@ import paramiko
 import requests
 from docker.tls import TLSConfig
 from docker.utils import kwargs_from_env
+from requests.adapters import HTTPAdapter
 
 from splitbrain.harness.base.errors import InfrastructureError
 
@@ -46,7 +46,7 @@ REMEDY: Final = "Start one (systemctl start docker), or name one in DOCKER_HOST.
 
 
 @dataclass(frozen=True)
-class Machine:
+class EngineMachine:
     """The machine on which the engine runs containers: this one, a virtual one, or a remote one.
 
     Attributes:
@@ -60,22 +60,33 @@ class Machine:
     is_here: bool
 
 
-def find_machine() -> Machine | None:
-    """Describe the engine's machine; None if no engine answers. Each engine is asked once."""
+_MACHINES: Final[dict[str, EngineMachine | None]] = {}
+"""What each engine has said, by its address. None stands for silence, until `connect` reaches that engine."""
+
+
+def find_machine() -> EngineMachine | None:
+    """Describe the engine's machine; None if no engine answers. Each engine is asked once, even a dead one."""
     try:
         return _ask_machine(find_engine()["base_url"])
     except InfrastructureError:
         return None
 
 
-@cache
-def _ask_machine(host: str) -> Machine:
-    with connect(ASK_S) as client:
-        info = client.api.info()
+def _ask_machine(host: str) -> EngineMachine | None:
+    if host not in _MACHINES:
+        try:
+            with connect(ASK_S) as client:
+                _MACHINES[host] = _describe_machine(host, client.api.info())
+        except InfrastructureError:
+            _MACHINES[host] = None
+    return _MACHINES[host]
+
+
+def _describe_machine(host: str, info: dict[str, Any]) -> EngineMachine:
     here = os.uname()
     is_rootless = "name=rootless" in (info.get("SecurityOptions") or ())
     is_same = info["Name"] == here.nodename and info["KernelVersion"] == here.release
-    return Machine(
+    return EngineMachine(
         architecture=info["Architecture"],
         kernel=info["KernelVersion"],
         # A container may have its host's name, but it does not have the engine's files.
@@ -93,10 +104,18 @@ def find_engine() -> dict[str, Any]:
     try:
         name = "default" if os.environ.get("DOCKER_HOST") else _find_context_name(folder)
         if name == "default":
-            return {"base_url": DEFAULT_SOCKET, **kwargs_from_env()}
+            return _read_variables()
         return _read_context(folder, name)
     except (OSError, ValueError, KeyError, docker.errors.TLSParameterError) as error:
         raise InfrastructureError(f"Docker's settings in {folder} cannot be used: {plain(error)}.") from error
+
+
+def _read_variables() -> dict[str, Any]:
+    """The engine that DOCKER_HOST, DOCKER_CERT_PATH and DOCKER_TLS_VERIFY name."""
+    engine = {"base_url": DEFAULT_SOCKET, **kwargs_from_env()}
+    if tls := engine.get("tls"):
+        engine["tls"] = _EngineTls(client_cert=tls.cert, ca_cert=tls.ca_cert, verify=tls.verify)
+    return engine
 
 
 def _find_context_name(folder: Path) -> str:
@@ -120,8 +139,29 @@ def _read_context(folder: Path, name: str) -> dict[str, Any]:
     if not endpoint["Host"].startswith("tcp://") or (is_verified and not files):
         return {"base_url": endpoint["Host"]}
     certificate = (files["cert"], files["key"]) if "cert" in files else None
-    tls = TLSConfig(client_cert=certificate, ca_cert=files.get("ca"), verify=is_verified)
+    tls = _EngineTls(client_cert=certificate, ca_cert=files.get("ca"), verify=is_verified)
     return {"base_url": endpoint["Host"], "tls": tls}
+
+
+class _EngineTls(TLSConfig):
+    """Trusts what Docker's settings say. With the SDK's class, REQUESTS_CA_BUNDLE and CURL_CA_BUNDLE would win."""
+
+    def configure_client(self, client: docker.APIClient) -> None:
+        super().configure_client(client)
+        if self.ca_cert or not self.verify:
+            client.mount("https://", _FixedTrustAdapter(client.verify or False))
+
+
+class _FixedTrustAdapter(HTTPAdapter):
+    """Verifies every request in the same way: by the authority in a file, or not at all."""
+
+    def __init__(self, verify: str | bool) -> None:
+        super().__init__(pool_maxsize=CONNECTIONS_MAX)
+        self._verify = verify
+
+    def send(self, request: requests.PreparedRequest, *args: Any, **options: Any) -> requests.Response:
+        options["verify"] = self._verify
+        return super().send(request, *args, **options)
 
 
 @contextmanager
@@ -140,6 +180,8 @@ def connect(timeout_s: float = TIMEOUT_S) -> Iterator[docker.DockerClient]:
         raise InfrastructureError(f"The Docker engine at {host} does not answer: {plain(error)}. {REMEDY}") from error
     try:
         client.api.ping()
+        if _MACHINES.get(host) is None:
+            _MACHINES.pop(host, None)  # it may have been silent before
         yield client
     except (requests.ConnectionError, requests.Timeout) as error:
         raise InfrastructureError(

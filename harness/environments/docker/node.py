@@ -301,7 +301,7 @@ class DockerNode(SupervisedNode):
         try:
             api.start(container)
             status = int(api.wait(container, timeout=int(timeout_s))["StatusCode"])
-            output = self._read_log(container, lines=1000)
+            output = str(api.logs(container).decode(errors="replace"))
         except FAILURES as error:
             raise self._cannot_run(command, error) from error
         finally:

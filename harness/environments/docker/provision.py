@@ -12,7 +12,7 @@ from docker import DockerClient
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.clock_methods import uses_faketime
-from splitbrain.harness.environments.docker.access import Access
+from splitbrain.harness.environments.docker.access import NodeAccess
 from splitbrain.harness.environments.docker.availability import find_architecture
 from splitbrain.harness.environments.docker.clocks import DockerClocks, DockerFaketimeClocks
 from splitbrain.harness.environments.docker.cluster import DockerCluster
@@ -61,7 +61,7 @@ class Provision:
         self._control: Control | None = None
         self._containers: dict[str, str] = {}
         self._nodes: dict[str, DockerNode] = {}
-        self._access = Access(client, threads)
+        self._access = NodeAccess(client, threads)
         self._endpoints: dict[str, Endpoint] = {}
         self._disks = ExitStack()
         self._supervision = AsyncExitStack()

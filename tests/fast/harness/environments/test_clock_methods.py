@@ -7,7 +7,7 @@ import pytest
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.environments.clock_methods import CLOCKS, RATES, find_lacking_clocks, uses_faketime
 from splitbrain.harness.environments.docker import availability
-from splitbrain.harness.environments.docker.engine import Machine
+from splitbrain.harness.environments.docker.engine import EngineMachine
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.simulation.fault_interfaces import SimClocks
 from splitbrain.harness.faults.blind_spots import describe_blind_spots
@@ -20,7 +20,7 @@ REASON = "libfaketime cannot reach the server, because x is a Go program; use an
 
 @pytest.fixture
 def arm_engine(monkeypatch: pytest.MonkeyPatch) -> None:
-    machine = Machine(architecture="aarch64", kernel="6.1", is_here=False)
+    machine = EngineMachine(architecture="aarch64", kernel="6.1", is_here=False)
     monkeypatch.setattr(availability, "find_machine", lambda: machine)
     monkeypatch.setattr(availability, "no_queue", lambda: None)
     monkeypatch.setattr(DockerEnvironment, "preflight", lambda *_: None)

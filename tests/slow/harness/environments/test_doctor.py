@@ -14,7 +14,7 @@ import pytest
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments import doctor
 from splitbrain.harness.environments.docker.availability import refused
-from splitbrain.harness.environments.docker.engine import Machine
+from splitbrain.harness.environments.docker.engine import EngineMachine
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.docker.images import DEFAULT_BASE, MADE_BASE
 from splitbrain.harness.faults.catalogue import general_faults
@@ -38,7 +38,7 @@ class FakeEngine:
         self.images = self
         self._present = present
         self.way = way
-        self.machine = Machine(architecture="x86_64", kernel="6.1", is_here=True)
+        self.machine = EngineMachine(architecture="x86_64", kernel="6.1", is_here=True)
 
     def version(self) -> dict[str, Any]:
         return {"Version": "28.2.2", "ApiVersion": "1.50"}
@@ -161,7 +161,7 @@ def test_the_base_image_of_the_environment_is_looked_for(
 def test_an_unavailable_fault_has_a_reason_and_a_remedy(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.geteuid", lambda: 1000)
     engine = FakeEngine(MADE_BASE)
-    engine.machine = Machine(architecture="riscv64", kernel="6.1", is_here=True)
+    engine.machine = EngineMachine(architecture="riscv64", kernel="6.1", is_here=True)
     monkeypatch.setattr(
         "splitbrain.harness.environments.docker.availability._no_queue_on_engine",
         lambda: "the kernel cannot; change it",
@@ -193,7 +193,7 @@ def test_the_way_to_containers_is_what_a_connection_has_shown(
 def test_root_of_another_machine_than_the_engines_breaks_no_disks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.geteuid", lambda: 0)
     engine = FakeEngine(MADE_BASE)
-    engine.machine = Machine(architecture="x86_64", kernel="6.1", is_here=False)
+    engine.machine = EngineMachine(architecture="x86_64", kernel="6.1", is_here=False)
     assert examine(monkeypatch, engine)["power"].detail == "the harness is not root on the engine's machine"
 
 

@@ -6,10 +6,19 @@ import hashlib
 import json
 from pathlib import Path
 
+import docker
 import pytest
+import requests
+from requests.adapters import HTTPAdapter
 
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.environments.docker.engine import DEFAULT_SOCKET, SESSIONS_MAX, calls_at_once, find_engine
+from splitbrain.harness.environments.docker.engine import (
+    DEFAULT_SOCKET,
+    SESSIONS_MAX,
+    _ask_machine,
+    calls_at_once,
+    find_engine,
+)
 
 HOSTS = {"colima": "unix:///run/colima/docker.sock", "far": "ssh://me@far", "tcp": "tcp://far:2376"}
 
@@ -77,3 +86,42 @@ def test_a_missing_or_damaged_context_is_one_sentence(monkeypatch: pytest.Monkey
     monkeypatch.setenv("DOCKER_CONTEXT", "typo")
     with pytest.raises(InfrastructureError, match=r"^There is no Docker context 'typo'"):
         find_engine()
+
+
+@pytest.mark.parametrize("by_context", [True, False])
+def test_the_engines_authority_wins_over_the_bundle_of_requests(
+    by_context: bool, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    folder = tmp_path / "contexts" / "tls" / hashlib.sha256(b"tcp").hexdigest() / "docker"
+    folder.mkdir(parents=True)
+    for name in ("ca", "cert", "key"):
+        (folder / f"{name}.pem").touch()
+    monkeypatch.setenv("REQUESTS_CA_BUNDLE", "/another/bundle.pem")
+    if by_context:
+        monkeypatch.setenv("DOCKER_CONTEXT", "tcp")
+    else:
+        monkeypatch.setenv("DOCKER_HOST", HOSTS["tcp"])
+        monkeypatch.setenv("DOCKER_CERT_PATH", str(folder))
+        monkeypatch.setenv("DOCKER_TLS_VERIFY", "1")
+
+    def send(*_: object, verify: str, **_options: object) -> None:
+        raise requests.ConnectionError(f"verified by {verify}")
+
+    monkeypatch.setattr(HTTPAdapter, "send", send)
+    with docker.APIClient(**find_engine(), version="1.41") as client, pytest.raises(requests.ConnectionError) as raised:
+        client.ping()
+    assert str(raised.value) == f"verified by {folder / 'ca.pem'}"
+
+
+def test_a_dead_engine_is_waited_for_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    attempts = []
+
+    def connect(timeout_s: float) -> None:
+        attempts.append(timeout_s)
+        raise InfrastructureError("No Docker engine answers.")
+
+    monkeypatch.setattr("splitbrain.harness.environments.docker.engine.connect", connect)
+    monkeypatch.setattr("splitbrain.harness.environments.docker.engine._MACHINES", {})
+    assert _ask_machine(HOSTS["colima"]) is None
+    assert _ask_machine(HOSTS["colima"]) is None
+    assert len(attempts) == 1

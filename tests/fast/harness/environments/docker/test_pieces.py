@@ -15,6 +15,7 @@ from typing import Any
 import docker.errors
 import pytest
 
+from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.environments.docker import images, leftovers, node_image, owner
 from splitbrain.harness.environments.docker.cluster import LOG_BYTES_MAX, DockerCluster, unpack_logs
@@ -211,6 +212,16 @@ def test_official_and_recipe_forbid_a_fall_back(caplog: pytest.LogCaptureFixture
 def test_a_version_that_does_not_say_which_release_runs_is_refused(version: str) -> None:
     with pytest.raises(PlanError, match=r"does not say which release to test: name one, such as some-store@7\.0\.15"):
         product(**{"7.0.15": RECIPE}).at(version)
+
+
+@pytest.mark.parametrize("name", ["redis@8", "redis@8-alpine", "mongodb@7", "mysql@9", "etcd@4"])
+def test_a_bare_major_version_is_refused_without_a_recipe_too(name: str) -> None:
+    with pytest.raises(PlanError, match="does not say which release to test"):
+        registry.load("systems", name)
+
+
+def test_a_major_version_of_postgresql_is_one_series() -> None:
+    assert registry.load("systems", "postgres@16").version == "16"
 
 
 def test_a_version_without_a_recipe_is_a_tag_of_the_official_image() -> None:
