@@ -67,7 +67,8 @@ class LogPattern:
         folder: Has one subfolder for each node; None if no logs were collected.
         pattern: A case-insensitive regular expression for lines that mean a crash.
         healthy: A regular expression for exceptions to `pattern`, or "".
-        excused: What was right to stop, and is not searched: a node such as "n1", or a log such as "n1/manager.log".
+        excused: What is not searched: a node such as "n1" or a log such as "n1/manager.log", whose program was right to
+            stop, or a folder of data such as "n1/rollback".
     """
 
     info = CheckerInfo(
@@ -100,7 +101,7 @@ class LogPattern:
                 problem = problem or f"the time ran out after {counts['files']:,} files"
                 break
             relative = path.relative_to(self.folder)
-            if relative.parts[0] in self.excused or relative.as_posix() in self.excused:
+            if any(relative.is_relative_to(excused) for excused in self.excused):
                 continue
             counts["files"] += 1
             try:

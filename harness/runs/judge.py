@@ -259,4 +259,5 @@ def find_log_checkers(run: Run, plan: Plan, system: System, history: History) ->
         return [], unread
     pattern = f"{PATTERN}|{system.crash_log}" if system.crash_log else PATTERN
     excused = find_excused_logs(read_servers(run), fault_windows(history.fault_events))
+    excused |= {f"{node}/{kept}" for node in files for kept in system.kept_folders}  # they hold data, not log lines
     return [LogPattern(folder=folder, pattern=pattern, healthy=system.healthy_log, excused=excused)], unread

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import math
 from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 from typing import Final
@@ -14,6 +15,9 @@ from splitbrain.harness.interfaces.product_protocol import Node
 SIZE_MAX: Final = "16M"
 FILES_MAX: Final = 100
 """A run keeps at most this many files from each folder of a node, and only those below SIZE_MAX."""
+PIECE_BYTES: Final = 2 << 20
+"""How much of a file one command sends. In Base64, that must stay below the 4 MiB of output that SSH keeps."""
+SEND_PIECE: Final = 'dd if="$1" bs="$2" skip="$3" count=1 2>/dev/null | base64'
 
 
 async def copy_folders(nodes: Sequence[Node], folders: Sequence[str], target: Path) -> None:
@@ -31,7 +35,7 @@ async def copy_folders(nodes: Sequence[Node], folders: Sequence[str], target: Pa
 async def _copy_folder(node: Node, folder: str, target: Path) -> None:
     source = f"{node.data}/{folder}"
     try:
-        await node.run("test", "-d", source)
+        await _run_script(node, 'test -d "$1"', source)
     except RemoteError as error:
         if error.status == 1:
             return
@@ -41,10 +45,27 @@ async def _copy_folder(node: Node, folder: str, target: Path) -> None:
         path = PurePosixPath(line)
         if not path.is_relative_to(source) or ".." in path.parts:  # a node's answer is not trusted
             raise InfrastructureError(f"{node.name} lists {line!r} as a file in {source}.")
-        try:
-            content = base64.b64decode(await node.run("base64", line))
-        except ValueError as error:
-            raise InfrastructureError(f"{node.name} did not send {line} in Base64.") from error
+        content = await _read_file(node, line)
         copy = target / folder / path.relative_to(source)
         copy.parent.mkdir(parents=True, exist_ok=True)
         copy.write_bytes(content)
+
+
+async def _read_file(node: Node, path: str) -> bytes:
+    """The bytes that a file has now. Raises InfrastructureError rather than return only a part."""
+    content = b""
+    try:
+        size = int(await _run_script(node, 'wc -c <"$1"', path))
+        for piece in range(math.ceil(size / PIECE_BYTES)):
+            encoded = await _run_script(node, SEND_PIECE, path, str(PIECE_BYTES), str(piece))
+            content += base64.b64decode(encoded)
+            if len(content) < min(size, (piece + 1) * PIECE_BYTES):
+                raise InfrastructureError(f"{node.name} sent only {len(content):,} of the {size:,} bytes of {path}.")
+    except ValueError as error:
+        raise InfrastructureError(f"{node.name} did not send the size of {path}, and the file in Base64.") from error
+    return content[:size]
+
+
+async def _run_script(node: Node, script: str, *arguments: str) -> str:
+    """An image without a shell gets BusyBox's, which has these commands built in."""
+    return await node.run("sh", "-c", script, "keep", *arguments)

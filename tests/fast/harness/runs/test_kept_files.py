@@ -10,11 +10,13 @@ from typing import Any
 import pytest
 
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError
-from splitbrain.harness.runs.kept_files import copy_folders
+from splitbrain.harness.environments.ssh.connection import OUTPUT_BYTES_MAX
+from splitbrain.harness.runs.kept_files import SEND_PIECE, copy_folders
 
 
 class NodeWithFiles:
     data = "/data"
+    output_max = OUTPUT_BYTES_MAX
 
     def __init__(self, name: str, contents: dict[str, bytes]) -> None:
         self.name = name
@@ -23,8 +25,12 @@ class NodeWithFiles:
     async def run(self, program: str, *arguments: str) -> str:
         if not self._contents:
             raise RemoteError(self.name, program, 1)
-        if program == "base64":
-            return base64.encodebytes(self._contents[arguments[0]]).decode()
+        if arguments[1].startswith("wc"):
+            return f"{len(self._contents[arguments[-1]])}\n"
+        if arguments[1] == SEND_PIECE:
+            path, size, number = arguments[-3:]
+            piece = self._contents[path][int(number) * int(size) :][: int(size)]
+            return base64.encodebytes(piece).decode()[: self.output_max]
         return "\n".join(self._contents)
 
 
@@ -33,7 +39,7 @@ def copy(target: Path, *nodes: Any) -> None:
 
 
 def test_binary_files_arrive_whole_and_a_node_may_lack_the_folder(tmp_path: Path) -> None:
-    content = bytes(range(256))
+    content = bytes(range(251)) * 20_000  # more than one command can send
     copy(tmp_path, NodeWithFiles("n1", {}), NodeWithFiles("n2", {"/data/rollback/a/b.bson": content}))
     assert (tmp_path / "n2/rollback/a/b.bson").read_bytes() == content
     assert not (tmp_path / "n1").exists()
@@ -44,3 +50,11 @@ def test_a_path_outside_the_folder_is_refused_and_the_other_nodes_are_still_copi
     with pytest.raises(InfrastructureError, match="n1 lists"):
         copy(tmp_path, NodeWithFiles("n1", {path: b"x"}), NodeWithFiles("n2", {"/data/rollback/a": b"y"}))
     assert [file.name for file in tmp_path.rglob("*") if file.is_file()] == ["a"]
+
+
+def test_a_file_that_arrives_in_part_is_not_kept(tmp_path: Path) -> None:
+    node = NodeWithFiles("n1", {"/data/rollback/a": b"123456"})
+    node.output_max = 4
+    with pytest.raises(InfrastructureError, match="n1 sent only 3 of the 6 bytes"):
+        copy(tmp_path, node)
+    assert not list(tmp_path.iterdir())
