@@ -104,6 +104,8 @@ def guess_model(events: Sequence[Op], preferred: Sequence[str] = ()) -> Guess:
             return _guess_transactions(events)
         case "counter" if any(event.final for event in events):
             return Guess(("eventual-counter",))
+        case "counter" if "read" in functions:
+            return _choose_preferred(_COUNTERS, preferred)
         case "queue" if "total-queue" in preferred:
             return Guess(("total-queue",))
         case "mutex" if any(value_types - {bool} for value_types in types.values()):
@@ -135,8 +137,14 @@ def _guess_set_or_counter(events: Sequence[Op], types: Types, preferred: Sequenc
     eventual = [model for model in candidates if model in EVENTUAL_MODELS]
     if len(eventual) == 1 and any(event.final for event in events) and "counter-bounds" not in fitting:
         return Guess((eventual[0],))
-    if fitting:
-        return Guess((fitting[0],))
+    return _choose_preferred(candidates, preferred)
+
+
+def _choose_preferred(candidates: tuple[str, ...], preferred: Sequence[str]) -> Guess:
+    """Choose among models that differ only in how far reads may lag."""
+    for model in preferred:
+        if model in candidates:
+            return Guess((model,))
     return Guess(candidates, "the history does not say whether reads may lag" if candidates else "")
 
 

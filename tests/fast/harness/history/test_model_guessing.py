@@ -26,7 +26,8 @@ def events_of(*calls, final=False):
         ({"push", "pop"}, "stack"),
         ({"acquire", "release"}, "mutex"),
         ({"add", "contains"}, "set"),
-        ({"increment", "read"}, "counter"),
+        ({"increment"}, "counter"),
+        ({"increment", "read"}, ""),
         ({"txn"}, "transactions"),
         ({"send", "drain"}, "kafka"),
         ({"generate"}, "unique-ids"),
@@ -53,6 +54,7 @@ def test_the_model_is_inferred_only_if_the_operations_are_unambiguous(functions,
         ([("transfer", {}, {}), ("read", None, {"a": -1, "b": 11})], "bank"),
         ([("add", 1, 1), ("read", None, [1])], "eventual-set"),
         ([("add", 1, 1), ("read", None, 1)], "counter"),
+        ([("increment", 1, 1), ("read", None, 0)], "eventual-counter"),
     ],
 )
 def test_values_that_may_mean_something_else_leave_only_candidates(calls, candidate):
