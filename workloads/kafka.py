@@ -121,9 +121,9 @@ class KafkaWorkload(Workload):
         needed = self.operations
         if not plan.options["transactions"]:
             needed -= {"txn"}
-        if not plan.options["consumer_group"]:
-            needed -= {"subscribe"}
-        return needed
+        if plan.options["consumer_group"]:
+            return needed - {"assign"}
+        return needed - {"subscribe", "commit", "committed"}
 
     def header(self, plan: Plan) -> Header:
         return Header(splitbrain=1, model="kafka", workload=self.name, plan=plan.digest())

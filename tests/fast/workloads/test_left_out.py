@@ -9,9 +9,11 @@ from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.generator import limit
 from splitbrain.harness.generator.simulate import simulate
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.harness.testing.plans import run_plan
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
+from splitbrain.workloads.kafka import KafkaWorkload
 from tests.support.any_machine import pretend_docker_works
 
 
@@ -60,3 +62,8 @@ def test_a_log_needs_transactions_only_if_they_are_asked_for(monkeypatch: pytest
     resolve({"system": "kafka"})
     with pytest.raises(PlanError, match="needs the operation txn"):
         resolve({"system": "kafka", "options": {"transactions": True}})
+
+
+def test_kafka_needs_the_operations_of_groups_only_for_a_group() -> None:
+    plan = Plan(options={"transactions": False, "consumer_group": False})
+    assert KafkaWorkload().find_needed(plan) == {"assign", "send", "poll", "drain"}
