@@ -40,7 +40,7 @@ from splitbrain.harness.interfaces.product_protocol import (
     members_at,
 )
 from splitbrain.harness.interfaces.protocols import Client, Cluster, Option
-from splitbrain.harness.interfaces.upgrades import Upgrades
+from splitbrain.harness.interfaces.upgrades import Upgrades, is_version, parse_version
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.plan import Fields
 
@@ -123,7 +123,7 @@ class System:
         events: Regular expressions of log lines, by the name of the event that they announce ("elected", "deposed").
             Triggers wait for them, and reports show them (`reports/story/logs.py`).
         kept_folders: Folders below `Node.data` that a run keeps beside the node's logs. Copying needs the programs
-            test, find and base64 on the node.
+            sh, test, find, wc, dd and base64 on the node. They are not searched for crashes.
         options: The system's own options.
         varies: The values that `splitbrain hunt` tries for some of these options, by name; the most promising first.
         operations: The `f` values that its clients understand; a family sets this.
@@ -253,14 +253,15 @@ class System:
             raise PlanError(f"The system {self.name!r} has no versions to choose from.")
         if version not in self.versions:
             version = re.sub(r"^v(?=\d)", "", version)
-        known = [name for name in self.versions if _begins_with(name, version)]
-        newest = max(known, key=_version_key, default=version)
+        known = [name for name in self.versions if name == version or name.startswith(f"{version}.")]
+        newest = max(known, key=parse_version, default=version)
         if version not in (*self.versions, self.version):
             is_number = version[:1].isdecimal()
-            # A registry's tag "7" follows the newest 7.x. The newest that we know may be years older.
-            spans_series = "." not in version and bool(known) and bool(self.image)
+            # A registry's tag "7" is 7.0 one year and 7.4 the next. But PostgreSQL's "17" is one series of releases.
+            has_minor_series = bool(known) or "." in self.version
+            spans_series = len(parse_version(version)) == 1 and has_minor_series and bool(self.image)
             if version and (spans_series or not (is_number or known)):
-                example = max(known or self.versions or [self.version], key=_version_key)
+                example = max(known or self.versions or [self.version], key=parse_version)
                 raise PlanError(
                     f"{self.name}@{version} does not say which release to test:"
                     f" name one, such as {self.name}@{example}."
@@ -460,12 +461,10 @@ class System:
 
     def _check_versions(self, reported: Sequence[str]) -> None:
         """What is installed, or in the user's image, may be any version. The run must not carry the name of another."""
-        wanted = re.match(r"\d+(?:\.\d+)*", self.requested_version)  # "17" of the tag "17-alpine"
-        if wanted is None:
+        if not self.requested_version[:1].isdecimal():
             return
         for text in reported:
-            numbers = re.findall(r"\d+(?:\.\d+)*", text)
-            if not any(_begins_with(number, wanted[0]) for number in numbers):
+            if not any(is_version(word, self.requested_version) for word in text.split()):
                 raise SetupError(
                     f"The servers are {self.name} {text}, not {self.requested_version}: leave out"
                     f" @{self.requested_version}, or provide that version."
@@ -480,16 +479,6 @@ async def _find_silent_nodes(members: Members) -> str:
         if not listens:
             reasons.append(f"{node.name}: nothing listens at {node.host}:{node.ports['client']}")
     return "; ".join(reasons)
-
-
-def _begins_with(version: str, prefix: str) -> bool:
-    """Compare whole parts: 3.5.16 begins with 3.5, but not with 3.5.1."""
-    wanted = prefix.split(".")
-    return version.split(".")[: len(wanted)] == wanted
-
-
-def _version_key(version: str) -> list[int]:
-    return [int(part) for part in version.split(".") if part.isdecimal()]
 
 
 def _join_exits(reasons: Sequence[str]) -> str:
