@@ -236,7 +236,7 @@ class Galera(family.MysqlClients):
         for row in rows:
             name = row["Variable_name"].removeprefix("wsrep_")
             state[name] = row["Value"]
-        version = family.parse_version(state["version"])
+        version = family.drop_version_suffix(state["version"])
         if state["cluster_status"] != "Primary":
             return sb.Status(leads=False, missing="it is outside the primary component", version=version)
 

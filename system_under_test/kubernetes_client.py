@@ -74,7 +74,7 @@ def select_key(key: str) -> dict[str, str]:
     return {"fieldSelector": f"metadata.name={encode_name(key)}"}
 
 
-def parse_version(resource: Mapping[str, Any]) -> int:
+def parse_revision(resource: Mapping[str, Any]) -> int:
     """Return the resourceVersion, which is a revision of etcd."""
     return int(resource["metadata"]["resourceVersion"])
 
@@ -92,7 +92,7 @@ class Session:
 
     def note(self, resource: Mapping[str, Any]) -> int:
         """Remember the version of a resource, and return it."""
-        version = parse_version(resource)
+        version = parse_revision(resource)
         with self._lock:
             self.newest = max(self.newest, version)
         return version
@@ -123,7 +123,7 @@ class Store:
             query["resourceVersion"] = str(self.session.newest)
             query["resourceVersionMatch"] = "NotOlderThan"
         answer = ask(self.api, "GET", f"{CONFIG_MAPS}?{urlencode(query)}")
-        self.listed_at = parse_version(answer)
+        self.listed_at = parse_revision(answer)
         items = answer["items"]
         return self._parse(items[0] if items else None)
 
@@ -185,7 +185,7 @@ class KubernetesClient(WatchingClient):
         if line["type"] == "ERROR":
             too_old = TOO_OLD.search(resource.get("message", ""))
             raise sb.Refused(f"compacted: {int(too_old[1]) + 1}" if too_old else "closed")
-        revision = parse_version(resource)
+        revision = parse_revision(resource)
         if line["type"] == "BOOKMARK":
             return revision
         key = resource["data"]["key"]
@@ -206,7 +206,7 @@ class KubernetesClient(WatchingClient):
             # A watch starts after its resourceVersion. With 0, it would start anywhere and invent events for the past.
             after = max(1, op.value["from"] - 1)
         else:
-            after = parse_version(await self._call(ask, store.api, "GET", f"{CONFIG_MAPS}?limit=1"))
+            after = parse_revision(await self._call(ask, store.api, "GET", f"{CONFIG_MAPS}?limit=1"))
         query = {"watch": "true", "allowWatchBookmarks": "true", "timeoutSeconds": STREAM_S, "resourceVersion": after}
         if "key" in op.value:
             query |= select_key(op.value["key"])

@@ -148,7 +148,7 @@ class SemiSynchronous(family.MysqlClients):
             leads=leads,
             term=server["term"] or 0,
             missing="" if leads else self._describe_broken_replication(sources),
-            version=family.parse_version(server["version"]),
+            version=family.drop_version_suffix(server["version"]),
         )
 
     async def fail_over(self, cluster: sb.Members, node: sb.Node) -> str:

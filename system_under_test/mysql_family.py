@@ -154,7 +154,7 @@ def format_command(node: sb.Node, program: str, *arguments: str) -> list[str]:
     return [program, f"--defaults-file={node.files}/my.cnf", *arguments]  # this flag must come first
 
 
-def parse_version(version: str) -> str:
+def drop_version_suffix(version: str) -> str:
     """Return the number in a server's version: "10.11.6" for "10.11.6-MariaDB-log"."""
     number, _, _ = version.partition("-")
     return number

@@ -198,7 +198,7 @@ class MysqlGroup(family.MysqlClients):
     def status(self, node: sb.Node) -> sb.Status:
         """Report the number of the member's view as its term. A node outside the majority has none."""
         server, *members = family.ask(node, "SELECT @@read_only AS read_only, @@version AS version", MEMBERS)
-        version = family.parse_version(server["version"])
+        version = family.drop_version_suffix(server["version"])
         own = next((member for member in members if member["is_self"]), None)
         if own is None or own["state"] not in ("ONLINE", "RECOVERING"):
             return sb.Status(leads=False, missing="it is in no group", version=version)

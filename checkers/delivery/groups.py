@@ -32,7 +32,7 @@ class Reading(NamedTuple):
     offsets: list[int]
 
 
-class Move(NamedTuple):
+class OffsetMove(NamedTuple):
     """A call that may have set a group's offset."""
 
     call: Call
@@ -72,8 +72,8 @@ class Share:
     name: Any
     key: str
     readings: list[Reading] = field(default_factory=list)
-    advances: list[Move] = field(default_factory=list)
-    rewinds: list[Move] = field(default_factory=list)
+    advances: list[OffsetMove] = field(default_factory=list)
+    rewinds: list[OffsetMove] = field(default_factory=list)
     blind: Call | None = None
     processed: defaultdict[int, list[Reading]] = field(default_factory=lambda: defaultdict(list))
     has_members: bool = False
@@ -83,13 +83,13 @@ class Share:
     def find_skips(self, offsets: Sequence[int]) -> Iterator[Skip]:
         """Move the frontier through time. `offsets` are those of all messages of the log, in order."""
         # A call may have had its effect as soon as it began, and must be explained when it ends.
-        moments: list[tuple[int, Move | Reading]] = [(move.call.invoke, move) for move in self.advances]
+        moments: list[tuple[int, OffsetMove | Reading]] = [(move.call.invoke, move) for move in self.advances]
         moments += [(index, reading) for reading in self.readings for index in (reading.call.invoke, reading.end)]
         origin = bisect_left(offsets, self._find_origin())
         got: dict[int, Call] = {}
         before = None
         for index, item in with_checkpoints(sorted(moments, key=itemgetter(0))):
-            if isinstance(item, Move):
+            if isinstance(item, OffsetMove):
                 passed = bisect_left(offsets, item.offset)
                 if passed >= self.frontier:
                     self.frontier = passed
@@ -142,7 +142,7 @@ class Share:
         return "a member whose poll got no answer may have read and committed what lies between"
 
 
-class Groups:
+class ConsumerGroups:
     """Sorts the calls of consumers, which come with their completions and answered steps, by group and log."""
 
     def __init__(self, consumers: Iterable[tuple[Call, int, Any]]) -> None:
@@ -173,8 +173,8 @@ class Groups:
             if call.argument[key] == 0:
                 share.starts_at_beginning = True
             else:  # from now on, this member may move the group anywhere
-                share.advances.append(Move(call, NEVER))
-                share.rewinds.append(Move(call, 0))
+                share.advances.append(OffsetMove(call, NEVER))
+                share.rewinds.append(OffsetMove(call, 0))
 
     def _note_call(self, call: Call, end: int, steps: Any, subscription: Call | None) -> None:
         read: defaultdict[str, list[int]] = defaultdict(list)
@@ -188,10 +188,10 @@ class Groups:
         for key, offset in (commits or {}).items():
             share = self._find_share(name, key)
             if not read[key]:
-                share.rewinds.append(Move(call, offset))
+                share.rewinds.append(OffsetMove(call, offset))
             # What a member read moves the group anyway, and its commit must not excuse how it got there.
             if subscription is None or not read[key] or offset > max(read[key]) + 1:
-                share.advances.append(Move(call, offset))
+                share.advances.append(OffsetMove(call, offset))
 
         for key, offsets in read.items():
             reading = Reading(call, end, offsets)

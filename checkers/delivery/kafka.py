@@ -25,7 +25,7 @@ import msgspec
 
 from splitbrain.checkers.certificates.logs import verify_log
 from splitbrain.checkers.datatypes.calls import Call, calls_of
-from splitbrain.checkers.delivery.groups import Groups, Share, Skip
+from splitbrain.checkers.delivery.groups import ConsumerGroups, Share, Skip
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
@@ -548,7 +548,7 @@ class _Analysis:
         committed = set()
         if self._is_isolated:
             committed = {call.invoke for call, sent in self._senders if sent[0].committed != NEVER}
-        shares = Groups(self._consumers).shares.values()
+        shares = ConsumerGroups(self._consumers).shares.values()
         is_run = any(op.f == FINAL_READS for op in self._history.fault_events)
         if is_run and any(share.has_members for share in shares) and not any(share.readings for share in shares):
             self.doubt = "no member of a consumer group got a message."

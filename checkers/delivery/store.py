@@ -81,7 +81,7 @@ class Change(msgspec.Struct, gc=False, eq=False):
         return f"{what} {format_plain(self.key)} at revision {self.revision}"
 
 
-class Step(NamedTuple):
+class KeyEffect(NamedTuple):
     """What a write does to one key. `existed` is the answer to a delete, if there is one."""
 
     state: Token
@@ -105,7 +105,7 @@ class Write(msgspec.Struct, gc=False, eq=False):
     """
 
     call: Call
-    steps: dict[str, Step]
+    steps: dict[str, KeyEffect]
     revision: int | None
     floor: int = -1
     ceiling: Position = LAST
@@ -223,7 +223,7 @@ class _Key:
         return self.versions[max(1, bisect_left(self.versions, position, key=_position)) - 1]
 
 
-class Store:
+class StoreSearch:
     """The search for one history.
 
     Args:

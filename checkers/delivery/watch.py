@@ -33,8 +33,8 @@ from splitbrain.checkers.delivery.store import (
     Change,
     DeadEnd,
     Fact,
-    Step,
-    Store,
+    KeyEffect,
+    StoreSearch,
     Version,
     Write,
 )
@@ -343,16 +343,16 @@ class _Analysis:
         if call.status == FAIL:
             self._failed.append(call)
             return
-        steps: dict[str, Step] = {}
+        steps: dict[str, KeyEffect] = {}
         values = {}
         for kind, key, *rest in _list_steps(call):
             if kind == "put":
-                steps[key] = Step(token_of(rest[0]))
+                steps[key] = KeyEffect(token_of(rest[0]))
                 values[key] = rest[0]
             elif call.ok and rest and key not in steps:
-                steps[key] = Step(ABSENT, existed=rest[0])
+                steps[key] = KeyEffect(ABSENT, existed=rest[0])
             else:  # no answer, or one about an earlier step of this transaction
-                steps[key] = Step(ABSENT)
+                steps[key] = KeyEffect(ABSENT)
         write = Write(call, steps, revision)
         self._writes.append(write)
         if revision is None:
@@ -379,7 +379,7 @@ class _Analysis:
                 self._report_divergence(change, known, stream)
             return known
         owner = self._owners.get(change.revision)
-        if owner is not None and (change.state is not ABSENT or owner.steps.get(change.key) != Step(ABSENT)):
+        if owner is not None and (change.state is not ABSENT or owner.steps.get(change.key) != KeyEffect(ABSENT)):
             self._report_divergence(change, next(iter(changes.values())), stream)
         changes[change.key] = change
         return change
@@ -507,7 +507,7 @@ class _Analysis:
     # ── whether the writes form a store ──────────────────────────────────────────────────────────────────────────────
 
     def _search(self) -> None:
-        store = Store(
+        store = StoreSearch(
             writes=self._writes,
             known=self.known,
             facts=self._facts.values(),
@@ -524,7 +524,7 @@ class _Analysis:
         else:
             self._report_revision(dead_end.goal, dead_end, store)
 
-    def _report_revision(self, revision: int, dead_end: DeadEnd, store: Store) -> None:
+    def _report_revision(self, revision: int, dead_end: DeadEnd, store: StoreSearch) -> None:
         """Say why no write can have got the revision of an event."""
         changes = self.known[revision]
         change = next(iter(changes.values()))
