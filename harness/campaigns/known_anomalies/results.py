@@ -111,10 +111,17 @@ def _describe_trials(trials: list[Trial]) -> str:
 
 
 def summarize(all_results: list[Results]) -> str:
-    """Count the anomalies that were found and the controls that were valid."""
+    """Count the anomalies that were found, and the controls that were run, by their outcome."""
+    total = len(all_results)
     found = sum(results.is_found for results in all_results)
+    tried = sum(bool(results.controls) for results in all_results)
+    broken = sum(results.is_control_broken for results in all_results)
     valid = sum(results.is_control_valid for results in all_results)
-    return f"Anomalies found: {found} of {len(all_results)}. Controls valid: {valid} of {len(all_results)}."
+    text = f"Anomalies found: {found} of {total}."
+    text += f" Controls run: {tried} of {total}; {broken or 'none'} showed a violation."
+    if unfinished := tried - broken - valid:
+        return f"{text} Controls valid: {valid}, and {unfinished} with too few valid runs to count yet."
+    return f"{text} Controls valid: {valid}."
 
 
 def read_trials(store: Path, entry: Entry) -> list[Trial]:

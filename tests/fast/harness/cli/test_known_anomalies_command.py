@@ -118,7 +118,9 @@ def test_results_are_shown_without_running(play: Play, option: str, capsys: pyte
     output = capsys.readouterr().out
     assert "found on 2026-01-02 in attempt 2: 3 of read-your-writes" in output
     assert "untested on 2026-01-02" in output
-    assert "Anomalies found: 1 of 1. Controls valid: 0 of 1." in output
+    words = " ".join(output.split())
+    assert "Anomalies found: 1 of 1. Controls run: 1 of 1; none showed a violation." in words
+    assert "Controls valid: 0, and 1 with too few valid runs to count yet." in words
 
 
 def test_a_misspelled_name_gets_a_suggestion(capsys: pytest.CaptureFixture[str]) -> None:
