@@ -190,7 +190,7 @@ def connect(timeout_s: float = TIMEOUT_S) -> Iterator[docker.DockerClient]:
         ) from error
     except paramiko.ChannelException as error:
         raise InfrastructureError(
-            f"The sshd before the Docker engine at {host} takes no further session;"
+            f"The SSH server of the Docker engine at {host} takes no further session;"
             " set MaxSessions 100 in its sshd_config."
         ) from error
     except (docker.errors.DockerException, paramiko.SSHException) as error:
