@@ -100,7 +100,7 @@ def _as_registers(history: History) -> tuple[History, list[int], set[Token]]:
                 parts += _split(history, call, end, group, "write", offsets)
             elif call.f == "txn" and call.indeterminate and any(step[0] == "commit" for step in call.argument):
                 vague_groups.add(token_of(group))
-    vague = set()
+    vague: set[Token] = set()
     for call, end, group in reads:
         parts += _split(history, call, end, group, "read", {log: call.result.get(log) for log in call.argument})
         if token_of(group) in vague_groups:

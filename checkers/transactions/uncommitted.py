@@ -12,8 +12,9 @@ That is used only where one transaction alone wrote the value.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 
@@ -38,7 +39,7 @@ class Uncommitted:
         lists = _remove_dirty_elements(facts)
         self.findings: list[StepAnomaly] = [finding for finding in lists.findings if finding.rule in ORDER_RULES]
         appends, _ = dependencies(lists, versions_of(lists, neighbours=False))
-        both = zip(appends.select(appends.kind == WW), _link_overwrites(facts), strict=True)
+        both: Iterable[tuple[Any, Any]] = zip(appends.select(appends.kind == WW), _link_overwrites(facts), strict=True)
         edges = Edges._make(np.concatenate(columns) for columns in both)
         is_ok = facts.table.status == OK
         edges = edges.select(is_ok[edges.source] & is_ok[edges.target])
