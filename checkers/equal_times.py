@@ -1,52 +1,79 @@
-"""Drops violations that rest on the order of two simultaneous events.
+"""Judges a history with ties (`harness/history/ties.py`), whose header says `"order": "time"`.
 
-    p0: write 1 ends at 5 ms, and its next operation begins        p1: an operation ends at 5 ms, and a read begins
-
-Each process follows itself, so one list of events cannot let both overlap the other. The reader puts one of them first,
-and says so in the header (`"order": "time"`). A valid verdict stands, since that order may be the true one.
+It is valid if one possible order is, and a violation only if every possible order is one. With few orders, each is
+tried. With many, a violation must remain when all tied operations overlap. That only takes constraints away, so it
+proves the violation for every order. It does not work for models in which a process holds something, such as a stream
+or a lock. What is left is inconclusive.
 """
 
 from __future__ import annotations
 
-import msgspec
+from collections.abc import Callable
+from typing import Final
 
+from msgspec.structs import replace
+
+from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import History
-from splitbrain.harness.history.operations import NEVER
-from splitbrain.harness.history.verdict import Anomaly, Verdict, as_unknown, flat
+from splitbrain.harness.history.result import Result
+from splitbrain.harness.history.ties import Ties
+from splitbrain.harness.history.validate import MODELS
+from splitbrain.harness.history.verdict import Verdict, as_unknown
+
+ORDERS_MAX: Final = 200
+EVENTS_MAX: Final = 400_000
+"""Every order is tried if there are at most ORDERS_MAX, with at most so many events in all."""
+_STATEFUL_PROCESSES: Final = ("fenced-lock", "kafka", "lock", "watch")
+_ADVICE: Final = "The times are too coarse. Give each event an index."
+_LOOSENED: Final = "Operations that end and begin at the same time were taken to overlap. A name like p0+1 means p0."
 
 
-def without_ties(history: History, verdict: Verdict) -> Verdict:
-    """The verdict without the anomalies that another order of simultaneous events may explain; "unknown" if all may."""
-    anomalies = [anomaly for part in flat([verdict]) for anomaly in part.anomalies]
-    if history.header.order != "time" or not anomalies:
-        return verdict
-    left = tuple(anomaly for anomaly in anomalies if not _rests_on_a_tie(history, anomaly))
-    if len(left) == len(anomalies):
-        return verdict
-    if left:
-        return msgspec.structs.replace(verdict, anomalies=left, counts={**verdict.counts, "anomalies": len(left)})
-    reason = f"operations end and begin at the same time, and another order may explain this: {anomalies[0].sentence}"
-    return msgspec.structs.replace(
-        as_unknown(verdict, reason),
-        summary="The times are too coarse. Give each event an index.",
-        anomalies=(),
-        counts={},
-        certificate={},
-        parts=(),
-        kinds=(),
+def judge_with_ties(history: History, judge: Callable[[History], Result], budget: Budget) -> tuple[History, Result]:
+    """Judge a history, with or without ties.
+
+    Args:
+        judge: Judges the events in the order in which it gets them.
+
+    Returns:
+        The order of the events that the result refers to, and the result.
+    """
+    result = judge(history)
+    if history.header.order != "time" or result.outcome not in ("violation", "inconclusive"):
+        return history, result
+    ties = Ties(history)
+    is_exhaustive = not ties.has_more_orders_than(min(ORDERS_MAX, EVENTS_MAX // max(1, len(history.events))))
+    model = history.header.model
+    if not is_exhaustive and model in MODELS and model not in _STATEFUL_PROCESSES:
+        loosened = ties.loosen()
+        proof = judge(loosened)
+        if proof.outcome == "violation":
+            return loosened, replace(proof, notes=(*proof.notes, _LOOSENED))
+
+    is_proven = is_exhaustive
+    for other in ties.list_orders() if is_exhaustive else [ties.reverse()]:
+        if budget.spent():
+            return history, _withdraw(result)
+        other_result = judge(other)
+        if other_result.outcome == "valid":
+            return other, other_result
+        is_proven &= other_result.outcome == "violation"
+    return history, result if is_proven else _withdraw(result)
+
+
+def _withdraw(result: Result) -> Result:
+    """Turn a violation into an inconclusive result."""
+    if result.outcome != "violation":
+        return result
+    reason = (
+        f"Operations end and begin at the same time. One order of them is wrong, but another may be right. {_ADVICE}"
     )
+    verdicts = tuple(_withdraw_verdict(verdict) for verdict in result.verdicts)
+    headline = "The order of simultaneous events leaves the verdict open."
+    return replace(result, outcome="inconclusive", headline=headline, reason=reason, verdicts=verdicts)
 
 
-def _rests_on_a_tie(history: History, anomaly: Anomaly) -> bool:
-    """Whether one of its operations precedes that of another process, which begins at the time at which it ends."""
-    operations = history.operations
-    rows = [row for row in operations.invoke.searchsorted(anomaly.ops).tolist() if row < len(operations)]
-    for earlier in rows:
-        if operations.response[earlier] == NEVER:
-            continue
-        for later in rows:
-            is_tie = operations.response_ns[earlier] == operations.invoke_ns[later]
-            is_other = operations.process[earlier] != operations.process[later]
-            if is_tie and is_other and operations.response[earlier] < operations.invoke[later]:
-                return True
-    return False
+def _withdraw_verdict(verdict: Verdict) -> Verdict:
+    if verdict.answer != "invalid":
+        return verdict
+    unknown = as_unknown(verdict, "another order of simultaneous events may be valid.")
+    return replace(unknown, summary=_ADVICE, anomalies=(), counts={}, certificate={}, parts=(), kinds=())

@@ -18,7 +18,6 @@ import numpy as np
 from splitbrain.checkers.availability import Availability, fault_measures
 from splitbrain.checkers.compose import check_all
 from splitbrain.checkers.coverage import Activity, Coverage, find_commonest, write_reason
-from splitbrain.checkers.equal_times import without_ties
 from splitbrain.checkers.evidence import RecordedRun, weigh_claims
 from splitbrain.checkers.exits import check_servers
 from splitbrain.checkers.protocol import Budget, Checker
@@ -59,7 +58,7 @@ def judge_history(history: History, checkers: Sequence[Checker], budget: Budget,
         title: The title of the result, such as the name of the file.
     """
     verdicts = check_all(history, [*checkers, Statistics()], budget)
-    verdicts = [without_ties(history, without_explained(history, verdict)) for verdict in verdicts]
+    verdicts = [without_explained(history, verdict) for verdict in verdicts]
     return _result(history, verdicts, title, faults_of(history))
 
 

@@ -253,7 +253,7 @@ class _Analysis:
         self.known: defaultdict[int, dict[str, Change]] = defaultdict(dict)
         self.execution: list[list[int]] = []
         self._history = history
-        self._final = next((op.index for op in history.fault_events if op.f == FINAL_READS), NEVER)
+        self._final = _find_final_phase(history)
         self._final_streams: dict[Any, _Stream | None] = {}
         self._writes: list[Write] = []
         self._failed: list[Call] = []
@@ -284,7 +284,7 @@ class _Analysis:
             if stream is None:
                 return f"{process_name(process)} could not open a stream after the faults had ended."
             for change in self._missing(stream, stream.reached + 1, NEVER):
-                if change.call.response < self._final:
+                if change.call.response <= self._final:
                     return f"the stream of {process_name(process)} had not reached {change} when the run ended."
         return ""
 
@@ -655,3 +655,13 @@ def _describe_version(version: Version) -> str:
         return f"the change before it was {version.source}"
     did = "deleted" if version.state is ABSENT else "put"
     return f"{process_name(version.source.call.process)} had {did} it"
+
+
+def _find_final_phase(history: History) -> int:
+    """The index after which streams must catch up: that of FINAL_READS, or before the first call marked final."""
+    for op in history.events:
+        if op.f == FINAL_READS:
+            return op.index
+        if op.final and op.type == "invoke":
+            return op.index - 1
+    return NEVER

@@ -6,7 +6,8 @@
 The time to converge is the longest time from the acknowledgement of a change to the beginning of a read that lacks it.
 Reads only sample the nodes, so the true time may be longer.
 
-The answer is "unknown" if an object has no final read after its last acknowledged change, or one got no answer.
+The answer is "unknown" if an object has no final read after its last acknowledged change, or one got no answer. Where
+final reads are marked, that holds for each node.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ import msgspec
 from splitbrain.checkers.certificates.eventual import verify_eventual
 from splitbrain.checkers.datatypes.calls import Call, by_key
 from splitbrain.checkers.eventual import counters, sets
-from splitbrain.checkers.eventual.final_reads import find_unanswered, select_final
+from splitbrain.checkers.eventual.final_reads import describe_unread, find_unanswered, select_final
 from splitbrain.checkers.finding import verdict_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.wording import format_count, format_name
@@ -86,7 +87,7 @@ class Eventual:
             final_reads = [read for read in asked if read.ok]
             judged += [read.invoke for read in final_reads]
             acknowledged += sum(add.ok for add in adds)
-            doubts.append(_find_doubt(history, adds, asked))
+            doubts.append(_find_doubt(history, adds, asked) or describe_unread(history, calls, final_reads))
             try:
                 if are_counters:
                     anomalies += counters.find_anomalies(history, adds, final_reads)
@@ -96,6 +97,11 @@ class Eventual:
                     lagging += sets.pair_lagging(adds, reads)
             except counters.UndecidedError as error:
                 doubts.append(str(error))
+        if history.header.final_reads == "guessed":
+            certain = [anomaly for anomaly in anomalies if anomaly.name == "invented-element"]
+            if len(certain) < len(anomalies):
+                doubts.append('the last reads are incomplete, but without times or "final?" they may just lag')
+            anomalies = certain
         if not judged:
             doubts.append("no final read succeeded")
 

@@ -22,15 +22,38 @@ def find_unanswered(history: History, final_reads: Sequence[Call]) -> Call | Non
 
     Our own runs mark none. They know which nodes owe an answer (`checkers/evidence.py`).
     """
+    answered = {_name_place(history, read) for read in final_reads if read.ok}
+    marked = (read for read in final_reads if is_marked_final(history, read))
+    return next((read for read in marked if _name_place(history, read) not in answered), None)
 
-    def place_of(read: Call) -> tuple[str, object]:
-        node = history.events[read.invoke].node
-        return ("process", read.process) if node is None else ("node", node)
 
-    answered = {place_of(read) for read in final_reads if read.ok}
-    return next(
-        (read for read in final_reads if place_of(read) not in answered and is_marked_final(history, read)), None
-    )
+def describe_unread(history: History, calls: Sequence[Call], final_reads: Sequence[Call]) -> str:
+    """Name a node that has no marked read after the last acknowledged change of an object; "" if there is none.
+
+    Args:
+        calls, final_reads: All calls of the object, and its final reads that succeeded.
+    """
+    marked = [read for read in final_reads if is_marked_final(history, read)]
+    if not marked:
+        return ""
+    last_change = max((call.response for call in calls if call.f != "read" and call.ok), default=-1)
+    settled = {_name_place(history, read) for read in marked if read.invoke > last_change}
+    served = [call for call in calls if call.ok and _find_node(history, call) is not None]
+    for call in (*marked, *served):
+        if (place := _name_place(history, call)) not in settled:
+            return f"no final read {place} follows the last acknowledged change, so it may lack something"
+    return ""
+
+
+def _find_node(history: History, call: Call) -> str | None:
+    answering = None if call.response == NEVER else history.events[call.response].node
+    return history.events[call.invoke].node or answering
+
+
+def _name_place(history: History, call: Call) -> str:
+    """Where a call was served. If the history names no node, its process stands for one."""
+    node = _find_node(history, call)
+    return f"by {process_name(call.process)}" if node is None else f"at {node}"
 
 
 def describe_read(history: History, read: Call, noun: str) -> str:

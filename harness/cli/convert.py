@@ -5,9 +5,12 @@ from __future__ import annotations
 import contextlib
 import os
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from splitbrain.harness.base.errors import HistoryError, StoreError, UsageError
+
+if TYPE_CHECKING:
+    from splitbrain.harness.history import History
 
 FORMATS: Final = ("jsonl", "edn")
 
@@ -20,7 +23,6 @@ def convert(source: Path, target: Path, form: str | None) -> int:
         target: The file to write.
         form: One of `FORMATS`; None to take it from the target's extension.
     """
-    from splitbrain.harness.history.reader import read_history
     from splitbrain.harness.history.writer import write_edn, write_jsonl
 
     form = form or target.suffix.removeprefix(".")
@@ -29,7 +31,7 @@ def convert(source: Path, target: Path, form: str | None) -> int:
     file = Path(os.path.realpath(target))  # write through a link instead of replacing it
     if os.path.lexists(file) and not file.is_file():
         raise UsageError(f"{target}: is not a regular file, so it cannot be replaced; name another target.")
-    history = read_history(source)
+    history = _read(source)
     write = write_edn if form == "edn" else write_jsonl
     temporary = file.with_name(f"{file.name}.{os.getpid()}.part")
     try:
@@ -44,3 +46,21 @@ def convert(source: Path, target: Path, form: str | None) -> int:
         with contextlib.suppress(OSError):
             temporary.unlink(missing_ok=True)
     return len(history.events)
+
+
+def _read(source: Path) -> History:
+    """Read a history. What its folder asks for goes into the header."""
+    from splitbrain.harness.history.foreign.jepsen_folder import read_folder
+    from splitbrain.harness.history.reader import file_of, read_history
+    from splitbrain.harness.runs.foreign_runs import apply_folder
+
+    if not source.is_dir():
+        return read_history(source)
+    folder = read_folder(source)
+    histories = apply_folder(read_history(source, preferred=folder.models), folder, source)
+    if len(histories) > 1:
+        raise UsageError(
+            f"{source} asks for several isolation levels, and a file has only one: convert {file_of(source)}, and check"
+            " it with each --level."
+        )
+    return histories[0]

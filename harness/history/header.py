@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any, Literal
+from typing import Any, Final, Literal
 
 import msgspec
 
 FailedCas = Literal["drop", "mismatch", "returned"]
 NilReads = Literal["null", "unknown"]
+EDN_HEADER: Final = b"; splitbrain header: "
+"""Begins the comment in which an EDN file that we wrote has its header, as JSON."""
 
 
 class Header(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -28,6 +30,8 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
         order: "session" if events are ordered only within each session, as when several recordings were merged; "time"
             if the order follows from the times alone, so that simultaneous events of two processes have none; "" for
             one total order.
+        final_reads: "guessed" if the reads marked `final?` are only the last ones of a run that may have been cut off.
+            Then they can show that the nodes converged, but not that they failed to.
         expected: The verdict that the file's author expects. Checkers ignore it.
     """
 
@@ -42,6 +46,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
     level: str | tuple[str, ...] = ""
     order: Literal["", "session", "time"] = ""
     expected: bool | None = None
+    final_reads: Literal["", "guessed"] = ""
 
     def is_mismatch(self, error: str | None) -> bool:
         """Whether a compare-and-set that failed with this error has observed the state.

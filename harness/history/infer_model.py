@@ -103,9 +103,13 @@ def guess_model(events: Sequence[Op], preferred: Sequence[str] = ()) -> Guess:
         case "transactions":
             return _guess_transactions(events)
         case "counter" if any(event.final for event in events):
+            if types["increment", "ok"] and "eventual-counter" not in preferred:
+                return Guess(("counter", "eventual-counter"), "its increments return values, but its reads are final")
             return Guess(("eventual-counter",))
         case "counter" if "read" in functions:
             return _choose_preferred(_COUNTERS, preferred)
+        case "kv" if len({event.key is None for event in events if event.type == "invoke" and event.is_client()}) > 1:
+            return Guess(("kv",), "only some operations have a key, so the others may have it as their value")
         case "queue" if "total-queue" in preferred:
             return Guess(("total-queue",))
         case "mutex" if any(value_types - {bool} for value_types in types.values()):

@@ -14,22 +14,17 @@ No step guesses: an ambiguous file is rejected.
 
 from __future__ import annotations
 
-from collections import Counter, deque
 from collections.abc import Sequence
-from itertools import groupby
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.history.op import NEMESIS
+from splitbrain.harness.history.ties import ABSENT, order_by_time
 from splitbrain.harness.history.validate import ASKS, NO_EVENT, Event, MalformedError, has_steps, is_pair, shows_keys
 
-ABSENT: Final = -1
-"""Marks a missing index, time or process."""
-_Op = TypeVar("_Op", bound=Op)
 _READS: Final = ("r", "rr", "rp")
 
 
@@ -79,74 +74,13 @@ def order(events: Sequence[Event]) -> tuple[list[Event], bool]:
     unindexed = np.flatnonzero(index < 0)
     if not len(unindexed):
         return [numbered[row] for row in np.argsort(index, kind="stable").tolist()], False
-    ordered, is_arbitrary = (numbered, False) if (time < 0).any() else _order_by_time(numbered)
+    ordered, is_arbitrary = (numbered, False) if (time < 0).any() else order_by_time(numbered)
     indexes = index[[event.index for event in ordered]]
     if not _is_ascending(indexes[indexes >= 0]):
         raise ArrangementError(
             numbered[unindexed[0]], "the event has no index, while those of others give another order"
         )
     return ordered, is_arbitrary
-
-
-def with_ties_reversed(history: History) -> History:
-    """Return a history whose order is "time" with the other process first, wherever that is arbitrary."""
-    ordered, _ = _order_by_time(history.events, reverse=True)
-    events = [msgspec.structs.replace(op, index=index) for index, op in enumerate(ordered)]
-    unknown = tuple(index for index, op in enumerate(ordered) if op.index in history.unknown)
-    return History(history.header, events, history.truncated, unknown)
-
-
-def _order_by_time(events: Sequence[_Op], *, reverse: bool = False) -> tuple[list[_Op], bool]:
-    """Sort events that all have a time, so that simultaneous operations overlap as far as they can.
-
-    At each moment, the operations that only begin come first, and those that only end come last. In between are the
-    processes that end an operation and begin the next. If there are two, one must go first: that is arbitrary, and
-    `checkers/equal_times.py` drops a violation that rests on it. `reverse` lets the other one go first.
-    """
-    ordered: list[_Op] = []
-    running = Counter[int | str]()
-    is_arbitrary = False
-    by_time = sorted(events, key=lambda event: event.time or 0)
-    for _, simultaneous in groupby(by_time, lambda event: event.time):
-        first: list[_Op] = []
-        middle: list[_Op] = []
-        last: list[_Op] = []
-        by_process = sorted(simultaneous, key=lambda event: repr(event.process), reverse=reverse)
-        for process, group in groupby(by_process, lambda event: event.process):
-            if process in (NEMESIS, ABSENT):
-                first += group
-                continue
-            own = _alternate(list(group), running)
-            while own and own[0].type == "invoke":
-                first.append(own.popleft())
-            ending: deque[_Op] = deque()
-            while own and own[-1].type != "invoke":
-                ending.appendleft(own.pop())
-            is_arbitrary |= bool(middle and own)
-            middle += own
-            last += ending
-        ordered += [*first, *middle, *last]
-    return ordered, is_arbitrary
-
-
-def _alternate(events: Sequence[_Op], running: Counter[int | str]) -> deque[_Op]:
-    """Order the simultaneous events of one process so that it ends an operation before it begins the next.
-
-    `running` counts the open operations of each process, and is updated.
-    """
-    process = events[0].process
-    invocations = deque(event for event in events if event.type == "invoke")
-    completions = deque(event for event in events if event.type != "invoke")
-    ordered: deque[_Op] = deque()
-    while invocations and completions:
-        if running[process] > 0:
-            ordered.append(completions.popleft())
-            running[process] -= 1
-        else:
-            ordered.append(invocations.popleft())
-            running[process] += 1
-    running[process] += len(invocations) - len(completions)
-    return ordered + invocations + completions
 
 
 # ── names and keys ───────────────────────────────────────────────────────────────────────────────────────────────────
@@ -197,6 +131,11 @@ def with_keys(events: list[Event]) -> list[Event]:
 # ── invocations and processes ────────────────────────────────────────────────────────────────────────────────────────
 
 
+def is_ordered_by_time(events: Sequence[Event]) -> bool:
+    """Whether nothing but their times orders the events of a file."""
+    return all(event.index < 0 and event.time is not None and event.time >= 0 for event in events)
+
+
 def with_invocations(events: list[Event]) -> tuple[list[Event], bool]:
     """Add invocations to a history that has only completions. Any other history is returned unchanged.
 
@@ -215,7 +154,9 @@ def with_invocations(events: list[Event]) -> tuple[list[Event], bool]:
     last: dict[int | str, int] = {}
     for row, event in enumerate(events):
         if event.process != NEMESIS:
-            inserted.setdefault(last.get(event.process, 0), []).append(_invocation(event))
+            start = last.get(event.process, 0)
+            invocation = msgspec.structs.replace(_invocation(event), time=events[max(0, start - 1)].time)
+            inserted.setdefault(start, []).append(invocation)
             last[event.process] = row + 1
     return [each for row, event in enumerate(events) for each in (*inserted.get(row, ()), event)], False
 

@@ -31,10 +31,11 @@ from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.base.output import encodable
 from splitbrain.harness.history import normalize
 from splitbrain.harness.history.files import NAMES, open_history, read_content, size_of
-from splitbrain.harness.history.header import Header
+from splitbrain.harness.history.header import EDN_HEADER, Header
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.infer_model import guess_model
 from splitbrain.harness.history.op import Op
+from splitbrain.harness.history.ties import order_by_time
 from splitbrain.harness.history.validate import (
     UNREADABLE,
     Broken,
@@ -303,7 +304,9 @@ def _read_edn(path: Path, raw: bytes, ignored: Sequence[str]) -> _File:
         raise _LineError(line(error.offset), f"this is not EDN: {error.problem}") from error
     operations = edn.operations()
     header = None
-    if operations and is_header(operations[0]):
+    if raw.startswith(EDN_HEADER):
+        header = _parse_header(1, raw.partition(b"\n")[0].removeprefix(EDN_HEADER))
+    elif operations and is_header(operations[0]):
         try:
             header = header_of(operations[0])
         except MalformedError as error:
@@ -360,8 +363,11 @@ def _build_history(file: _File, header: Header, preferred: Sequence[str]) -> His
     try:
         events, has_ties = normalize.order(file.events)
         is_reordered = bool(file.broken) and any(event.index != position for position, event in enumerate(events))
-        events, model = _interpret(normalize.with_names(events), header, preferred)
+        events, header = _interpret(normalize.with_names(events), header, preferred)
+        recorded = len(events)
         events, unordered = normalize.with_invocations(events)
+        if len(events) > recorded and not unordered and normalize.is_ordered_by_time(file.events):
+            events, has_ties = order_by_time(events)
     except normalize.ArrangementError as error:
         raise _LineError(*file.broken or (file.line(error.index), error)) from error
     if file.broken and (is_reordered or len(events) > len(file.events)):
@@ -370,7 +376,6 @@ def _build_history(file: _File, header: Header, preferred: Sequence[str]) -> His
         header = msgspec.structs.replace(header, order="session", level=header.level or "serializable")
     elif has_ties and not header.order:
         header = msgspec.structs.replace(header, order="time")
-    header = msgspec.structs.replace(header, model=model)
     check_header(header)  # again, since the model may be known only now
     ops, unknown = _validate(file, events, header)
     if file.broken:
@@ -378,14 +383,14 @@ def _build_history(file: _File, header: Header, preferred: Sequence[str]) -> His
     return History(header, ops, file.truncated, unknown)
 
 
-def _interpret(events: list[Event], header: Header, preferred: Sequence[str]) -> tuple[list[Event], str]:
-    """Return the events in our form and with their keys, and their model, which is "" if that stays open."""
+def _interpret(events: list[Event], header: Header, preferred: Sequence[str]) -> tuple[list[Event], Header]:
+    """Return the events in our form and with their keys, and the header with their model, unless that stays open."""
     if header.splitbrain:
         events = normalize.with_keys(events)
-        return events, header.model or guess_model(events).model
+        return events, msgspec.structs.replace(header, model=header.model or guess_model(events).model)
     from splitbrain.harness.history.foreign.adapt import adapt
 
-    return adapt(events, header.model, preferred)
+    return adapt(events, header, preferred)
 
 
 def _validate(file: _File, events: list[Event], header: Header) -> tuple[list[Op], tuple[int, ...]]:

@@ -37,6 +37,8 @@ from splitbrain.harness.history.scans import COMPARISONS, list_queries
 
 _Kind = TypeVar("_Kind", bound=msgspec.Struct)
 UNREADABLE: Final = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
+_NIL_READS: Final = ("read", "get")
+"""The functions that `Header.nil_reads` is about."""
 _QUOTED_MAX: Final = 60
 """How many characters of a value an error message quotes."""
 
@@ -80,6 +82,7 @@ _WANTED: Final[Mapping[str, str]] = {
     "nil_reads": "null or unknown",
     "level": "the name of an isolation level, or a list of names",
     "order": 'session, time, or ""',
+    "final_reads": 'guessed, or ""',
     "final?": "true or false",
     "expected": "true, false or null",
 }
@@ -484,7 +487,7 @@ class EventCheck:
                 raise MalformedError(problem)
         if event.value is False and event.type == "ok" and event.f == "cas":
             return msgspec.structs.replace(event, type="fail", error=event.error or "mismatch")
-        if event.value is None and self._nil_reads == "unknown" and event.type == "ok" and event.f == "read":
+        if event.value is None and self._nil_reads == "unknown" and event.type == "ok" and event.f in _NIL_READS:
             return msgspec.structs.replace(event, type="fail", error="nil-read")
         return event
 
@@ -529,7 +532,7 @@ class EventCheck:
             return False  # it may be a transaction under another name
         if kind == "invoke":
             return f != "write" or value is not msgspec.UNSET
-        nil = self._nil_reads == "unknown" and f == "read" and value is None
+        nil = self._nil_reads == "unknown" and f in _NIL_READS and value is None
         return kind != "ok" or not (nil or (f == "cas" and value is False))
 
     def _describe_unknown_function(self, f: str) -> str:

@@ -1,8 +1,8 @@
 """Exports a history as JSON lines (our own format) or as Jepsen's EDN.
 
-In EDN, keys are written as `[key value]`, as in Jepsen's independent tests. EDN has no header, so a reader must be
-given the model, the initial state and the meaning of a failed compare-and-set. Reading an export back gives the same
-operations.
+In EDN, keys are written as `[key value]`, as in Jepsen's independent tests. EDN has no header. If the operations alone
+would be judged differently, the first line is a comment with the header, which other tools skip. Reading an export back
+gives the same operations and the same verdict.
 
 Limits: strings are written as EDN strings, except for `:type`, `:f`, `:nemesis` and the functions of transaction steps.
 """
@@ -17,42 +17,64 @@ from typing import Any, BinaryIO, Final
 
 import msgspec
 
+from splitbrain.harness.history.header import EDN_HEADER, Header
 from splitbrain.harness.history.history import History
+from splitbrain.harness.history.infer_model import guess_model
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.validate import shows_keys
 
 _KEYWORD: Final = re.compile(r"[A-Za-z*+!_?<>=.&%$|-][\w*+!?<>=.&%$|/#-]*\Z", re.ASCII)
 TUPLE: Final = "jepsen.independent/tuple"
+_EVIDENT_MODELS: Final = ("", "cas-register", "kv", "register", "transactions")
+"""Models whose operations mean the same in the files of other tools."""
 _STEP_FUNCTIONS: Final = frozenset({"r", "rr", "rp", "w", "append", "read", "write"})
 """Words that begin a step of a transaction; Jepsen has them as keywords."""
 
 
 def write_jsonl(history: History, stream: BinaryIO) -> None:
     """Write the header and the events, one JSON object per line."""
-    header = msgspec.structs.replace(history.header, splitbrain=history.header.splitbrain or 1)
-    stream.write(msgspec.json.encode(header) + b"\n")
-    for op in _events_to_write(history):
-        is_implied = op.f == "cas" and op.type == "fail" and not op.error and history.header.is_mismatch(None)
-        written = msgspec.structs.replace(op, error="mismatch") if is_implied else op  # our format must say it
-        stream.write(msgspec.json.encode(written) + b"\n")
+    stream.write(_encode_header(history.header))
+    for op in _events_to_write(history, has_header=True):
+        stream.write(msgspec.json.encode(op) + b"\n")
 
 
 def write_edn(history: History, stream: BinaryIO) -> None:
     """Write one EDN map per line, as in a `history.edn`."""
     pair = _pair_prefix(history)
+    has_header = _needs_header(history)
+    if has_header:
+        stream.write(EDN_HEADER + _encode_header(history.header))
     text = io.TextIOWrapper(stream, encoding="utf-8", newline="\n", write_through=True)
     try:
-        for op in _events_to_write(history):
+        for op in _events_to_write(history, has_header=has_header):
             text.write("{" + ", ".join(f":{name} {value}" for name, value in _format_fields(op, pair)) + "}\n")
     finally:
         text.detach()
 
 
-def _events_to_write(history: History) -> Iterator[Op]:
+def _encode_header(header: Header) -> bytes:
+    return msgspec.json.encode(msgspec.structs.replace(header, splitbrain=1)) + b"\n"
+
+
+def _needs_header(history: History) -> bool:
+    """Whether the header says something that a reader would not take from the operations."""
+    header = history.header
+    meaning = msgspec.structs.replace(header, splitbrain=0, model="", workload="", plan="", source="", expected=None)
+    if meaning != Header() or header.model not in _EVIDENT_MODELS:
+        return True
+    return header.model not in ("", guess_model(history.events).model)
+
+
+def _events_to_write(history: History, *, has_header: bool) -> Iterator[Op]:
     """Yield the events, leaving out the value of a write if it is unknown."""
     unknown = frozenset(history.unknown)
     for op in history.events:
-        yield msgspec.structs.replace(op, value=msgspec.UNSET) if op.index in unknown else op
+        if op.index in unknown:
+            yield msgspec.structs.replace(op, value=msgspec.UNSET)
+        elif has_header and op.f == "cas" and op.type == "fail" and not op.error and history.header.is_mismatch(None):
+            yield msgspec.structs.replace(op, error="mismatch")  # our format must say it
+        else:
+            yield op
 
 
 def _pair_prefix(history: History) -> str | None:

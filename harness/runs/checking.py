@@ -36,6 +36,8 @@ STREAM_BYTES: Final = 256 << 20
 """Session histories that are larger are streamed, unless an option needs the whole history."""
 LINE_BYTES: Final = 4 << 20
 """How much of a line is read to see what kind of history a file holds."""
+_EMPTY_AT_FIRST: Final = ("comments", "kafka", "long-fork", "set-final", "total-queue", "unique-ids", "watch")
+"""The models whose checkers know no initial state."""
 NULL_MAY_BE_UNKNOWN: Final = (
     "A read found null, which means that there was nothing. If null means unknown here, as it does to Knossos, add"
     " --nil-reads unknown."
@@ -177,7 +179,7 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
             history, result = _check_folder(options, budget)
         else:
             history = judge.read_within(budget, file, load, file, options)
-            history, result = _judge_either_order(history, options, budget, run)
+            history, result = _judge_with_ties(history, options, budget, run)
         if run is not None and result.outcome != "violation" and _read_violation(run) is not None:
             sys.stderr.write("These options differ from the run's, so its stored violation stands.\n")
         progress("looking for the simplest example")
@@ -194,7 +196,7 @@ def check_for_page(path: Path, progress: Progress) -> Checked:
     budget = options.new_budget(progress)
     history = load(path, options)
     try:
-        result = _judge(history, options, budget)
+        history, result = _judge_with_ties(history, options, budget)
     except (HistoryError, UsageError) as error:
         result = judge_history(history, [], budget, path.name)
         result = msgspec.structs.replace(result, outcome="inconclusive", headline="Not judged.", reason=str(error))
@@ -242,23 +244,19 @@ def _check_folder(options: CheckOptions, budget: Budget) -> tuple[History, Resul
     path = options.path
     folder = judge.read_within(budget, path, read_folder, path)
     history = judge.read_within(budget, path, load, path, options, folder.models)
-    history = foreign_runs.with_asked_level(history, folder, path)
-    history, result = _judge_either_order(history, options, budget)
-    return history, foreign_runs.with_notes(result, history, folder)
+    histories = foreign_runs.apply_folder(history, folder, path)
+    judged = [_judge_with_ties(each, options, budget) for each in histories]
+    history, result = max(judged, key=lambda pair: (pair[1].outcome == "violation", pair[1].outcome != "valid"))
+    return history, foreign_runs.with_notes(result, histories, folder)
 
 
-def _judge_either_order(
+def _judge_with_ties(
     history: History, options: CheckOptions, budget: Budget, run: Run | None = None
 ) -> tuple[History, Result]:
-    """Judge a history. If an arbitrary order of simultaneous events leaves it undecided, try the opposite one."""
-    result = _judge(history, options, budget, run)
-    if history.header.order != "time" or result.outcome != "inconclusive" or budget.spent():
-        return history, result
-    from splitbrain.harness.history.normalize import with_ties_reversed
+    """Judge a history. Also returns it, with simultaneous events in the order that the result refers to."""
+    from splitbrain.checkers.equal_times import judge_with_ties
 
-    other = with_ties_reversed(history)
-    second = _judge(other, options, budget, run)
-    return (history, result) if second.outcome == "inconclusive" else (other, second)
+    return judge_with_ties(history, lambda ordered: _judge(ordered, options, budget, run), budget)
 
 
 def _read_violation(run: Run) -> Result | None:
@@ -325,12 +323,24 @@ def load(path: Path, options: CheckOptions, preferred: Sequence[str] = ()) -> Hi
     from splitbrain.harness.history.reader import read_history
 
     history = _load_long_transactions(path, options) or read_history(path, options.header_fields(), preferred)
-    history = history.with_relative_times()
+    history = _with_plain_level(history.with_relative_times())
     if DRAIN in history.operations.fs and _wants_dequeues(history.header, options):
         from splitbrain.harness.history.drains import drained
 
         return History(history.header, drained(history.events), history.truncated)
     return history
+
+
+def _with_plain_level(history: History) -> History:
+    """Replace a synonym such as PL-1 in the header of a log: its checker knows the levels by their usual names only."""
+    if history.header.model != "kafka":
+        return history
+    from splitbrain.harness.history.levels import level_of
+
+    level = level_of(history.header.level)
+    if level is None:
+        return history
+    return dataclasses.replace(history, header=msgspec.structs.replace(history.header, level=level.name))
 
 
 def _wants_dequeues(header: Header, options: CheckOptions) -> bool:
@@ -407,12 +417,35 @@ def _choose_checkers(history: History, options: CheckOptions) -> list[Any]:
         chosen = suites.named(options.checkers)
         suites.require_fit(chosen, model, functions)
     elif suites.is_model(model):
+        _refuse_idle_options(options, model)
         chosen = suites.suite_of(history.header, options.level, functions)
     else:
         raise UsageError(f"{options.path}: which model? {_describe_choice(history, functions)}.")
     if options.sessions and not any(hasattr(checker, "definition") for checker in chosen):
         raise UsageError(f"--sessions is about session guarantees, and a {model} has none: add --model session.")
     return chosen
+
+
+def _refuse_idle_options(options: CheckOptions, model: str) -> None:
+    """Raise `UsageError` for an option that the checkers of a built-in model would ignore."""
+    from splitbrain.harness.history.levels import COMMITTED, level_of
+    from splitbrain.harness.history.validate import MODELS
+
+    if model not in MODELS:
+        return
+    level = level_of(options.level)
+    if model == "kafka" and level is not None and level.strength > COMMITTED:
+        raise UsageError(f"The model kafka has the levels read-committed and read-uncommitted, not {options.level}.")
+    if level is not None and model not in (*suites.TRANSACTIONS, "kafka"):
+        raise UsageError(f"--level is about transactions, and the model {model} has no levels: leave it out.")
+    if (
+        options.initial is not None
+        and model in _EMPTY_AT_FIRST
+        and options.header_fields()["initial"] not in (None, [])
+    ):
+        raise UsageError(f"The model {model} always begins empty: leave out --initial, and record the first writes.")
+    if options.nil_reads == "unknown" and (model in suites.TRANSACTIONS or not {"read", "get"} & {*MODELS[model]}):
+        raise UsageError(f"--nil-reads is about single reads and gets, not about the model {model}: leave it out.")
 
 
 def _describe_choice(history: History, functions: set[str]) -> str:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import dataclasses
+from collections.abc import Sequence
 from pathlib import Path
 
 import msgspec
@@ -16,33 +18,38 @@ from splitbrain.harness.runs.suites import TRANSACTIONS
 _AGREEING = {"valid": "valid", "invalid": "violation"}
 
 
-def with_asked_level(history: History, folder: Folder, path: Path) -> History:
-    """Give a history of transactions the level that the folder asks for, unless it has one.
+def apply_folder(history: History, folder: Folder, path: Path) -> list[History]:
+    """Put what the folder says into the header. Returns one history for each isolation level that must be judged.
 
     Raises:
         UsageError: We know none of the levels. A stronger one could blame a correct system.
     """
-    if history.header.model not in TRANSACTIONS or history.header.level or not folder.levels:
-        return history
-    level = folder.choose_level()
-    if not level:
+    header = history.header
+    if folder.verdict:  # the run was not cut off, so its last reads are its final ones
+        header = msgspec.structs.replace(header, final_reads="")
+    levels = [header.level]
+    if header.model == "kafka" and not header.level and folder.reads_uncommitted:
+        levels = ["read-uncommitted"]
+    elif header.model in TRANSACTIONS and not header.level and folder.levels:
+        levels = [*folder.choose_levels()]
+    if not levels:
         raise UsageError(f"{path / LOG} asks for {', '.join(folder.levels)}, which is no level of ours: give --level.")
-    header = msgspec.structs.replace(history.header, level=level)
-    return History(header, history.events, history.truncated, history.unknown)
+    return [dataclasses.replace(history, header=msgspec.structs.replace(header, level=level)) for level in levels]
 
 
-def with_notes(result: Result, history: History, folder: Folder) -> Result:
-    """Add the folder's own verdict, and where the isolation level comes from."""
+def with_notes(result: Result, histories: Sequence[History], folder: Folder) -> Result:
+    """Add the folder's own verdict, and where the isolation levels of the judged `histories` come from."""
     notes = []
     if folder.verdict:
         notes.append(_describe_verdict(result, folder))
-    level = history.header.level
+    history = histories[0]
+    level = " and ".join(str(each.header.level) for each in histories)
     if history.header.model in TRANSACTIONS and folder.levels:
         asked = f"{LOG} asks for {', '.join(folder.levels)}"
         notes.append(f"{asked}, so that was judged." if (level,) == folder.levels else f"{asked}; {level} was judged.")
     elif history.header.model in TRANSACTIONS and not level:
         notes.append(f"No {LOG} names an isolation level, so the strongest was judged. --level chooses another.")
-    return msgspec.structs.replace(result, notes=tuple(notes))
+    return msgspec.structs.replace(result, notes=(*notes, *result.notes))
 
 
 def _describe_verdict(result: Result, folder: Folder) -> str:

@@ -4,27 +4,31 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
 from splitbrain.harness.history import normalize
 from splitbrain.harness.history.foreign import final_reads, jepsen_kafka, jepsen_long_fork, maelstrom
+from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.infer_model import EVENTUAL_MODELS, guess_model
 from splitbrain.harness.history.op import NEMESIS
 from splitbrain.harness.history.validate import Event
 
 
-def adapt(events: list[Event], model: str, preferred: Sequence[str]) -> tuple[list[Event], str]:
+def adapt(events: list[Event], header: Header, preferred: Sequence[str]) -> tuple[list[Event], Header]:
     """Translate the events of another tool into ours.
 
     Args:
         events: In order.
-        model: What the file or the user says; "" if neither does.
+        header: What the file or the user says.
         preferred: The models that the run's folder suggests.
 
     Returns:
-        The events with their keys, and their model, which is "" if that stays open.
+        The events with their keys, and the header with their model, which is "" if that stays open.
 
     Raises:
         ArrangementError: The events cannot be translated.
     """
+    model = header.model
     functions = {event.f for event in events if event.process != NEMESIS}
     if functions == {maelstrom.ECHO} and not model:
         raise maelstrom.refuse_echo(events)
@@ -41,6 +45,9 @@ def adapt(events: list[Event], model: str, preferred: Sequence[str]) -> tuple[li
     if model in EVENTUAL_MODELS or (not model and "add" in functions):
         events = final_reads.mark_after_silence(events)
     model = model or guess_model(events, preferred).model
-    if model in EVENTUAL_MODELS:
+    if model in EVENTUAL_MODELS and final_reads.are_unknown(events):
         events = final_reads.mark_without_times(events)
-    return events, model
+        header = replace(header, final_reads="guessed")
+    if model == "eventual-set":
+        events = final_reads.unmark_repeated(events)
+    return events, replace(header, model=model)

@@ -4,7 +4,8 @@ Jepsen's text files leave out `:final?`, and some workloads never set it. A test
 
     add, read, add, read …      all clients sleep, mostly for 10 s      each client reads once
 
-A run that was cut off has no such end. It gets no final reads, so that a read that merely lags is never blamed.
+A run that was cut off has no such end. It gets no final reads, so that a read that merely lags is never blamed. Nor
+does one whose last fault was not lifted before the sleep.
 """
 
 from __future__ import annotations
@@ -12,13 +13,16 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final
 
+from msgspec import json
 from msgspec.structs import replace
 
-from splitbrain.harness.history.op import FINAL_READS
+from splitbrain.harness.history.op import FINAL_READS, NEMESIS
 from splitbrain.harness.history.validate import Event
 
 SILENCE_NS: Final = 4_500_000_000
 """Just under five seconds, which is the shortest sleep that is usual."""
+_INJECTING: Final = ("kill", "partition", "pause", "start-")
+"""How the functions of a nemesis begin that inject a fault. A bare `start` may also restart what was killed."""
 
 
 def mark_after_silence(events: list[Event]) -> list[Event]:
@@ -28,12 +32,16 @@ def mark_after_silence(events: list[Event]) -> list[Event]:
     running: set[int | str] = set()
     final_rows: list[int] = []
     last_ns = None
+    is_faulty = False
     for row, event in enumerate(events):
-        if not event.is_client():
+        if event.process == NEMESIS:
+            is_faulty = _is_injection(event)
+            if not final_rows:
+                last_ns = event.time or last_ns
             continue
         if event.time is None:
             return events
-        if event.f != "read":
+        if event.f != "read" or is_faulty:
             final_rows = []
         elif not running and last_ns is not None and event.time - last_ns >= SILENCE_NS:
             final_rows = [row]
@@ -44,13 +52,40 @@ def mark_after_silence(events: list[Event]) -> list[Event]:
         else:
             running.discard(event.process)
         last_ns = event.time
-    return _mark(events, set(final_rows))
+    return unmark_repeated(_mark(events, set(final_rows)))
+
+
+def unmark_repeated(events: list[Event]) -> list[Event]:
+    """Of the final reads that follow each other at one node, keep the last that succeeded: it shows where the node got.
+
+    Where events name no node, each process stands for one.
+    """
+    invocations: dict[int | str, int] = {}
+    latest: dict[tuple[bytes, int | str], tuple[int, int]] = {}  # by key and node, the rows of a final read
+    repeated: set[int] = set()
+    for row, event in enumerate(events):
+        if event.f != "read":
+            continue
+        if event.type == "invoke":
+            invocations[event.process] = row
+            continue
+        start = invocations.pop(event.process, row)
+        if event.type != "ok" or not (event.final or events[start].final):
+            continue
+        place = (json.encode(event.key), event.node or events[start].node or event.process)
+        if place in latest and latest[place][1] < start:
+            repeated.update(latest[place])
+        latest[place] = (start, row)
+    return [replace(event, final=False) if row in repeated else event for row, event in enumerate(events)]
+
+
+def are_unknown(events: Sequence[Event]) -> bool:
+    """Whether neither marks nor times show the final reads."""
+    return not _has_marks(events) and all(event.time is None for event in events)
 
 
 def mark_without_times(events: list[Event]) -> list[Event]:
     """In a history without times, mark the last read of each process, if all that are left end with such a read."""
-    if _has_marks(events) or any(event.time is not None for event in events):
-        return events
     last_invocations: dict[int | str, int] = {}
     last_change = -1
     for row, event in enumerate(events):
@@ -65,6 +100,12 @@ def mark_without_times(events: list[Event]) -> list[Event]:
     if any(row <= last_change for row in last_invocations.values()):
         return events
     return _mark(events, set(last_invocations.values()))
+
+
+def _is_injection(event: Event) -> bool:
+    """Whether an event of the nemesis leaves a fault in force. Jepsen's oldest partitioner calls that `start`."""
+    is_cut = event.f == "start" and any(word in str(event.value) for word in ("isolated", "Cut off"))
+    return is_cut or event.f.startswith(_INJECTING)
 
 
 def _has_marks(events: Sequence[Event]) -> bool:

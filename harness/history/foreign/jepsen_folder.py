@@ -35,6 +35,7 @@ _FIGURES: Final = {
     r":acceptable\s": ("eventual-counter",),  # Maelstrom's counters
     r":stable-count\s": ("set-final",),  # set-full, which lets reads lag by default
     r":recovered(?:-count)?\s": ("set-final", "total-queue"),
+    r":final-queue\s+\S*UnorderedQueue": ("total-queue",),
     r":reads\s+\[\[": ("counter-bounds",),
 }
 _VERDICTS: Final = {"true": "valid", "false": "invalid"}
@@ -49,24 +50,25 @@ class Folder:
         models: The models that fit its workload or its checker.
         verdict: "valid", "invalid" or "unknown"; "" if the folder has none.
         failed_parts: The names of the checkers in `results.edn` whose answer is not "valid".
+        reads_uncommitted: Whether the consumers of Kafka were told to read uncommitted messages.
     """
 
     levels: tuple[str, ...] = ()
     models: tuple[str, ...] = ()
     verdict: str = ""
     failed_parts: tuple[str, ...] = ()
+    reads_uncommitted: bool = False
 
-    def choose_level(self) -> str:
-        """The level that implies all that were asked for, else the first that we know; "" if we know none.
+    def choose_levels(self) -> list[str]:
+        """The levels to judge: those that were asked for, that we know, and that no other of them implies.
 
         A level that no checker decides is replaced by the next weaker one.
         """
         decidable = [NEXT_WEAKER.get(name, name) for name in self.levels]
-        known = {name: level for name in decidable if (level := level_of(name)) is not None}
-        for name, level in known.items():
-            if all(level.implies(other) for other in known.values()):
-                return name
-        return next(iter(known), "")
+        names = {level: name for name in decidable if (level := level_of(name)) is not None}
+        return sorted(
+            name for level, name in names.items() if not any(other.implies(level) for other in names if other != level)
+        )
 
 
 def read_folder(path: Path) -> Folder:
@@ -78,7 +80,26 @@ def read_folder(path: Path) -> Folder:
         if re.search(pattern, results):
             models += fitting
     verdict, failed_parts = _find_verdict(results)
-    return Folder(levels=_find_levels(options), models=tuple(models), verdict=verdict, failed_parts=failed_parts)
+    if _forbids_stale_reads(results):
+        models.insert(0, "set-full")
+    return Folder(
+        levels=_find_levels(options),
+        models=tuple(models),
+        verdict=verdict,
+        failed_parts=failed_parts,
+        reads_uncommitted=_find_option(options, "isolation-level") == ("read_uncommitted",),
+    )
+
+
+def _forbids_stale_reads(results: str) -> bool:
+    """Whether set-full failed for stale reads alone, which it does only with its option `:linearizable?`."""
+    maps = [_parse_results(results)]
+    while maps:
+        part = maps.pop()
+        if part.get("valid?") is False and part.get("stale-count") and not part.get("lost-count"):
+            return not part.get("duplicated-count")
+        maps += [value for value in part.values() if isinstance(value, dict)]
+    return False
 
 
 def _read_start(path: Path, size: int) -> str:
@@ -96,6 +117,8 @@ def _find_levels(log: str) -> tuple[str, ...]:
         names = _find_option(log, option)
         # Tests use the two singular names for other things too, such as a database's own modes.
         is_about_elle = option in _LEVEL_OPTIONS[:2]
+        if option == "isolation" and names == ("repeatable-read",):
+            return ("snapshot-isolation",)  # what PostgreSQL and others mean by it; Adya's level would blame them
         if names and (is_about_elle or level_of(names) is not None):
             return names
     return ()
@@ -103,12 +126,13 @@ def _find_levels(log: str) -> tuple[str, ...]:
 
 def _find_option(log: str, name: str) -> tuple[str, ...]:
     """The words of an option, from the printed test, or else from the command line."""
-    printed = re.search(rf"(?<![\w-]):{name}\s+(:[\w+.-]+|(?:[\[(]|#\{{)[^\])}}]*)", log)
+    printed = re.search(rf"(?<![\w-]):{name}\s+([:\"][\w+.-]+|(?:[\[(]|#\{{)[^\])}}]*)", log)
     if printed:
-        return tuple(word for words in re.findall(r":([\w+.,-]+)", printed[1]) for word in words.split(",") if word)
+        lists = re.findall(r"[:\"]([\w+.,-]+)", printed[1])
+        return tuple(word for words in lists for word in words.split(",") if word)
     flags = f"--{name}|-w" if name == "workload" else f"--{name}"
-    typed = re.search(rf" (?:{flags})[ =]['\"]?([\w+.,-]+)", log)
-    return tuple(typed[1].split(",")) if typed else ()
+    typed = re.findall(rf" (?:{flags})[ =]['\"]?([\w+.,-]+)", log)
+    return tuple(typed[-1].split(",")) if typed else ()  # of a repeated flag, the last one counts
 
 
 def _find_verdict(results: str) -> tuple[str, tuple[str, ...]]:

@@ -32,4 +32,5 @@ def _lacks_a_final_read(calls):
     final_reads = [call for call in calls if call.f == "read" and call.is_final]
     if not final_reads or any(read.outcome != "ok" for read in final_reads):
         return True
-    return any(call.f == "add" and all(read.end < call.start for read in final_reads) for call in calls)
+    acknowledged = [call for call in calls if call.f == "add" and call.outcome == "ok"]
+    return any(read.start < add.end for read in final_reads for add in acknowledged)

@@ -57,7 +57,7 @@ BROADCASTS = [*operation(0, "broadcast", "7"), *operation(1, "read", "nil", "[]"
 @pytest.mark.parametrize(("last", "code"), [("[7]", 0), ("[]", 1)])
 def test_unmarked_final_reads_are_found_in_every_form(name, last, code, check):
     events = [*BROADCASTS, *operation(1, "read", "nil", last, at_s=10), *operation(0, "read", "nil", "[7]", at_s=10)]
-    assert check({name: FORMS[name](events)})[0] == code
+    assert check({name: FORMS[name](events), "results.edn": "{:valid? :unknown}"})[0] == code
 
 
 @pytest.mark.parametrize("name", FORMS)
@@ -191,3 +191,106 @@ def test_a_final_read_stays_final_in_another_format_and_in_a_long_file(ending, t
     target = tmp_path / f"converted.{ending}"
     assert main(["check", str(source), "--convert-to", str(target)]) == 0
     assert main(["check", str(target), "--json"]) == 1
+
+
+FINAL = ":final? true"
+ADD = operation(0, "broadcast", "7")
+
+
+def read(process, result, at_s=10, more=""):
+    return operation(process, "read", "nil", result, at_s=at_s, more=more)
+
+
+def fault(f, at_s):
+    return [(at_s, ":nemesis", "info", f, "nil", "")] * 2
+
+
+@pytest.mark.parametrize(
+    ("events", "code"),
+    [
+        pytest.param([*ADD, *read(1, "[]"), *read(1, "[7]", 11)], 0, id="a later read converges"),
+        pytest.param([*ADD, *read(1, "[]", more=FINAL), *read(1, "[7]", more=FINAL)], 0, id="a later final read does"),
+        pytest.param([*ADD, *read(1, "[7]", more=FINAL), *read(1, "[]", more=FINAL)], 1, id="a later read loses"),
+        pytest.param([*ADD, *read(1, "[]", more=FINAL), *read(2, "[7]", more=FINAL)], 1, id="another node converges"),
+        pytest.param([*fault("start-partition", 0), *ADD, *read(1, "[]")], 2, id="a fault is in force"),
+        pytest.param([*ADD, *fault("stop-partition", 9), *read(1, "[]")], 2, id="a fault has just ended"),
+        pytest.param([*ADD, *fault("stop-partition", 1), *read(1, "[]")], 1, id="a fault ended long ago"),
+        pytest.param([ADD[0], *read(1, "[]", 0, FINAL), ADD[1]], 2, id="the add ends after the final read"),
+        pytest.param([*read(1, "[]", 0, FINAL), *ADD, *read(2, "[7]", more=FINAL)], 2, id="one final read is early"),
+        pytest.param([*ADD, *read(1, "[]", 1, ':node "n2"'), *read(0, "[7]", more=':node "n1"')], 2, id="unread node"),
+    ],
+)
+def test_final_reads_decide_only_what_they_show(events, code, check):
+    assert check({"history.edn": as_edn(events)})[0] == code
+
+
+@pytest.mark.parametrize(("last", "code"), [("[7]", 0), ("[]", 2)])
+def test_without_times_or_results_the_last_reads_never_accuse(last, code, check):
+    assert check({"history.txt": as_table([*ADD, *read(1, last), *read(0, "[7]")])})[0] == code
+
+
+OWN_WRITE_MISSED = as_edn([*operation(0, "txn", "[[:w 4 1]]"), *operation(0, "txn", "[[:r 4 nil]]")])
+SKEWED = as_edn([*operation(0, "txn", "[[:r 1 nil] [:w 2 1]]"), *operation(1, "txn", "[[:r 2 nil] [:w 1 1]]")])
+FAILED_SEND = as_edn(
+    [
+        *operation(0, "txn", "[[:send 1 1]]", outcome="fail"),
+        *operation(1, "assign", "[1]"),
+        *operation(1, "poll", "[[:poll]]", "[[:poll {1 [[0 1]]}]]"),
+    ]
+)
+UNORDERED = as_edn(
+    [
+        *operation(0, "enqueue", "1"),
+        *operation(0, "enqueue", "2"),
+        *operation(0, "dequeue", "nil", "2"),
+        *operation(0, "dequeue", "nil", "1"),
+    ]
+)
+
+
+@pytest.mark.parametrize(
+    ("history", "log", "results", "code"),
+    [
+        (OWN_WRITE_MISSED, ":consistency-models [:serializable :strong-session-snapshot-isolation]", "", 1),
+        (SKEWED, ":consistency-models [:strong-session-snapshot-isolation :serializable]", "", 1),
+        (SKEWED, "test --consistency-models read-committed --consistency-models serializable", "", 1),
+        (SKEWED, ':consistency-models ["snapshot-isolation"]', "", 0),
+        (SKEWED, ":isolation :repeatable-read", "", 0),
+        (FAILED_SEND, ':isolation-level "read_uncommitted"', "", 0),
+        (FAILED_SEND, ':isolation-level "read_committed"', "", 1),
+        (LAGGING_SET, "", "{:valid? false, :stable-count 1, :stale-count 1, :lost-count 0}", 1),
+        (UNORDERED, "", "{:valid? true, :final-queue #knossos.model.UnorderedQueue{:pending #{}}}", 0),
+    ],
+    ids=range(9),
+)
+def test_the_settings_of_a_folder_are_applied(history, log, results, code, check):
+    assert check({"history.edn": history, "jepsen.log": log, "results.edn": results})[0] == code
+
+
+@pytest.mark.parametrize("ending", ["jsonl", "edn"])
+def test_a_converted_folder_keeps_its_level(ending, tmp_path, check):
+    target = tmp_path / f"converted.{ending}"
+    assert check({"history.edn": SKEWED, "jepsen.log": ":consistency-models [:snapshot-isolation]"})[0] == 0
+    assert main(["check", str(tmp_path), "--convert-to", str(target)]) == 0
+    assert main(["check", str(target), "--json"]) == 0
+
+
+MISSED_PUT = as_edn([*operation(0, "put", '"a"', more=":key 1"), *operation(0, "get", "nil", more=":key 1")])
+
+
+@pytest.mark.parametrize(
+    ("history", "options", "code"),
+    [
+        (FAILED_SEND, "--level PL-1", 0),
+        (FAILED_SEND, "--level serializable", 254),
+        (FAILED_SEND, "--initial 0", 254),
+        (MISSED_PUT, "--nil-reads unknown", 2),
+        (MISSED_PUT, "--level serializable", 254),
+        (SKEWED, "--nil-reads unknown", 254),
+        (as_edn([*operation(0, "put", '"a"', more=':key "k"'), *operation(0, "delete", '"k"')]), "", 254),
+        (as_edn([*operation(0, "increment", "1"), *read(1, "1", more=FINAL)]), "", 254),
+    ],
+    ids=range(8),
+)
+def test_what_would_be_ignored_is_applied_or_refused(history, options, code, check):
+    assert check({"history.edn": history}, *options.split())[0] == code

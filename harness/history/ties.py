@@ -1,0 +1,197 @@
+"""The possible orders of events that have the same time.
+
+A process follows itself, and operations of different processes overlap wherever they can. So at each moment, the
+operations that only begin come first, and those that only end come last. In between are the *turns*, at which a process
+ends an operation and begins its next:
+
+    p0: a write ends at 5 ms, and a read begins        p1: a read ends at 5 ms, and a write begins
+
+If two processes turn at one moment, that is a *tie*. One of them went first, and the history does not say which.
+`checkers/equal_times.py` judges such histories.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter, defaultdict, deque
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import chain, count, groupby, product
+from typing import Final, Generic, TypeVar
+
+from msgspec.structs import replace
+
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.op import NEMESIS, Op, canonical, process_name
+
+ABSENT: Final = -1
+"""Marks a missing index, time or process."""
+_Op = TypeVar("_Op", bound=Op)
+
+
+@dataclass
+class _Moment(Generic[_Op]):
+    """The events of one time. `turns` has a list for each process that turns: completion, invocation, completion, …"""
+
+    first: list[_Op] = field(default_factory=list)
+    turns: list[list[_Op]] = field(default_factory=list)
+    last: list[_Op] = field(default_factory=list)
+
+    @property
+    def is_tie(self) -> bool:
+        return len(self.turns) > 1
+
+    def arrange(self, middle: Iterable[_Op]) -> list[_Op]:
+        return [*self.first, *middle, *self.last]
+
+
+def order_by_time(events: Sequence[_Op]) -> tuple[list[_Op], bool]:
+    """Sort events that all have a time. The result depends neither on the names of processes nor on their order.
+
+    Returns:
+        The events, and whether there is a tie.
+    """
+    moments = _split(sorted(events, key=lambda event: event.time or 0))
+    ordered = [event for moment in moments for event in moment.arrange(chain(*moment.turns))]
+    return ordered, any(moment.is_tie for moment in moments)
+
+
+class Ties:
+    """The other orders of a history whose order follows from its times."""
+
+    def __init__(self, history: History) -> None:
+        self._history = history
+        self._moments = _split(history.events)
+
+    def has_more_orders_than(self, limit: int) -> bool:
+        """Whether `list_orders` would yield more than `limit` histories."""
+        orders = 1
+        for moment in self._moments:
+            placed = 0
+            for own in moment.turns:
+                placed += len(own) // 2
+                orders *= math.comb(placed, len(own) // 2)
+                if orders > limit:
+                    return True
+        return False
+
+    def list_orders(self) -> Iterator[History]:
+        """Yield the history with each order of the turns. Any other order of the events only has fewer overlaps."""
+        choices = [[moment.arrange(middle) for middle in _interleave(moment.turns)] for moment in self._moments]
+        for chosen in product(*choices):
+            yield self._renumber(chain(*chosen))
+
+    def reverse(self) -> History:
+        """The history in which, at every tie, the processes take their turns in the opposite order."""
+        return self._renumber(
+            event for moment in self._moments for event in moment.arrange(chain(*reversed(moment.turns)))
+        )
+
+    def loosen(self) -> History:
+        """The history in which all operations at a tie overlap, even those of one process.
+
+        What precedes an operation here does so in every possible order. An operation that overlaps an earlier
+        one of its process moves to a process and session of its own: from p0 to "p0+1", "p0+2" and so on.
+        """
+        events: list[Op] = []
+        for moment in self._moments:
+            middle = list(chain(*moment.turns))
+            if moment.is_tie:
+                middle.sort(key=lambda event: event.type != "invoke")
+            events += moment.arrange(middle)
+        return self._renumber(_separate(events))
+
+    def _renumber(self, events: Iterable[Op]) -> History:
+        ordered = list(events)
+        valueless = frozenset(self._history.unknown)
+        unknown = tuple(index for index, op in enumerate(ordered) if op.index in valueless)
+        numbered = [replace(op, index=index) for index, op in enumerate(ordered)]
+        return History(self._history.header, numbered, self._history.truncated, unknown)
+
+
+def _split(events: Sequence[_Op]) -> list[_Moment[_Op]]:
+    """Group events that are sorted by time."""
+    ranks = _rank_processes(events)
+    running = Counter[int | str]()
+    moments = []
+    for time, simultaneous in groupby(events, lambda event: event.time):
+        moment = _Moment[_Op]()
+        moments.append(moment)
+        if time is None:
+            moment.first += simultaneous
+            continue
+        by_process = sorted(simultaneous, key=lambda event: ranks[event.process])
+        for process, group in groupby(by_process, lambda event: event.process):
+            if process in (NEMESIS, ABSENT):
+                moment.first += group
+                continue
+            own = _alternate(list(group), running)
+            while own and own[0].type == "invoke":
+                moment.first.append(own.popleft())
+            ending: deque[_Op] = deque()
+            while own and own[-1].type != "invoke":
+                ending.appendleft(own.pop())
+            moment.last += ending
+            if own:
+                moment.turns.append(list(own))
+    return moments
+
+
+def _rank_processes(events: Sequence[Op]) -> dict[int | str, int]:
+    """Order the processes by what they did, the nemesis first. Two that did the same can stand in for each other."""
+    logs: defaultdict[int | str, list[tuple[int, str, str]]] = defaultdict(list)
+    for event in events:
+        content = (event.f, canonical(event.key), repr(event.value), event.node, event.version, event.final)
+        logs[event.process].append((event.time or 0, event.type, repr(content)))
+    ranked = sorted(logs, key=lambda process: (process != NEMESIS, logs[process]))
+    return {process: rank for rank, process in enumerate(ranked)}
+
+
+def _alternate(events: Sequence[_Op], running: Counter[int | str]) -> deque[_Op]:
+    """Order the simultaneous events of one process so that it ends an operation before it begins the next.
+
+    `running` counts the open operations of each process, and is updated.
+    """
+    process = events[0].process
+    invocations = deque(event for event in events if event.type == "invoke")
+    completions = deque(event for event in events if event.type != "invoke")
+    ordered: deque[_Op] = deque()
+    while invocations and completions:
+        if running[process] > 0:
+            ordered.append(completions.popleft())
+            running[process] -= 1
+        else:
+            ordered.append(invocations.popleft())
+            running[process] += 1
+    running[process] += len(invocations) - len(completions)
+    return ordered + invocations + completions
+
+
+def _interleave(turns: Sequence[list[Op]]) -> Iterator[list[Op]]:
+    """Yield each way to merge the turns of several processes. A turn is two events."""
+    if len(turns) < 2:
+        yield list(chain(*turns))
+        return
+    for position, own in enumerate(turns):
+        rest = [*turns[:position], own[2:], *turns[position + 1 :]]
+        for later in _interleave([events for events in rest if events]):
+            yield own[:2] + later
+
+
+def _separate(events: Iterable[Op]) -> Iterator[Op]:
+    """Rename processes so that none overlaps itself. The operations of one end in the order in which they began."""
+    busy: defaultdict[int | str, deque[int]] = defaultdict(deque)
+    for event in events:
+        if event.process == NEMESIS:
+            yield event
+            continue
+        lanes = busy[event.process]
+        if event.type == "invoke":
+            lane = next(number for number in count() if number not in lanes)
+            lanes.append(lane)
+        else:
+            lane = lanes.popleft()
+        if lane:
+            yield replace(event, process=f"{process_name(event.process)}+{lane}", session=None)
+        else:
+            yield event
