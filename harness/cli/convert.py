@@ -51,16 +51,17 @@ def convert(source: Path, target: Path, form: str | None) -> int:
 def _read(source: Path) -> History:
     """Read a history. What its folder asks for goes into the header."""
     from splitbrain.harness.history.foreign.jepsen_folder import read_folder
-    from splitbrain.harness.history.reader import file_of, read_history
+    from splitbrain.harness.history.reader import folder_of, read_history
     from splitbrain.harness.runs.foreign_runs import apply_folder
 
-    if not source.is_dir():
+    path = folder_of(source)
+    if path is None:
         return read_history(source)
-    folder = read_folder(source)
-    histories = apply_folder(read_history(source, preferred=folder.models), folder, source)
+    folder = read_folder(path)
+    histories = apply_folder(read_history(source, preferred=folder.models), folder, path)
     if len(histories) > 1:
         raise UsageError(
-            f"{source} asks for several isolation levels, and a file has only one: convert {file_of(source)}, and check"
-            " it with each --level."
+            f"{path} asks for several isolation levels, and a file has only one: copy the history out of the folder,"
+            " convert that, and check it with each --level."
         )
     return histories[0]

@@ -106,7 +106,7 @@ def read_history(path: Path, changes: Mapping[str, Any] | None = None, preferred
     Raises:
         HistoryError: one sentence that names the file, the line, what was found and what was wanted.
     """
-    is_folder = path.is_dir()
+    is_folder = folder_of(path) is not None
     path = file_of(path)
     changes = changes or {}
     try:
@@ -191,6 +191,16 @@ def _read_long(path: Path, changes: Mapping[str, Any]) -> History | None:
     except MalformedError:
         return None
     return read_columns(path, top[1], changed(path, top[0] or Header(), changes)) if top else None
+
+
+def folder_of(path: Path) -> Path | None:
+    """The run directory that a path is, or the run folder of Jepsen whose history it is; None for any other file."""
+    if path.is_dir():
+        return path
+    is_history = path.name in (*NAMES, *_TEXT_NAMES)
+    if is_history and any(path.with_name(name).is_file() for name in ("jepsen.log", "results.edn")):
+        return path.parent
+    return None
 
 
 def file_of(path: Path) -> Path:

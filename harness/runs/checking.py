@@ -154,6 +154,8 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
         UsageError, HistoryError: The options or the history are wrong.
         BudgetError: Time ran out while reading the history.
     """
+    from splitbrain.harness.history.reader import folder_of
+
     path = options.path
     if options.sessions:
         _parse_session_definition(options.sessions)  # an unknown word is an error before anything is read
@@ -175,8 +177,8 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
             return _check_run(run, options, progress)
         budget = options.new_budget(progress)
         file = run.history_path if run is not None else path
-        if file.is_dir():
-            history, result = _check_folder(options, budget)
+        if run is None and (folder := folder_of(file)) is not None:
+            history, result = _check_folder(folder, options, budget)
         else:
             history = judge.read_within(budget, file, load, file, options)
             history, result = _judge_with_ties(history, options, budget, run)
@@ -236,14 +238,13 @@ def _check_run(run: Run, options: CheckOptions, progress: Progress) -> Checked:
     return Checked(result, story, run)
 
 
-def _check_folder(options: CheckOptions, budget: Budget) -> tuple[History, Result]:
+def _check_folder(path: Path, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
     """Judge the run folder of another tool by what its owner asked for, unless the options say otherwise."""
     from splitbrain.harness.history.foreign.jepsen_folder import read_folder
     from splitbrain.harness.runs import foreign_runs
 
-    path = options.path
     folder = judge.read_within(budget, path, read_folder, path)
-    history = judge.read_within(budget, path, load, path, options, folder.models)
+    history = judge.read_within(budget, options.path, load, options.path, options, folder.models)
     histories = foreign_runs.apply_folder(history, folder, path)
     judged = [_judge_with_ties(each, options, budget) for each in histories]
     history, result = max(judged, key=lambda pair: (pair[1].outcome == "violation", pair[1].outcome != "valid"))

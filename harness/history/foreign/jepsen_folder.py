@@ -76,12 +76,12 @@ def read_folder(path: Path) -> Folder:
     options = _read_start(path / LOG, _OPTIONS_BYTES)
     results = _read_start(path / RESULTS, _READ_BYTES)
     models = [_WORKLOADS[name] for name in _find_option(options, "workload") if name in _WORKLOADS]
+    if _needs_every_read(results):
+        models.append("set-full")
     for pattern, fitting in _FIGURES.items():
         if re.search(pattern, results):
             models += fitting
     verdict, failed_parts = _find_verdict(results)
-    if _forbids_stale_reads(results):
-        models.insert(0, "set-full")
     return Folder(
         levels=_find_levels(options),
         models=tuple(models),
@@ -91,13 +91,16 @@ def read_folder(path: Path) -> Folder:
     )
 
 
-def _forbids_stale_reads(results: str) -> bool:
-    """Whether set-full failed for stale reads alone, which it does only with its option `:linearizable?`."""
+def _needs_every_read(results: str) -> bool:
+    """Whether set-full failed for something that the last read alone may not show.
+
+    An element is also lost if only an earlier read proves that it was there. Stale reads fail with `:linearizable?`.
+    """
     maps = [_parse_results(results)]
     while maps:
         part = maps.pop()
-        if part.get("valid?") is False and part.get("stale-count") and not part.get("lost-count"):
-            return not part.get("duplicated-count")
+        if part.get("valid?") is False and "stable-count" in part:
+            return bool(part.get("lost-count") or (part.get("stale-count") and not part.get("duplicated-count")))
         maps += [value for value in part.values() if isinstance(value, dict)]
     return False
 

@@ -294,3 +294,20 @@ MISSED_PUT = as_edn([*operation(0, "put", '"a"', more=":key 1"), *operation(0, "
 )
 def test_what_would_be_ignored_is_applied_or_refused(history, options, code, check):
     assert check({"history.edn": history}, *options.split())[0] == code
+
+
+def test_the_history_file_of_a_folder_is_judged_as_the_folder_is(tmp_path, check):
+    assert check({"history.edn": SKEWED, "jepsen.log": ":consistency-models [:snapshot-isolation]"})[0] == 0
+    assert main(["check", str(tmp_path / "history.edn"), "--json"]) == 0
+
+
+def test_set_full_loses_an_element_that_only_a_read_had_shown(check):
+    events = [*operation(0, "add", "1", outcome="info"), *read(1, "#{1}", 1), *read(1, "#{}", 2)]
+    assert (
+        check({"history.edn": as_edn(events), "results.edn": "{:valid? false :stable-count 0 :lost-count 1}"})[0] == 1
+    )
+
+
+def test_an_unordered_queue_that_was_not_drained_is_not_accused(check):
+    events = [*operation(0, "enqueue", "1"), *operation(0, "enqueue", "2"), *operation(0, "dequeue", "nil", "2")]
+    assert check({"history.edn": as_edn(events), "results.edn": "{:final-queue #a.UnorderedQueue{}}"})[0] in (0, 2)
