@@ -59,7 +59,8 @@ VARIATIONS = {
     "episodes": Variation(["cut-leader"]),
     "quiet_s": Variation(0.5),
     "options": Variation({"read": "follower"}),
-    "check_budget_s": Variation(1e-9),
+    # So short that it is over when it begins. A nanosecond is not: the processor's clock may stand still between ticks.
+    "check_budget_s": Variation(1e-30),
     "checkers": Variation(["statistics"]),
     "level": Variation("read-committed", {"workload": "txn", **STALE}),
     "promises": Variation(["durability"], {"workload": "register", **STALE}),
