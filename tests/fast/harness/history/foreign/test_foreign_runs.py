@@ -311,3 +311,16 @@ def test_set_full_loses_an_element_that_only_a_read_had_shown(check):
 def test_an_unordered_queue_that_was_not_drained_is_not_accused(check):
     events = [*operation(0, "enqueue", "1"), *operation(0, "enqueue", "2"), *operation(0, "dequeue", "nil", "2")]
     assert check({"history.edn": as_edn(events), "results.edn": "{:final-queue #a.UnorderedQueue{}}"})[0] in (0, 2)
+
+
+@pytest.mark.parametrize(("more", "code"), [("", 0), (FINAL, 2)])
+def test_a_stream_may_lag_unless_its_last_call_is_final(more, code, check):
+    events = [
+        *operation(1, "watch", '{"key" "a" "from" 1}'),
+        *operation(0, "put", "1", more=':key "a" :version [0 2]'),
+        *operation(1, "events", "nil", '[[["put" "a" 1 2]]]'),
+        *operation(0, "put", "2", more=':key "a" :version [0 3]'),
+        *operation(1, "events", "nil", "[]", more=more),
+    ]
+    history = '; splitbrain header: {"splitbrain": 1, "model": "watch"}\n' + as_edn(events)
+    assert check({"history.edn": history})[0] == code
