@@ -10,8 +10,10 @@ from typing import Final
 
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import BudgetError
+from splitbrain.harness.base.output import one_line
 from splitbrain.harness.cli import convert
 from splitbrain.harness.cli.printing import print_result
+from splitbrain.harness.history.reader import follow_latest
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.runs import checking, suites
@@ -80,6 +82,7 @@ def main(argv: Sequence[str]) -> int:
         return _print_list(as_json=given.json)
     if given.path is None:
         parser.error("which history? Name a file or a run directory, or add --list")
+    given.path = _find_path(given.path)
     if given.convert_to is not None:
         return _convert(parser, given)
     if given.format is not None:
@@ -102,6 +105,16 @@ def main(argv: Sequence[str]) -> int:
     if given.html is not None and not given.json:
         sys.stdout.write(f" page    {given.html}\n")
     return checked.result.exit_code
+
+
+def _find_path(path: Path) -> Path:
+    """Take `-` for standard input, and a folder of runs for its latest."""
+    if str(path) == "-":
+        return Path("/dev/stdin")
+    latest = follow_latest(path)
+    if latest != path:
+        sys.stderr.write(f"This is a folder of runs, so its latest is taken: {one_line(str(latest))}\n")
+    return latest
 
 
 def _convert(parser: Parser, given: argparse.Namespace) -> int:

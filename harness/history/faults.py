@@ -6,7 +6,8 @@ the completion says what was done, and gives the evidence:
     {"fault": "partition-3", "kind": "partition", "nodes": ["n1"], "detail": "n1 n2 | n3 n4 n5",
      "proven": true, "evidence": "n3 did not receive what n1 sent, probed 12 ms after the cut."}
 
-The completion of the stop carries the same "fault". A window opens when the injection was *invoked* and closes when
+The completion of the stop carries the same "fault", or "all": true if it lifts all faults of its kind.
+A window opens when the injection was *invoked* and closes when
 the lifting *completed*: in between the fault may have been in force, outside it certainly was not. A scenario
 does not wait for the probes of a cut, so its stop gives their result: "was_in_force".
 
@@ -196,16 +197,24 @@ def _complete_injection(
 def _complete_lifting(
     windows: list[FaultWindow | None], open_windows: dict[str, int], invocation: Op, op: Op, kind: str
 ) -> None:
-    """Close the window that the completion names. If it names none, close the newest open one of its kind."""
+    """Close the window that the completion names. If it names none, close the newest open one of its kind, or all."""
     if op.type == "fail" and _error_code(op.error) != NOTHING_TO_LIFT:
         return  # the fault is still active
     fields = op.value if isinstance(op.value, dict) else {}
     name = _text(fields.get("fault"))
-    if name not in open_windows:
-        same_kind = [fault for fault, position in open_windows.items() if _kind(windows[position]) == kind]
-        if name or not same_kind:
-            return
-        name = same_kind[-1]
+    same_kind = [fault for fault, position in open_windows.items() if _kind(windows[position]) == kind]
+    if name:
+        lifted = [name] if name in open_windows else []
+    else:
+        lifted = same_kind if fields.get("all") is True else same_kind[-1:]
+    for fault in lifted:
+        _close_window(windows, open_windows, fault, invocation, op)
+
+
+def _close_window(
+    windows: list[FaultWindow | None], open_windows: dict[str, int], name: str, invocation: Op, op: Op
+) -> None:
+    fields = op.value if isinstance(op.value, dict) else {}
     window = windows[open_windows[name]]
     assert window is not None
     proven = op.type == "ok" and fields.get("proven") is True

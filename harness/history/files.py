@@ -65,7 +65,12 @@ def open_for_jumps(path: Path) -> BinaryIO:
 
 
 def read_content(path: Path) -> bytes:
-    """The whole history, uncompressed."""
+    """The whole history, uncompressed. Only this function can read a pipe, which gives its content once."""
+    if path.is_fifo():
+        with tempfile.NamedTemporaryFile() as copy, path.open("rb") as pipe:
+            shutil.copyfileobj(pipe, copy, _CHUNK)
+            copy.flush()
+            return read_content(Path(copy.name))
     with open_history(path) as file:
         return file.read()
 
@@ -73,7 +78,7 @@ def read_content(path: Path) -> bytes:
 def size_of(path: Path) -> int:
     """Return the uncompressed size in bytes. Above 4 GB it is a lower bound, since gzip stores only 32 bits."""
     size = path.stat().st_size
-    if not _is_packed(path) or size < 18:
+    if size < 18 or path.is_fifo() or not _is_packed(path):
         return size
     with path.open("rb") as file:
         file.seek(-4, os.SEEK_END)

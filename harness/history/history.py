@@ -28,12 +28,14 @@ class History:
         events: every event, `events[i].index == i`; fault events are among them.
         truncated: a sentence when the file was cut off inside a line, else "".
         unknown: indices of the write invocations whose value was not recorded; the value is null in `events`.
+        lines: for Jepsen's formats, the line of the file in which each event begins; else empty.
     """
 
     header: Header
     events: Sequence[Op] = field(repr=False)
     truncated: str = ""
     unknown: tuple[int, ...] = ()
+    lines: Sequence[int] = field(default=(), repr=False, compare=False)
 
     @cached_property
     def operations(self) -> Operations:
@@ -64,4 +66,4 @@ class History:
         if start_ns < SINCE_1970_NS:  # the times come from different clocks
             return self
         events = [op if op.time is None else replace(op, time=op.time - start_ns) for op in self.events]
-        return History(self.header, events, self.truncated, self.unknown)
+        return History(self.header, events, self.truncated, self.unknown, self.lines)

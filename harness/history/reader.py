@@ -28,6 +28,7 @@ import msgspec
 
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.base.errors import HistoryError
+from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.base.output import encodable
 from splitbrain.harness.history import normalize
 from splitbrain.harness.history.files import NAMES, open_history, read_content, size_of
@@ -59,6 +60,8 @@ _STRING_KEYS: Final = re.compile(rb'[\[(]?\s*\{\s*"(?:[^"\\]|\\.)*"(?:\s*:(?!tru
 """Tells an EDN map with string keys from JSON: its first key is followed by a keyword, or by no colon at all."""
 _LOGGED: Final = re.compile(rb"\[(?:\d{4}-\d\d-|INFO\b|WARN\b)")
 """Tells a line of a log that begins with a bracket from an EDN vector."""
+_BINARY_TEST: Final = b"JEPSEN\0"
+"""Begins the file test.jepsen."""
 _BOM: Final = b"\xef\xbb\xbf"
 """The byte order mark that some programs put before UTF-8."""
 _FIRST_LINE: Final = 4 << 20
@@ -78,6 +81,7 @@ class _File:
     Attributes:
         line: Maps an event's position in the file to its line number.
         broken: The line and the error at which parsing stopped, if it did.
+        lines: The line number of every event, if reports are to name them.
     """
 
     events: list[Event]
@@ -85,6 +89,7 @@ class _File:
     header: Header = field(default_factory=Header)
     broken: Broken | None = None
     truncated: str = ""
+    lines: Sequence[int] = ()
 
 
 class _LineError(Exception):
@@ -95,6 +100,7 @@ class _LineError(Exception):
         self.line = line
 
 
+@gc_paused()
 def read_history(path: Path, changes: Mapping[str, Any] | None = None, preferred: Sequence[str] = ()) -> History:
     """Read a history file or a run directory; see the module docstring for the formats.
 
@@ -122,6 +128,8 @@ def read_history(path: Path, changes: Mapping[str, Any] | None = None, preferred
         file = _parse(path, raw.removeprefix(_BOM), _OWN_FIELDS if is_folder else ())
         return _build_history(file, changed(path, file.header, changes), preferred)
     except _LineError as error:
+        if is_folder and path.is_symlink():  # a stranger's link may point to a secret, which must not be quoted
+            raise HistoryError(f"{path} is a link to a file that is no history from line {error.line} on.") from error
         raise HistoryError(f"{path}, line {error.line}: {error}.") from error
     except MalformedError as error:
         raise HistoryError(f"{path}: {error}.") from error
@@ -151,6 +159,8 @@ def _parse(path: Path, raw: bytes, ignored: Sequence[str]) -> _File:
     start = raw[:4096].lstrip()
     if not start:
         raise HistoryError(f"{path}: the file is empty; wanted a history.")
+    if start.startswith(_BINARY_TEST):
+        raise HistoryError(f"{path}: Jepsen's binary format is not read; wanted its history.edn or history.txt.")
     if _STRING_KEYS.match(start):
         return _read_edn(path, raw, ignored)
     if re.match(rb'\[\s*(\{\s*["}]|\])', start):
@@ -207,14 +217,40 @@ def file_of(path: Path) -> Path:
     """Find the history file in a splitbrain or Jepsen run directory. Any other path is returned unchanged."""
     if not path.is_dir():
         return path
-    files = [file for name in (*NAMES, *_TEXT_NAMES) if (file := path / name).exists()]
+    files = _list_histories(path)
     if not files:
-        raise HistoryError(
-            f"{path} is a folder without a history: neither history.jsonl nor history.edn is in it, nor history.txt or"
-            " jepsen.log."
-        )
+        raise HistoryError(_describe_folder(path))
     # Jepsen writes its files at the end, so a run that was killed then may leave an empty one.
     return next((file for file in files if file.stat().st_size), files[0])
+
+
+def follow_latest(path: Path) -> Path:
+    """Return the run `latest` of a folder of runs. Any other path is returned unchanged."""
+    if path.is_dir() and not _list_histories(path) and _list_histories(path / "latest"):
+        return path / "latest"
+    return path
+
+
+def _list_histories(folder: Path) -> list[Path]:
+    return [folder / name for name in (*NAMES, *_TEXT_NAMES) if (folder / name).is_file()]
+
+
+def _describe_folder(path: Path) -> str:
+    """Say what a folder without a history has instead."""
+    try:
+        inside = [*path.glob("*/"), *path.glob("*/*/")]
+        runs = [folder for folder in inside if not folder.is_symlink() and _list_histories(folder)]
+    except OSError:
+        runs = []
+    if runs:
+        newest = max(runs, key=lambda run: run.name)  # runs are named by their time
+        return f"{path} is a folder of runs, not a run: name one of the {len(runs):,} in it, such as {newest}."
+    if (path / "test.jepsen").exists() or (path / "test.fressian").exists():
+        return f"{path} has the run only in Jepsen's binary format, which is not read; wanted its history.edn."
+    return (
+        f"{path} is a folder without a history: neither history.jsonl nor history.edn is in it, nor history.txt or"
+        " jepsen.log."
+    )
 
 
 # ── formats ──────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -333,8 +369,21 @@ def _read_edn(path: Path, raw: bytes, ignored: Sequence[str]) -> _File:
         except MalformedError as error:
             file.broken = (line(edn.start(fields)), error)
             break
+    file.lines = _find_lines(text, map(edn.start, operations[: len(events)]))
     file.truncated = "" if edn.cut_at is None else cut_off(path, line(edn.cut_at), len(events))
     return file
+
+
+def _find_lines(text: str, offsets: Iterable[int]) -> list[int]:
+    """Turn ascending offsets in a text into line numbers."""
+    lines = []
+    line = 1
+    previous = 0
+    for offset in offsets:
+        line += text.count("\n", previous, offset)
+        previous = offset
+        lines.append(line)
+    return lines
 
 
 def _read_text(path: Path, raw: bytes) -> _File:
@@ -358,7 +407,7 @@ def _read_text(path: Path, raw: bytes) -> _File:
         raise _LineError(last, "this log of Jepsen ends before any operation, so there is nothing to judge")
     header = Header(fail_cas="mismatch") if parsed.is_porcupines else Header()
     truncated = "" if parsed.cut_line is None else cut_off(path, parsed.cut_line, len(parsed.events))
-    return _File(parsed.events, parsed.lines.__getitem__, header, truncated=truncated)
+    return _File(parsed.events, parsed.lines.__getitem__, header, truncated=truncated, lines=parsed.lines)
 
 
 # ── from events to a history ─────────────────────────────────────────────────────────────────────────────────────────
@@ -390,7 +439,8 @@ def _build_history(file: _File, header: Header, preferred: Sequence[str]) -> His
     ops, unknown = _validate(file, events, header)
     if file.broken:
         raise _LineError(*file.broken)
-    return History(header, ops, file.truncated, unknown)
+    lines = [file.lines[event.index] for event in events] if file.lines else []
+    return History(header, ops, file.truncated, unknown, lines)
 
 
 def _interpret(events: list[Event], header: Header, preferred: Sequence[str]) -> tuple[list[Event], Header]:

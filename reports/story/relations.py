@@ -47,7 +47,7 @@ class Relations:
     """What relates to one example. Each result has a weight: a story that is too long drops the lightest.
 
     Attributes:
-        faults: The proven faults, by time.
+        faults: The proven faults, or all that another tool reports, by time.
         events: The log events, by time.
         nodes: The rows of the nodes, by name.
         needed_faults: As in `Known`.

@@ -76,6 +76,7 @@ class Shown(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         start_ns, stop_ns: from the request to the answer; stop is None when the outcome is unknown.
         start_event, stop_event: the same as event indices, for histories without times.
         decisive: whether it reveals the anomaly.
+        lines: the lines of its events in a file of Jepsen; empty for any other history.
     """
 
     index: int
@@ -90,6 +91,7 @@ class Shown(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     stop_ns: int | None = None
     stop_event: int | None = None
     decisive: bool = False
+    lines: tuple[int, ...] = ()
 
 
 class Link(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):

@@ -280,8 +280,9 @@ class _Parts:
         assert known.history is not None
         operations = known.history.operations
         names = transaction_names(example)
-        proven = [fault for fault in result.faults if fault.proven]
-        relations = Relations(example, proven, known.events, nodes, known.needed_faults)
+        is_foreign = not result.plan and not known.history.header.splitbrain  # other tools do not prove their faults
+        faults = [fault for fault in result.faults if fault.proven or is_foreign]
+        relations = Relations(example, faults, known.events, nodes, known.needed_faults)
         injected_ns = find_injections_ns(known.history.fault_events)
         moments = Narrator(operations, relations, names, known.fault_summaries, injected_ns).moments()
         numbers = {moment.operation: moment.number for moment in moments if moment.operation is not None}
@@ -289,6 +290,8 @@ class _Parts:
             _describe_call(call, example, names.get(call.index, ""), numbers.get(call.index, 0))
             for call in example.calls
         )
+        if known.history.lines:
+            shown = tuple(_with_lines(operation, known.history) for operation in shown)
         return cls(
             moments=moments,
             operations=shown,
@@ -322,6 +325,14 @@ def _describe_call(call: Call, example: Example, name: str, moment: int) -> Show
         stop_ns=call.stop_ns,
         decisive=call is example.decisive,
     )
+
+
+def _with_lines(operation: Shown, history: History) -> Shown:
+    """Add the lines of the file that hold an operation's invocation and its completion."""
+    rows = history.operations
+    completion = int(rows.completion[rows.invoke.searchsorted(operation.index)])
+    events = [index for index in (operation.index, completion) if 0 <= index < len(history.lines)]
+    return msgspec.structs.replace(operation, lines=tuple(sorted({history.lines[index] for index in events})))
 
 
 def _conclusion(example: Example, links: Sequence[Link]) -> str:

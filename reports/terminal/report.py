@@ -126,7 +126,7 @@ class _Block:
     def lines(self, *, with_commands: bool) -> list[Text]:
         """Lay out the block. If it is too long, drop rows of the picture; if there is room, add blank lines."""
         head, story, picture = self.head(), self.moments(), self.picture()
-        tail = [*self.groups(), *self.why(), *self.tried(), *self.versions(), *self.notes()]
+        tail = [*self.groups(), *self.why(), *self.tried(), *self.versions(), *self.places(), *self.notes()]
         if with_commands:
             commands = list(self.commands(recheck=True))
             tail += commands if len(head + story + tail + commands) <= LINES_MAX else self.commands(recheck=False)
@@ -290,6 +290,12 @@ class _Block:
         """Say which versions each node ran, if the run has a rolling upgrade."""
         parts = [f"{row.node}: {describe_versions(row)}." for row in self.story.nodes if row.versions]
         return self._wrap_labelled("version", " ".join(parts), most=4) if parts else []
+
+    def places(self) -> list[Text]:
+        """Say where the operations of the story are in the file of another tool."""
+        placed = sorted((shown.moment, shown.lines) for shown in self.story.operations if shown.moment and shown.lines)
+        parts = [f"step {number} is in line {' and '.join(map(str, lines))}" for number, lines in placed]
+        return self._wrap_labelled("file", "; ".join(parts), most=4) if parts else []
 
     def notes(self) -> Iterator[Text]:
         """List the caveats of the verdict, and the definition that each violation was judged by."""

@@ -5,8 +5,11 @@
     jepsen_folder       what else a run folder says: the level, the workload, the verdict
     jepsen_kafka        the Kafka workload of Jepsen and Maelstrom
     jepsen_long_fork    transactions that are called read and write
+    jepsen_nemesis      its faults
+    jepsen_versions     registers whose values are [version value]
     maelstrom           broadcast and echo
     final_reads         finds the final reads where none is marked
+    initial_value       finds the value at which registers seem to start
 
 `adapt` applies those that change events. The reader calls it for every file that we did not write ourselves.
 """

@@ -2,16 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
+from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
 from splitbrain.harness.history import normalize
-from splitbrain.harness.history.foreign import final_reads, jepsen_kafka, jepsen_long_fork, maelstrom
+from splitbrain.harness.history.foreign import (
+    final_reads,
+    jepsen_kafka,
+    jepsen_long_fork,
+    jepsen_nemesis,
+    jepsen_versions,
+    maelstrom,
+)
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.infer_model import EVENTUAL_MODELS, guess_model
 from splitbrain.harness.history.op import NEMESIS
 from splitbrain.harness.history.validate import Event
+
+_INIT: Final = "init"
+"""The operation with which some of Jepsen's tests create their tables."""
 
 
 def adapt(events: list[Event], header: Header, preferred: Sequence[str]) -> tuple[list[Event], Header]:
@@ -29,7 +41,11 @@ def adapt(events: list[Event], header: Header, preferred: Sequence[str]) -> tupl
         ArrangementError: The events cannot be translated.
     """
     model = header.model
+    events = jepsen_nemesis.translate(events)
     functions = {event.f for event in events if event.process != NEMESIS}
+    if _has_bare_init(events, functions):
+        events = [event for event in events if event.f != _INIT]
+        functions.remove(_INIT)
     if functions == {maelstrom.ECHO} and not model:
         raise maelstrom.refuse_echo(events)
     if maelstrom.is_broadcast(functions, model):
@@ -41,6 +57,8 @@ def adapt(events: list[Event], header: Header, preferred: Sequence[str]) -> tupl
     elif jepsen_long_fork.has_misnamed_transactions(events, functions, model):
         model = model or jepsen_long_fork.choose_model(events)
         events = jepsen_long_fork.rename_transactions(events)
+    elif jepsen_versions.has_versions(events, functions):
+        events = jepsen_versions.drop_versions(events)
     events = normalize.with_keys(events)
     if model in EVENTUAL_MODELS or (not model and "add" in functions):
         events = final_reads.mark_after_silence(events)
@@ -51,3 +69,10 @@ def adapt(events: list[Event], header: Header, preferred: Sequence[str]) -> tupl
     if model == "eventual-set":
         events = final_reads.unmark_repeated(events)
     return events, replace(header, model=model)
+
+
+def _has_bare_init(events: Sequence[Event], functions: Set[str]) -> bool:
+    """Whether there are inits among other operations, and none is given a value, which it might store."""
+    if not functions > {_INIT}:
+        return False
+    return all(event.value in (None, msgspec.UNSET) for event in events if event.f == _INIT and event.type == "invoke")

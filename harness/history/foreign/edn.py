@@ -33,6 +33,7 @@ from splitbrain.harness.history.op import canonical
 
 _TOKEN: Final = re.compile(
     r"[\s,]*(?:(?P<keyword>:[^\s,;\"\\\[\](){}]+)|(?P<whole>-?\d+)(?=[\s,\])}]|\Z)|;[^\n]*|\Z"
+    r"|(?P<numbers>\[[0-9]{1,18}+(?:[ ][0-9]{1,18}+)*+\])"  # most of a long history is reads of sets and lists
     r'|(?P<string>"(?:[^"\\]|\\.)*")'
     r"|(?P<open>\#?\{|[\[(])|(?P<close>[\])}])|(?P<discard>\#_)"
     r"|(?P<character>\\(?:newline|return|space|tab|formfeed|backspace|u[0-9A-Fa-f]{4}|.))"
@@ -122,11 +123,13 @@ def read_edn(text: str) -> Edn:
         token = match[kind]
         if kind == "keyword":
             # A history repeats few keywords often: each is one string in memory.
-            _add(stack, keywords.setdefault(token, token[1:]))
+            _add(stack, keywords.get(token) or keywords.setdefault(token, token[1:]))
             continue
         offset = match.start(kind)
         if kind == "whole":
             _add(stack, _parse_integer(token, offset))
+        elif kind == "numbers":
+            _add(stack, list(map(int, token[1:-1].split())))
         elif kind == "atom" and token[0] == "#" and token not in _WORDS:
             stack.append(_Frame(token, offset, []))
         elif kind == "atom":
@@ -194,7 +197,7 @@ def _sort_set(elements: list[Any]) -> list[Any]:
 
 def _add(stack: list[_Frame], value: Any) -> None:
     """Apply any pending tags to a value, and append it to the innermost bracket."""
-    while (tag := stack[-1].kind)[:1] == "#" and tag != "#{":
+    while (tag := stack[-1].kind) not in _CLOSES and tag:
         stack.pop()
         if tag == "#_":
             return

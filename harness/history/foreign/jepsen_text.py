@@ -7,8 +7,9 @@ One line is one event: process, type, function, value and perhaps an error, with
     INFO [2024-01-06 15:07:52,664] jepsen worker 3 - jepsen.print 3	:invoke	:cas	[1 2]          the console
     INFO  jepsen.util - 3	:info	:cas	:timed-out                                                     Porcupine
 
-The value is EDN. The error is any text, and may go on for several lines. A keyword instead of the value of a failure is
-its error. By Porcupine's convention, a failed compare-and-set in its files means that the register held another value.
+The value is EDN and the error is any text. Both may go on for several lines. A keyword instead of the value of a
+failure is its error.
+By Porcupine's convention, a failed compare-and-set in its files means that the register held another value.
 
     >>> [event.f for event in read_text("4\\t:invoke\\t:read\\tnil\\n").events]
     ['read']
@@ -34,8 +35,10 @@ from splitbrain.harness.history.validate import Event, shown
 _LOGGER: Final = re.compile(r"\bjepsen\.(?:util|print)\b(?::| +-)?[ \t]+")
 _ANY_LOGGER: Final = re.compile(r"\b(?:INFO|WARN)\b.{0,200}\bjepsen\.[a-z]")
 _PORCUPINE: Final = re.compile(r"INFO +jepsen\.util - ")
-_EVENT: Final = re.compile(r"[ \t]*(?P<process>\S+)[ \t]+:(?P<type>\w+)[ \t]+:(?P<f>\S+)[ \t]*(?P<rest>.*)")
+_EVENT: Final = re.compile(r"[ \t]*(?P<process>\S+)[ \t]+:(?P<type>\w+)[ \t]+:(?P<f>\S+)[ \t]*(?P<rest>.*)", re.DOTALL)
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(?:[,.]\d+)?")
+_PROCESS: Final = re.compile(r"[0-9]{1,18}|:nemesis")
+_RUN_BEGINS: Final = re.compile(r"\bjepsen\.core\b[ :-]+Running test\b")
 _TYPES: Final = ("invoke", "ok", "fail", "info")
 
 
@@ -77,20 +80,34 @@ def read_text(text: str) -> Text:
     """Parse a table or a log. The events of a log get the times of their lines, counted from the first event.
 
     Raises:
-        TextError: A value is not EDN, a process or a type is invalid, or a table has a line that is no event.
+        TextError: A value is not EDN, a process or a type is invalid, a table has a line that is no event, or a
+            log has the events of two runs.
     """
     has_prefixes = not is_table(text)
     lines = text.split("\n")
     parsed = Text()
     start = None
+    next_run_line = 0
+    continues_until = 0
     for number, line in enumerate(with_checkpoints(lines), 1):
+        if number <= continues_until:
+            continue
         logger = _LOGGER.search(line) if has_prefixes else None
+        if has_prefixes and logger is None and parsed.events and _RUN_BEGINS.search(line):
+            next_run_line = next_run_line or number
         if (has_prefixes and logger is None) or not line.strip():
             continue
         match = _EVENT.match(line.rstrip(), logger.end() if logger else 0)
         is_last = number == len(lines)  # so it lacks its line feed
-        if match is None and (logger or (parsed.events and parsed.events[-1].error)):
-            continue  # another message, or the rest of an error
+        if match is None and logger:
+            continue  # another message
+        if not logger and parsed.events and _may_go_on(parsed.events[-1]) and not _begins_event(line):
+            continue
+        if next_run_line:
+            raise TextError(next_run_line, "a second run begins here; wanted one run in each file, so split it")
+        if match is not None and (rest := _list_rest_of_value(match["rest"], lines, number)):
+            continues_until = number + len(rest)
+            match = _EVENT.match("\n".join([line, *rest]).rstrip(), match.start())
         try:
             event = _parse_event(number, line, match)
         except TextError:
@@ -107,6 +124,30 @@ def read_text(text: str) -> Text:
     return parsed
 
 
+def _may_go_on(event: Event) -> bool:
+    """Whether an event ends in free text, which the next line may continue."""
+    return bool(event.error) or event.process == NEMESIS
+
+
+def _begins_event(line: str) -> bool:
+    match = _EVENT.match(line)
+    return match is not None and _PROCESS.fullmatch(match["process"]) is not None
+
+
+def _list_rest_of_value(beginning: str, lines: list[str], number: int) -> list[str]:
+    """The lines after line `number` that continue the value at its end; none if that value is complete."""
+    end = number
+    while end < len(lines) and lines[end] and not _begins_event(lines[end]) and not is_log(lines[end]):
+        end += 1
+    if end == number or "\t" in beginning:
+        return []
+    try:
+        is_cut = read_edn(beginning).cut_at is not None
+    except EdnError:
+        return []
+    return lines[number:end] if is_cut else []
+
+
 def _parse_time(prefix: str) -> datetime | None:
     match = _TIME.search(prefix)
     try:
@@ -119,7 +160,7 @@ def _parse_event(number: int, line: str, match: re.Match[str] | None) -> Event:
     if match is None:
         raise TextError(number, f"found {shown(line.encode())}; wanted a process, a type, a function and a value")
     is_nemesis = match["process"] == ":nemesis"
-    if match["type"] not in _TYPES or not (is_nemesis or re.fullmatch(r"[0-9]{1,18}", match["process"])):
+    if match["type"] not in _TYPES or not _PROCESS.fullmatch(match["process"]):
         found = f"process {shown(match['process'].encode())} and type :{match['type']}"
         raise TextError(number, f"found {found}; wanted a number or :nemesis, and :invoke, :ok, :fail or :info")
     kind: Any = match["type"]

@@ -1,0 +1,57 @@
+"""Finds the value at which the registers of a foreign history seem to start. Jepsen's histories do not record it.
+
+>>> find_initial_value([Op(process=0, f="read"), Op(process=0, type="ok", f="read", value=0)])
+0
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from itertools import islice
+from typing import Any, Final
+
+from splitbrain.harness.history.op import Op, canonical
+from splitbrain.harness.history.validate import is_pair
+
+EVENTS_MAX: Final = 100_000
+"""An initial value shows early, so the rest of a long history is left out."""
+
+
+def find_initial_value(events: Iterable[Op]) -> Any:
+    """Return the only value that was seen before anybody wrote it; None if there is none, or if there are several.
+
+    Only operations that began before the first acknowledged change of their key count.
+    """
+    written: defaultdict[bytes, set[bytes]] = defaultdict(set)
+    changed_keys: set[bytes] = set()
+    early: dict[int | str, Op] = {}
+    unwritten: dict[bytes, Any] = {}
+    for event in islice(events, EVENTS_MAX):
+        if event.type == "invoke":
+            key = canonical(event.key)
+            if event.f in ("write", "cas"):
+                is_cas = event.f == "cas" and is_pair(event.value)
+                written[key].add(canonical(event.value[1] if is_cas else event.value))
+            if key not in changed_keys:
+                early[event.process] = event
+            continue
+        invocation = early.pop(event.process, None)
+        if invocation is None or event.type != "ok":
+            continue
+        key = canonical(invocation.key)
+        for value in _list_seen(invocation, event):
+            if canonical(value) not in written[key]:
+                unwritten[canonical(value)] = value
+        if event.f != "read":
+            changed_keys.add(key)
+    return next(iter(unwritten.values())) if len(unwritten) == 1 else None
+
+
+def _list_seen(invocation: Op, completion: Op) -> list[Any]:
+    """The value that a successful operation found in the register, if it shows one."""
+    if completion.f == "read":
+        return [completion.value]
+    if completion.f == "cas" and is_pair(invocation.value):
+        return [invocation.value[0]]
+    return []
