@@ -244,7 +244,7 @@ def _describe_folder(path: Path) -> str:
         runs = []
     if runs:
         newest = max(runs, key=lambda run: run.name)  # runs are named by their time
-        return f"{path} is a folder of runs, not a run: name one of the {len(runs):,} in it, such as {newest}."
+        return f"{path} is a folder of runs, not a run: name one, such as {newest}."
     if (path / "test.jepsen").exists() or (path / "test.fressian").exists():
         return f"{path} has the run only in Jepsen's binary format, which is not read; wanted its history.edn."
     return (

@@ -57,6 +57,8 @@ class EventStream:
         self.count = 0
         self.truncated = ""
         self._block_bytes = block_bytes
+        if path.is_fifo():
+            raise StreamError("it is a pipe, which can be read only once")
         try:
             with self._open():
                 top = top_of(path)

@@ -181,7 +181,7 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
             history, result = _check_folder(folder, options, budget)
         else:
             history = judge.read_within(budget, file, load, file, options)
-            history, result = _judge_with_ties(history, options, budget, run)
+            history, result = _judge_from_any_start(history, options, budget, run)
         if run is not None and result.outcome != "violation" and _read_violation(run) is not None:
             sys.stderr.write("These options differ from the run's, so its stored violation stands.\n")
         progress("looking for the simplest example")
@@ -246,7 +246,7 @@ def _check_folder(path: Path, options: CheckOptions, budget: Budget) -> tuple[Hi
     folder = judge.read_within(budget, path, read_folder, path)
     history = judge.read_within(budget, options.path, load, options.path, options, folder.models)
     histories = foreign_runs.apply_folder(history, folder, path)
-    judged = [_judge_with_ties(each, options, budget) for each in histories]
+    judged = [_judge_from_any_start(each, options, budget) for each in histories]
     history, result = max(judged, key=lambda pair: (pair[1].outcome == "violation", pair[1].outcome != "valid"))
     return history, foreign_runs.with_notes(result, histories, folder)
 
@@ -258,6 +258,20 @@ def _judge_with_ties(
     from splitbrain.checkers.equal_times import judge_with_ties
 
     return judge_with_ties(history, lambda ordered: _judge(ordered, options, budget, run), budget)
+
+
+def _judge_from_any_start(
+    history: History, options: CheckOptions, budget: Budget, run: Run | None = None
+) -> tuple[History, Result]:
+    """Judge a history. A violation in foreign registers is reconsidered if nothing says at which value they start."""
+    judged, result = _judge_with_ties(history, options, budget, run)
+    header = history.header
+    is_start_known = header.splitbrain or header.initial is not None or options.initial is not None
+    if result.outcome != "violation" or is_start_known or header.model not in ("register", "cas-register"):
+        return judged, result
+    from splitbrain.harness.runs.initial_values import reconsider
+
+    return reconsider(judged, result, options.path, lambda other: _judge_with_ties(other, options, budget, run))
 
 
 def _read_violation(run: Run) -> Result | None:
@@ -451,11 +465,16 @@ def _refuse_idle_options(options: CheckOptions, model: str) -> None:
 
 def _describe_choice(history: History, functions: set[str]) -> str:
     """Say why a history has no model, and which ones the user can choose."""
+    from splitbrain.harness.history.validate import MODELS
+
     all_models = ", ".join(suites.models())
     if history.header.model:
         return f"its header says {history.header.model!r}; give --model, one of {all_models}"
     left_open = f"its operations ({', '.join(sorted(filter(None, functions)))}) leave it open"
     guess = guess_model(history.events)
+    if not guess.doubt and not any(functions <= known.keys() for known in MODELS.values()):
+        names = ", ".join(sorted(functions))
+        return f"no built-in one has all of its operations ({names}); --list shows what --model can choose"
     if not guess.doubt:
         return f"{left_open}; give --model, one of {all_models}"
     return f"{left_open}, since {guess.doubt}; give --model {' or '.join(guess.candidates)}, if that is meant"

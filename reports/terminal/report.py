@@ -294,7 +294,10 @@ class _Block:
     def places(self) -> list[Text]:
         """Say where the operations of the story are in the file of another tool."""
         placed = sorted((shown.moment, shown.lines) for shown in self.story.operations if shown.moment and shown.lines)
-        parts = [f"step {number} is in line {' and '.join(map(str, lines))}" for number, lines in placed]
+        parts = []
+        for number, lines in placed:
+            noun = "line" if len(lines) == 1 else "lines"
+            parts.append(f"step {number} is in {noun} {' and '.join(map(str, lines))}")
         return self._wrap_labelled("file", "; ".join(parts), most=4) if parts else []
 
     def notes(self) -> Iterator[Text]:

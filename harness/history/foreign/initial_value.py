@@ -21,12 +21,14 @@ EVENTS_MAX: Final = 100_000
 def find_initial_value(events: Iterable[Op]) -> Any:
     """Return the only value that was seen before anybody wrote it; None if there is none, or if there are several.
 
-    Only operations that began before the first acknowledged change of their key count.
+    Only operations that began before the first acknowledged change of their key count. If all that they saw may have
+    been written, and one saw 0, that is returned: the write of 0 may have failed.
     """
     written: defaultdict[bytes, set[bytes]] = defaultdict(set)
     changed_keys: set[bytes] = set()
     early: dict[int | str, Op] = {}
     unwritten: dict[bytes, Any] = {}
+    has_seen_zero = False
     for event in islice(events, EVENTS_MAX):
         if event.type == "invoke":
             key = canonical(event.key)
@@ -41,10 +43,13 @@ def find_initial_value(events: Iterable[Op]) -> Any:
             continue
         key = canonical(invocation.key)
         for value in _list_seen(invocation, event):
+            has_seen_zero |= canonical(value) == b"0"
             if canonical(value) not in written[key]:
                 unwritten[canonical(value)] = value
         if event.f != "read":
             changed_keys.add(key)
+    if not unwritten and has_seen_zero:
+        return 0
     return next(iter(unwritten.values())) if len(unwritten) == 1 else None
 
 

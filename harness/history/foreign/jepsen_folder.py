@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
+
 from splitbrain.harness.history.files import open_history
 from splitbrain.harness.history.foreign.edn import EdnError, read_edn
 from splitbrain.harness.history.levels import NEXT_WEAKER, level_of
@@ -38,6 +40,8 @@ _FIGURES: Final = {
     r":final-queue\s+\S*UnorderedQueue": ("total-queue",),
     r":reads\s+\[\[": ("counter-bounds",),
 }
+_REGISTER: Final = re.compile(r":model\s+(?:#knossos\.model\.(?:CAS)?Register)?\{:value\s+(nil|-?[0-9]{1,18})\}")
+"""How the model of Knossos is printed: in the log before its first step, and in the results after its last."""
 _VERDICTS: Final = {"true": "valid", "false": "invalid"}
 
 
@@ -51,6 +55,8 @@ class Folder:
         verdict: "valid", "invalid" or "unknown"; "" if the folder has none.
         failed_parts: The names of the checkers in `results.edn` whose answer is not "valid".
         reads_uncommitted: Whether the consumers of Kafka were told to read uncommitted messages.
+        initial: The value at which registers start, None if they start empty; UNSET if the folder does not show it.
+        shows_registers: Whether `results.edn` has the state of a register.
     """
 
     levels: tuple[str, ...] = ()
@@ -58,6 +64,8 @@ class Folder:
     verdict: str = ""
     failed_parts: tuple[str, ...] = ()
     reads_uncommitted: bool = False
+    initial: Any = msgspec.UNSET
+    shows_registers: bool = False
 
     def choose_levels(self) -> list[str]:
         """The levels to judge: those that were asked for, that we know, and that no other of them implies.
@@ -88,6 +96,8 @@ def read_folder(path: Path) -> Folder:
         verdict=verdict,
         failed_parts=failed_parts,
         reads_uncommitted=_find_option(options, "isolation-level") == ("read_uncommitted",),
+        initial=_find_initial(options, results),
+        shows_registers=_REGISTER.search(results) is not None,
     )
 
 
@@ -136,6 +146,16 @@ def _find_option(log: str, name: str) -> tuple[str, ...]:
     flags = f"--{name}|-w" if name == "workload" else f"--{name}"
     typed = re.findall(rf" (?:{flags})[ =]['\"]?([\w+.,-]+)", log)
     return tuple(typed[-1].split(",")) if typed else ()  # of a repeated flag, the last one counts
+
+
+def _find_initial(log: str, results: str) -> Any:
+    """See `Folder.initial`. The log ends with the results, so only its beginning counts."""
+    before_operations = log.partition(":invoke")[0]
+    if printed := _REGISTER.search(before_operations):
+        return None if printed[1] == "nil" else int(printed[1])
+    if "nil" in _REGISTER.findall(results) or "maelstrom." in before_operations:
+        return None
+    return msgspec.UNSET
 
 
 def _find_verdict(results: str) -> tuple[str, tuple[str, ...]]:

@@ -59,7 +59,8 @@ def translate(events: list[Event]) -> list[Event]:
 
 
 def _is_in_their_form(event: Event) -> bool:
-    return event.type == "info" and not (isinstance(event.value, dict) and "fault" in event.value)
+    has_our_fields = isinstance(event.value, dict) and ("fault" in event.value or "proven" in event.value)
+    return event.type == "info" and not has_our_fields
 
 
 def _pair(events: Sequence[Event], rows: Sequence[int]) -> Iterator[tuple[int | None, int]]:
