@@ -24,6 +24,7 @@ import re
 from dataclasses import dataclass
 from decimal import Decimal
 from fractions import Fraction
+from sys import intern
 from typing import Any, Final
 
 import msgspec
@@ -35,7 +36,8 @@ _TOKEN: Final = re.compile(
     r"[\s,]*(?:(?P<keyword>:[^\s,;\"\\\[\](){}]+)|(?P<whole>-?\d+)(?=[\s,\])}]|\Z)|;[^\n]*|\Z"
     r"|(?P<numbers>\[[0-9]{1,18}+(?:[ ][0-9]{1,18}+)*+\])"  # most of a long history is reads of sets and lists
     r'|(?P<string>"(?:[^"\\]|\\.)*")'
-    r"|(?P<open>\#?\{|[\[(])|(?P<close>[\])}])|(?P<discard>\#_)"
+    r"|(?P<open>\{(?::[a-z]++[ ](?::[a-z-]++|[0-9]{1,18}+),[ ])*+|\#\{|[\[(])"  # with a map's first plain entries
+    r"|(?P<close>[\])}])|(?P<discard>\#_)"
     r"|(?P<character>\\(?:newline|return|space|tab|formfeed|backspace|u[0-9A-Fa-f]{4}|.))"
     r'|(?P<atom>[^\s,;"\\\[\](){}]+)|(?P<broken>.))',
     re.DOTALL,
@@ -115,7 +117,6 @@ def read_edn(text: str) -> Edn:
     root = _Frame("", 0, [])
     stack = [root]
     starts: dict[int, int] = {}
-    keywords: dict[str, str] = {}
     for match in with_checkpoints(_TOKEN.finditer(text)):
         kind = match.lastgroup
         if kind is None:
@@ -123,7 +124,7 @@ def read_edn(text: str) -> Edn:
         token = match[kind]
         if kind == "keyword":
             # A history repeats few keywords often: each is one string in memory.
-            _add(stack, keywords.get(token) or keywords.setdefault(token, token[1:]))
+            _add(stack, intern(token[1:]))
             continue
         offset = match.start(kind)
         if kind == "whole":
@@ -137,7 +138,7 @@ def read_edn(text: str) -> Edn:
         elif kind in {"open", "discard"}:
             if len(stack) > DEPTH_MAX:
                 raise EdnError(offset, f"found more than {DEPTH_MAX} brackets open at once")
-            stack.append(_Frame(token, offset, []))
+            stack.append(_open(token, offset))
         elif kind == "close":
             _close(stack, token, offset, starts)
         elif kind == "string":
@@ -149,6 +150,14 @@ def read_edn(text: str) -> Edn:
         else:
             raise EdnError(offset, f"found {token!r}")
     return Edn(root.items, None, starts) if len(stack) == 1 else _keep_complete(stack, text, starts)
+
+
+def _open(token: str, offset: int) -> _Frame:
+    """Begin a bracket or a `#_`. A token such as `{:index 7, :type :ok, ` has its first keywords and numbers too."""
+    if token[0] != "{":
+        return _Frame(token, offset, [])
+    words = token[1:].replace(",", "").split()
+    return _Frame("{", offset, [intern(word[1:]) if word[0] == ":" else int(word) for word in words])
 
 
 def _keep_complete(stack: list[_Frame], text: str, starts: dict[int, int]) -> Edn:

@@ -187,6 +187,11 @@ def test_a_history_may_come_through_a_pipe(pack, capsys):
     assert json.loads(capsys.readouterr().out)["counts"]["ok"] == 2
 
 
+@pytest.mark.parametrize("text", ["{:a 1, :b :c, :d 2.5, :e :f?, }", "#x{:a 1, :b :c, #_ 1 :d 2.5 :e :f?}"])
+def test_the_first_entries_of_a_map_are_read_like_any_other(text):
+    assert read_edn(text).values == [{"a": 1, "b": "c", "d": 2.5, "e": "f?"}]
+
+
 def test_a_vector_of_numbers_is_read_like_any_other():
     assert read_edn("[1 2] [1  2] [1 2.5] #_[3] [1 2N] {[1 2] 3}").values == [
         [1, 2],
