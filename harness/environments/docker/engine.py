@@ -112,7 +112,7 @@ def find_engine() -> dict[str, Any]:
 
 def _read_variables() -> dict[str, Any]:
     """The engine that DOCKER_HOST, DOCKER_CERT_PATH and DOCKER_TLS_VERIFY name."""
-    engine = {"base_url": DEFAULT_SOCKET, **kwargs_from_env()}
+    engine: dict[str, Any] = {"base_url": DEFAULT_SOCKET, **kwargs_from_env()}
     if tls := engine.get("tls"):
         engine["tls"] = _EngineTls(client_cert=tls.cert, ca_cert=tls.ca_cert, verify=tls.verify)
     return engine
