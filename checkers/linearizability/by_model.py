@@ -2,6 +2,8 @@
 
 A window of a proof starts where no operation was open. There, only the set of possible states matters: an indeterminate
 call from before may still take effect, and the proof treats it as one of the window's.
+
+Cost: that of `search`, and for a violation that of `witness`.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from splitbrain.checkers.linearizability.frontier import Cuts
 from splitbrain.checkers.linearizability.objects import STATE_LENGTH, ModelObject
 from splitbrain.checkers.linearizability.search import search
 from splitbrain.checkers.linearizability.steps import ALTERED, Undecided
-from splitbrain.checkers.linearizability.witness import Proof, smallest_proof, whole_proof
+from splitbrain.checkers.linearizability.witness import WindowProof, smallest_proof, whole_proof
 from splitbrain.harness.history.op import process_name
 from splitbrain.harness.history.verdict import Anomaly
 
@@ -32,7 +34,7 @@ def decide_object(target: ModelObject, spent: Callable[[], bool]) -> Iterator[li
     """
     result = search(target.reduced, spent)
     if isinstance(result, Dead):
-        yield _anomaly(target, whole_proof(target.steps, result.step), "")
+        yield _anomaly(target, whole_proof(target.steps, result.step), states="")
         yield _find_witness(target, result.step, spent)
     else:
         yield result
@@ -41,44 +43,33 @@ def decide_object(target: ModelObject, spent: Callable[[], bool]) -> Iterator[li
 def _find_witness(target: ModelObject, step: int, spent: Callable[[], bool]) -> Anomaly:
     """Find a few operations that show why no legal order gets past the response of a step."""
     steps = target.reduced
-    steps.rows.clear()
-    cuts = Cuts(steps, steps.response[step], spent)
+    steps.rows.clear()  # makes room in the cache of transitions, which the search may have filled
+    cuts = Cuts(steps, until=steps.response[step], spent=spent)
 
     def beginning(since: int) -> tuple[int, tuple[int, ...]]:
+        """The last cut at or before an event, and the states that were possible there."""
         index = bisect_right(cuts.moments, since) - 1
         return cuts.moments[index], cuts.states[index]
 
     proof = smallest_proof(steps, step, spent, beginning)
     ops = [target.calls[step].invoke for step in proof.shown or proof.steps]
     since, before = beginning(min(ops))
-    states = list(map(steps.rows.state, before))
+    states = [steps.rows.state(number) for number in before]
     if any(state is ALTERED for state in states):
-        since, states = 0, []
-    return _anomaly(target, proof, Entering().of(target, ops, since, states))
+        # A merged state cannot be shown, so the real ones are computed from the start of the history.
+        since = 0
+        states = []
+    return _anomaly(target, proof, states=Entering().of(target, ops, since, states))
 
 
-def _anomaly(target: ModelObject, proof: Proof, states: str) -> Anomaly:
+def _anomaly(target: ModelObject, proof: WindowProof, states: str) -> Anomaly:
     """Describe a proof. `states` describes the states that are possible before it."""
     shown_steps = proof.shown or proof.steps
-    culprit = _describe_step(target, proof.culprit)
-    others = [step for step in shown_steps if step != proof.culprit]
-    brief = 0 < len(states) <= STATE_LENGTH  # reports show a longer text separately
-    first = "the first of them" if proof.shown or others else "it"
-    start = f" The state could only be {states} when {first} began." if brief else ""
-    if proof.shown:
-        beside = ", or beside it," if others else ""
-        sentence = f"{culprit}, and no order of what happened before it{beside} allows that.{start}"
-    elif others:
-        named = ", ".join(_describe_step(target, step) for step in others[:OTHERS_NAMED])
-        more = " and more" if len(others) > OTHERS_NAMED else ""
-        sentence = f"{culprit}, which no order of this and the following explains: {named}{more}.{start}"
-    else:
-        sentence = f"{culprit}, which nothing explains.{start}"
     calls = target.calls
     return Anomaly(
         name="non-linearizable",
         guarantee="linearizability",
-        sentence=sentence,
+        sentence=_sentence(target, proof, states),
         key=target.key,
         ops=tuple(sorted(calls[step].invoke for step in shown_steps)),
         culprit=calls[proof.culprit].invoke,
@@ -91,6 +82,23 @@ def _anomaly(target: ModelObject, proof: Proof, states: str) -> Anomaly:
             "until": proof.until,
         },
     )
+
+
+def _sentence(target: ModelObject, proof: WindowProof, states: str) -> str:
+    culprit = _describe_step(target, proof.culprit)
+    others = [step for step in proof.shown or proof.steps if step != proof.culprit]
+    start = ""
+    if 0 < len(states) <= STATE_LENGTH:  # reports show a longer text separately
+        first = "the first of them" if proof.shown or others else "it"
+        start = f" The state could only be {states} when {first} began."
+    if proof.shown:
+        beside = ", or beside it," if others else ""
+        return f"{culprit}, and no order of what happened before it{beside} allows that.{start}"
+    if not others:
+        return f"{culprit}, which nothing explains.{start}"
+    named = ", ".join(_describe_step(target, step) for step in others[:OTHERS_NAMED])
+    more = " and more" if len(others) > OTHERS_NAMED else ""
+    return f"{culprit}, which no order of this and the following explains: {named}{more}.{start}"
 
 
 def _describe_step(target: ModelObject, step: int) -> str:

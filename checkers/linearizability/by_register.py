@@ -1,4 +1,8 @@
-"""Decides registers that the zone rules cannot: with values written twice, or refusals that do not return the state."""
+"""Decides registers that the zone rules cannot: with values written twice, or refusals that do not return the state.
+
+This is NP-complete (Gibbons and Korach, "Testing Shared Memories", SIAM J. Comput. 1997). So `stale` goes first, which
+refutes most broken registers in O(n log n), and only the rest is left to `search`.
+"""
 
 from __future__ import annotations
 
@@ -6,14 +10,16 @@ from collections.abc import Callable, Iterator
 
 from splitbrain.checkers.linearizability.depth_first import Dead
 from splitbrain.checkers.linearizability.refutation import Refutation
-from splitbrain.checkers.linearizability.register import Register
+from splitbrain.checkers.linearizability.register import RegisterHistory
 from splitbrain.checkers.linearizability.search import search
 from splitbrain.checkers.linearizability.stale import Stale, first_stale, possible_states
 from splitbrain.checkers.linearizability.steps import Undecided
-from splitbrain.checkers.linearizability.witness import Proof, smallest_proof, whole_proof
+from splitbrain.checkers.linearizability.witness import WindowProof, smallest_proof, whole_proof
 
 
-def decide_register(register: Register, spent: Callable[[], bool]) -> Iterator[list[int] | Refutation | Undecided]:
+def decide_register(
+    register: RegisterHistory, spent: Callable[[], bool]
+) -> Iterator[list[int] | Refutation | Undecided]:
     """Yield a legal order, a refutation, or how far the search got. A smaller refutation may follow the first."""
     stale = first_stale(register)
     if stale is not None:
@@ -27,32 +33,42 @@ def decide_register(register: Register, spent: Callable[[], bool]) -> Iterator[l
         yield result
 
 
-def stale_witness(register: Register, stale: Stale) -> Refutation:
+def stale_witness(register: RegisterHistory, stale: Stale) -> Refutation:
     """Build the refutation for a stale step: the step, and the write that overwrote its value."""
     step = stale.step
     if stale.overwrite is None:
         rule = "search" if register.expected[step] in register.produced else "unwritten-value"
-        return Refutation(rule, (step,), step, register, states=(register.initial,))
+        return Refutation(rule=rule, steps=(step,), culprit=step, register=register, states=(register.initial,))
     since = register.invoke[stale.overwrite]
-    states = possible_states(register, since)
-    return Refutation("search", (stale.overwrite, step), step, register, since, register.response[step], states)
-
-
-def smallest_witness(register: Register, step: int, spent: Callable[[], bool]) -> Refutation:
-    """Find a small proof that no legal order gets past the response of a step.
-
-    Args:
-        register: The register.
-        step: The step at which every order fails.
-        spent: Says whether the budget is spent.
-    """
-    return _refutation(
-        register,
-        smallest_proof(register.steps, step, spent, lambda since: (since, possible_states(register, since))),
+    return Refutation(
+        rule="search",
+        steps=(stale.overwrite, step),
+        culprit=step,
+        register=register,
+        since=since,
+        until=register.response[step],
+        states=possible_states(register, since),
     )
 
 
-def _refutation(register: Register, proof: Proof) -> Refutation:
+def smallest_witness(register: RegisterHistory, step: int, spent: Callable[[], bool]) -> Refutation:
+    """Find a small proof that no legal order gets past the response of `step`, until the budget is `spent`."""
+
+    def beginning(since: int) -> tuple[int, tuple[int, ...]]:
+        """A window of a register can start at any event, because its possible states are known without a search."""
+        return since, possible_states(register, since)
+
+    return _refutation(register, smallest_proof(register.steps, step, spent, beginning))
+
+
+def _refutation(register: RegisterHistory, proof: WindowProof) -> Refutation:
     return Refutation(
-        "search", proof.steps, proof.culprit, register, proof.since, proof.until, proof.states, proof.shown
+        rule="search",
+        steps=proof.steps,
+        culprit=proof.culprit,
+        register=register,
+        since=proof.since,
+        until=proof.until,
+        states=proof.states,
+        shown=proof.shown,
     )

@@ -14,7 +14,6 @@ decided by then stay decided.
 
 from __future__ import annotations
 
-import dataclasses
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
@@ -24,12 +23,12 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import msgspec
 import numpy as np
 
-from splitbrain.checkers.linearizability.quick import ZoneAnalysis
 from splitbrain.checkers.linearizability.refutation import Refutation
-from splitbrain.checkers.linearizability.register import MODELS, Columns, Register, columns_of
+from splitbrain.checkers.linearizability.register import MODELS, RegisterColumns, RegisterHistory, columns_of
 from splitbrain.checkers.linearizability.stale import possible_in_columns
 from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.wording import describe_anomaly, describe_key
+from splitbrain.checkers.linearizability.zone_arrays import ZoneAnalysis
 from splitbrain.checkers.linearizability.zones import decide
 from splitbrain.checkers.protocol import SEARCH_ENDS, Budget, CheckerInfo
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, deadline_after
@@ -44,7 +43,7 @@ if TYPE_CHECKING:
     from splitbrain.checkers.datatypes.models import Model
     from splitbrain.checkers.linearizability.objects import ModelObject
 
-    _Part = Register | ModelObject
+    _Part = RegisterHistory | ModelObject
 
 ANOMALIES_SHOWN = 100
 UNDECIDED_SHOWN = 5
@@ -57,11 +56,14 @@ ObjectResult = list[int] | Anomaly | Undecided
 
 
 @dataclass
-class _Tally:
+class _ObjectTally:
     """The results so far, by object number. The checker may end at any checkpoint.
 
     Attributes:
         total: The number of objects, or -1 until it is known.
+        orders: The certificate of each linearizable object, such as {"key": "x", "order": [0, 3, 1]}.
+        undecided: Each undecided object, and the event before which it is known to have an order.
+        searched: How many objects needed a search.
         unknowable: Why no checker can judge one of them, or "".
     """
 
@@ -71,6 +73,11 @@ class _Tally:
     undecided: dict[int, tuple[_Part, int]] = field(default_factory=dict)
     searched: int = 0
     unknowable: str = ""
+
+    @property
+    def decided(self) -> int:
+        """The number of objects that have an order or an anomaly."""
+        return len(self.orders) + len(self.anomalies)
 
     def record(self, number: int, part: _Part, result: ObjectResult) -> None:
         """Record the result for an object, replacing an earlier one."""
@@ -85,8 +92,7 @@ class _Tally:
 
     def watch(self, part: _Part, budget: Budget) -> Callable[[], bool]:
         """Build the `spent` function for a search. It also reports progress now and then."""
-        decided = len(self.orders) + len(self.anomalies)
-        done = f"{decided} of {decided + len(self.undecided)} keys decided"
+        done = f"{self.decided} of {self.decided + len(self.undecided)} keys decided"
         budget.report(f"{done}, searching {describe_key(part.key)} ({len(part)} operations)")
         rounds = 0
 
@@ -128,7 +134,7 @@ class Linearizability:
             return _INFO
         from splitbrain.checkers.datatypes.models import is_built_in
 
-        return dataclasses.replace(_INFO, polls_budget=is_built_in(self.model))
+        return replace(_INFO, polls_budget=is_built_in(self.model))
 
     @gc_paused()  # searches allocate millions of small objects, and no cycles
     def check(self, history: History, budget: Budget) -> Verdict:
@@ -146,7 +152,7 @@ class Linearizability:
         if isinstance(wanted, str) and not is_model(wanted):
             known = ", ".join(sorted({*MODELS, *model_names()}))
             reason = f"This checker knows the models {known}; the history is of a {wanted}."
-            return Verdict(self.info.name, "unknown", reason, reason=reason)
+            return Verdict(self.info.name, answer="unknown", summary=reason, reason=reason)
         declared = model(wanted) if isinstance(wanted, str) else wanted
         tally = _run_until_deadline(_judge_objects, history, declared, budget)
         return _verdict(self.info.name, {"model": declared.name}, history, tally, budget)
@@ -169,23 +175,30 @@ class Linearizability:
         if isinstance(wanted, str) and (wanted in MODELS or not is_model(wanted)):
             return True
         declared = model(wanted) if isinstance(wanted, str) else wanted
-        first, second = (Call(0, 1, OK, declared.fs[0], key, (), (), "", 0) for key in ("one", "other"))
-        return declared.key(first) != declared.key(second)
+
+        def object_for(key: str) -> Any:
+            call = Call(
+                invoke=0, response=1, status=OK, f=declared.fs[0], key=key, argument=(), result=(), error="", process=0
+            )
+            return declared.key(call)
+
+        return object_for("one") != object_for("other")
 
     def summary(self, counts: Mapping[str, int]) -> str:
         """One sentence from the counts of a verdict."""
-        return _summary(counts["keys"], counts["anomalies"], counts["keys"] - counts["keys_decided"])
+        undecided = counts["keys"] - counts["keys_decided"]
+        return _summary(keys=counts["keys"], broken=counts["anomalies"], undecided=undecided)
 
 
 def _run_until_deadline(
-    judge: Callable[[History, T, Budget, _Tally], None], history: History, model: T, budget: Budget
-) -> _Tally:
+    judge: Callable[[History, T, Budget, _ObjectTally], None], history: History, model: T, budget: Budget
+) -> _ObjectTally:
     """Run `judge` until it is done or the time is up, and return what it has recorded.
 
     Raises:
         TimeIsUp: The time was up before the objects had been counted.
     """
-    tally = _Tally()
+    tally = _ObjectTally()
     try:
         with deadline_after(budget.limit_s(SEARCH_ENDS)):
             judge(history, model, budget, tally)
@@ -198,26 +211,30 @@ def _run_until_deadline(
 # ── registers ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _judge_registers(history: History, name: str, budget: Budget, tally: _Tally) -> None:
-    columns, pending = columns_of(history, name), dict[int, Register]()
+def _judge_registers(history: History, name: str, budget: Budget, tally: _ObjectTally) -> None:
+    """Apply the zone rules to all registers, then search those that are left, the shortest first."""
+    columns = columns_of(history, name)
     tally.total = columns.places
-    quick = ZoneAnalysis() if budget.spent() else ZoneAnalysis.of(columns)
+    analysis = ZoneAnalysis() if budget.spent() else ZoneAnalysis.of(columns)
+    pending: dict[int, RegisterHistory] = {}
     for number in range(columns.places):
         checkpoint()
-        order, suspects = quick.orders.get(number), quick.suspects.get(number, ())
-        anomaly = _explain_conflict(history, columns, number, suspects) if len(suspects) else None
+        order = analysis.orders.get(number)
         if order is not None:
             invocations = history.operations.invoke[order].tolist()
             tally.orders[number] = {"key": columns.key(number), "order": invocations}
-        elif anomaly is not None:
+            continue
+        anomaly = _explain_conflict(history, columns, number, analysis.suspects.get(number, ()))
+        if anomaly is not None:
             tally.anomalies[number] = anomaly
+            continue
+        register = columns.register(columns.rows(number))
+        tally.record(number, register, Undecided(until=0))  # stands if the time ends before there is a decision
+        decision = None if budget.spent() else decide(register)
+        if decision is None:
+            pending[number] = register
         else:
-            register = pending[number] = columns.register(columns.rows(number))
-            tally.record(number, register, Undecided(0))
-            decision = None if budget.spent() else decide(register)
-            if decision is not None:
-                del pending[number]
-                tally.record(number, register, _to_result(history, register, decision))
+            tally.record(number, register, _to_result(history, register, decision))
     for number, register in sorted(pending.items(), key=lambda item: len(item[1])):
         from splitbrain.checkers.linearizability.by_register import decide_register
 
@@ -228,47 +245,60 @@ def _judge_registers(history: History, name: str, budget: Budget, tally: _Tally)
             tally.record(number, register, _to_result(history, register, answer))
 
 
-def _explain_conflict(history: History, columns: Columns, number: int, rows: Any) -> Anomaly | None:
-    """Build the anomaly from the rows of the chains that `quick` found in conflict."""
-    own = columns.rows(number)
-    refutation = decide(columns.register(np.union1d(rows, columns.failures_behind(rows, own))))
+def _explain_conflict(history: History, columns: RegisterColumns, number: int, rows: Any) -> Anomaly | None:
+    """Build the anomaly from the rows of the chains that `zone_arrays` found in conflict; None if they show none."""
+    if not len(rows):
+        return None
+    failed_writes = columns.failures_behind(rows, own=columns.rows(number))
+    refutation = decide(columns.register(np.union1d(rows, failed_writes)))
     if not isinstance(refutation, Refutation):
         return None
     states_at = partial(possible_in_columns, columns, number)
     return describe_anomaly(history, replace(refutation, states_at=states_at))
 
 
-def _to_result(history: History, register: Register, decision: list[int] | Refutation | Undecided) -> ObjectResult:
+def _to_result(
+    history: History, register: RegisterHistory, decision: list[int] | Refutation | Undecided
+) -> ObjectResult:
     if isinstance(decision, Refutation):
         return describe_anomaly(history, decision)
-    return decision if isinstance(decision, Undecided) else [register.invoke[step] for step in decision]
+    if isinstance(decision, Undecided):
+        return decision
+    return [register.invoke[step] for step in decision]
 
 
 # ── any model ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _judge_objects(history: History, declared: Model, budget: Budget, tally: _Tally) -> None:
+def _judge_objects(history: History, declared: Model, budget: Budget, tally: _ObjectTally) -> None:
+    """Apply the fast rule of the model, if it has one, then search the objects that are left, the shortest first."""
     from splitbrain.checkers.linearizability.by_model import decide_object
     from splitbrain.checkers.linearizability.entering import Entering
     from splitbrain.checkers.linearizability.objects import objects
 
-    parts, entering, quick = objects(history, declared), Entering(), fast_path(declared)
+    parts = objects(history, declared)
+    entering = Entering()
+    rule = fast_path(declared)
     pending: list[tuple[int, ModelObject]] = []
     tally.total = len(parts)
     for number, target in enumerate(parts):
         checkpoint()
-        result = quick(target.calls, target.initial) if quick is not None and not budget.spent() else None
+        result = None
+        if rule is not None and not budget.spent():
+            result = rule(target.calls, target.initial)
         if result is None:
             if unknowable := declared.explain_undecidable(target.initial, target.calls):
                 tally.unknowable = unknowable
             else:
                 pending.append((number, target))
-            tally.record(number, target, Undecided(0))
+            tally.record(number, target, Undecided(until=0))
         elif isinstance(result, list):
             tally.record(number, target, result)
         else:
-            anomaly = result._replace(certificate={"model": declared.name, **result.certificate}).anomaly(target.key)
-            tally.record(number, target, msgspec.structs.replace(anomaly, before=entering.of(target, result.ops)))
+            certificate = {"model": declared.name, **result.certificate}
+            anomaly = result._replace(certificate=certificate).anomaly(target.key)
+            before = entering.of(target, result.ops)
+            tally.record(number, target, msgspec.structs.replace(anomaly, before=before))
     for number, target in sorted(pending, key=lambda item: len(item[1])):
         if budget.spent():
             break
@@ -285,32 +315,48 @@ def fast_path(declared: Model) -> Decide | None:
     from splitbrain.checkers.datatypes.models import model
 
     rule = FAST_PATHS.get(declared.name)
-    return rule if rule is not None and declared.step is model(declared.name).step else None
+    if rule is None or declared.step is not model(declared.name).step:
+        return None
+    return rule
 
 
 # ── the verdict ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _verdict(name: str, certificate: dict[str, Any], history: History, tally: _Tally, budget: Budget) -> Verdict:
-    decided, keys = len(tally.orders) + len(tally.anomalies), tally.total
+def _verdict(name: str, certificate: dict[str, Any], history: History, tally: _ObjectTally, budget: Budget) -> Verdict:
     anomalies = sorted(tally.anomalies.values(), key=lambda anomaly: (len(anomaly.ops), anomaly.ops))
-    reason = _reason(tally, budget) if decided < keys else ""
-    answer: Answer = "invalid" if anomalies else "unknown" if reason else "valid"
-    counts = {"operations": len(history.operations), "keys": keys, "keys_decided": decided}
-    counts |= {"keys_searched": tally.searched, "anomalies": len(anomalies)}
+    undecided = tally.total - tally.decided
+    answer: Answer
+    if anomalies:
+        answer = "invalid"
+    elif undecided:
+        answer = "unknown"
+    else:
+        answer = "valid"
     orders = [tally.orders[number] for number in sorted(tally.orders)]
-    certificate = {**certificate, "keys": orders} if answer == "valid" else {}
-    summary, shown = _summary(keys, len(anomalies), keys - decided), _select_shown(anomalies)
-    keys_left = tuple(part.key for part, _ in tally.undecided.values())[:UNDECIDED_KEYS_MAX]
+    undecided_keys = tuple(part.key for part, _ in tally.undecided.values())
     return Verdict(
-        name, answer, summary, shown, counts, reason=reason, certificate=certificate, undecided_keys=keys_left
+        name,
+        answer=answer,
+        summary=_summary(keys=tally.total, broken=len(anomalies), undecided=undecided),
+        anomalies=_select_shown(anomalies),
+        counts={
+            "operations": len(history.operations),
+            "keys": tally.total,
+            "keys_decided": tally.decided,
+            "keys_searched": tally.searched,
+            "anomalies": len(anomalies),
+        },
+        reason=_reason(tally, budget) if undecided else "",
+        certificate={**certificate, "keys": orders} if answer == "valid" else {},
+        undecided_keys=undecided_keys[:UNDECIDED_KEYS_MAX],
     )
 
 
 def _select_shown(anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:
     """Select the first anomalies of each rule, in their order: a thousand lost keys must not hide one lost update."""
     counts = Counter[tuple[str, str]]()
-    turns = []
+    turns = []  # 1 for the first anomaly of each rule, 2 for the second, and so on
     for anomaly in anomalies:
         counts[anomaly.name, anomaly.rule] += 1
         turns.append(counts[anomaly.name, anomaly.rule])
@@ -319,26 +365,38 @@ def _select_shown(anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:
 
 
 def _summary(keys: int, broken: int, undecided: int) -> str:
+    if keys <= 1:
+        if broken:
+            return "The history is not linearizable."
+        if undecided:
+            return "It could not be decided whether the history is linearizable."
+        return "The history is linearizable."
     if broken:
-        subject = f"{broken} of {keys} keys {'is' if broken == 1 else 'are'}" if keys > 1 else "The history is"
-        return f"{subject} not linearizable."
+        verb = "is" if broken == 1 else "are"
+        return f"{broken} of {keys} keys {verb} not linearizable."
     if undecided:
-        subject = f"{undecided} of {keys} keys" if keys > 1 else "the history"
-        return f"It could not be decided whether {subject} {'is' if min(undecided, keys) == 1 else 'are'} linearizable."
-    return f"All {keys} keys are linearizable." if keys > 1 else "The history is linearizable."
+        verb = "is" if undecided == 1 else "are"
+        return f"It could not be decided whether {undecided} of {keys} keys {verb} linearizable."
+    return f"All {keys} keys are linearizable."
 
 
-def _reason(tally: _Tally, budget: Budget) -> str:
+def _reason(tally: _ObjectTally, budget: Budget) -> str:
     """Explain why some objects are undecided, and how far the search got."""
-    decided, pending = len(tally.orders) + len(tally.anomalies), list(tally.undecided.values())
-    seconds = f"{round(budget.seconds, 1 if budget.seconds > 1 else 3):g}"
-    spent = f"The budget of {seconds} s was spent" if budget.spent() else "The search outgrew its memory"
-    spent = tally.unknowable or spent
-    names = [_describe_undecided(part, until) for part, until in sorted(pending, key=lambda item: len(item[0]))]
-    unseen = tally.total - decided - len(pending)
+    if tally.unknowable:
+        cause = tally.unknowable
+    elif budget.spent():
+        digits = 1 if budget.seconds > 1 else 3
+        cause = f"The budget of {round(budget.seconds, digits):g} s was spent"
+    else:
+        cause = "The search outgrew its memory"
+    shortest_first = sorted(tally.undecided.values(), key=lambda item: len(item[0]))
+    names = [_describe_undecided(part, until) for part, until in shortest_first]
+    unseen = tally.total - tally.decided - len(tally.undecided)
     names += ["the next key"] * unseen
-    more = f" and {len(names) - UNDECIDED_SHOWN} more" if len(names) > UNDECIDED_SHOWN else ""
-    return f"{spent}: {decided} of {tally.total} keys were decided; not {', '.join(names[:UNDECIDED_SHOWN])}{more}."
+    listed = ", ".join(names[:UNDECIDED_SHOWN])
+    if len(names) > UNDECIDED_SHOWN:
+        listed += f" and {len(names) - UNDECIDED_SHOWN} more"
+    return f"{cause}: {tally.decided} of {tally.total} keys were decided; not {listed}."
 
 
 def _describe_undecided(part: _Part, until: int) -> str:

@@ -1,8 +1,9 @@
 """Searches depth-first for a legal order. Fast if there is one.
 
-After Wing and Gong (1993), with Lowe's memory of visited configurations (2017). A step may come next if it was invoked
-before the earliest response among the definite steps that are not placed yet. That response is the limit, and its step
-is due. These rules keep the search short:
+After Wing and Gong, "Testing and Verifying Concurrent Objects", JPDC 1993, with the memory of visited configurations
+from Lowe, "Testing for Linearizability", CCPE 2017. A step may come next if it was invoked before the earliest response
+among the definite steps that are not placed yet. That response is the limit, and its step is due. These rules keep the
+search short (`search` lists R1 to R6):
 
 - A read-only step that fits the state is placed at once: it changes nothing, so this is never wrong (R1).
 - Of open steps with the same action, only the one with the earliest response is tried (R2).
@@ -28,6 +29,11 @@ indeterminate steps, this is often ten times faster.
                                      which an order was found
     result = its return value        list[int]: a legal order; Dead: none gets past this response; None: it gave up
 
+Cost: without backtracking, O(n w) for n steps of which w are open at a time. At worst, each of the n limits is reached
+in every state, with each of the 2^w sets of placed open steps and every count of used indeterminate steps.
+
+The inner loops run millions of times. That is why they use plain tuples and copy attributes into local names.
+
 Limits: it gives up after MEMORY remembered configurations.
 """
 
@@ -39,7 +45,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from splitbrain.checkers.linearizability.limits import Indeterminate, Lead, Limits, Mover, Option
-from splitbrain.checkers.linearizability.steps import NOWHERE, Row, Steps, order_of
+from splitbrain.checkers.linearizability.steps import NOWHERE, Steps, TransitionRow, order_of
 from splitbrain.checkers.linearizability.visits import Visits
 from splitbrain.harness.base.deadline import checkpoint
 
@@ -81,13 +87,17 @@ Postponed = tuple[int, list[Choice], int, list[tuple[int, int]]]
 """A postponed choice: (limit, the latest choices, the number of steps placed before them, the steps placed since)."""
 
 
-class _Search:
+class _DepthFirst:
     """One depth-first search.
 
     A configuration is (`number` of the limit, `state`, `mask` of the placed steps among those open at the limit, `used`
     indeterminate steps as packed counts).
 
+    For example, number 7 and mask 0b101 say that the steps of the first seven responses are placed, and so are the two
+    open steps with the bits 1 and 4. `Indeterminate` shows how `used` is packed.
+
     Attributes:
+        at: The steps that are open at each limit.
         placed: The current order, as (step, limit at which it was placed).
         choices: The backtracking stack.
         furthest, failed: The latest limit at which the search failed, and whether it has failed at all.
@@ -104,21 +114,36 @@ class _Search:
     """
 
     def __init__(self, steps: Steps, hasty: bool) -> None:
-        self.steps, self.at, self.indeterminate = steps, Limits(steps), Indeterminate(steps)
+        self.steps = steps
+        self.at = Limits(steps)
+        self.indeterminate = Indeterminate(steps)
         self.hasty = hasty
+
+        # The current path, and what has failed.
         self.placed: list[tuple[int, int]] = []
-        self.furthest, self.failed = 0, False
-        self.waiting, self.patience, self.base, self.floor = False, 0, 0, 0
-        self.postponed: list[Postponed] = []
-        self.seen: dict[int, int] = {}
+        self.choices: list[Choice] = []
+        self.furthest = 0
+        self.failed = False
         self.dead: dict[int, list[int]] = {}
         self.dead_count = 0
-        self.choices: list[Choice] = []
-        self.leading: dict[tuple[int, int], list[Lead]] = {}
-        self.ways_cache: dict[tuple[int, int, int], Ways] = {}
+
+        # The choices that a hasty search postpones.
+        self.waiting = False
+        self.patience = 0
+        self.base = 0
+        self.floor = 0
+        self.postponed: list[Postponed] = []
+        self.seen: dict[int, int] = {}
+
+        # The look-ahead and its caches.
+        self.leading: dict[tuple[int, int], list[Lead]] = {}  # by (state, due action)
+        self.ways_cache: dict[tuple[int, int, int], Ways] = {}  # by (state, open actions, due action)
         self.successors: defaultdict[int, dict[int, int]] = defaultdict(dict)
         self.explored: defaultdict[int, int] = defaultdict(int)
-        self.alike, self.skip_lookahead = steps.alike(), len(steps.observes) > ACTIONS
+        self.alike = steps.alike()
+        self.skip_lookahead = len(steps.observes) > ACTIONS
+
+        # Only for registers.
         self.visits = Visits(steps, self.at, self.indeterminate) if steps.moves is not None else None
         self.hard = 0
         self.overwrites = [False] * len(steps.observes)
@@ -130,18 +155,33 @@ class _Search:
 
     def run(self) -> Generator[int, None, bool | None]:
         """True: an order was found. False: there is none. None: gave up."""
-        at, rows, placed, choices = self.at, self.steps.rows, self.placed, self.choices
-        limits, bits, observers = at.limits, at.bits, at.observers
-        number, end, pause, state, mask, used = 0, len(limits), PAUSE, self.steps.initial, 0, 0
-        lazy, stretch = rows.lazy, self.steps.stretch
+        at = self.at
+        limits = at.limits
+        bits = at.bits
+        observers = at.observers
+        rows = self.steps.rows
+        lazy = rows.lazy
+        stretch = self.steps.stretch
+        placed = self.placed
+        choices = self.choices
+        end = len(limits)
+        pause = PAUSE
+
+        number = 0
+        state = self.steps.initial
+        mask = 0
+        used = 0
         if end:
             at.add()
+        # Invariant: `placed` is a legal order of movers that ends in `state`. Together with the observers that fit
+        # along it, it holds every step that responded before limit `number`, and the open steps in `mask`.
+        # Each round places one mover: the best one from here, or else the next untried one of an earlier choice.
         while number < end:
             row = rows[state]
-            for action, open_bits in observers[number].items():
+            for action, open_bits in observers[number].items():  # R1
                 if row[action] != NOWHERE:
                     mask |= open_bits
-            if mask & bits[number]:
+            if mask & bits[number]:  # the due step is placed
                 passed = number
                 number, mask = self._advance(number, row, mask)
                 if number == end:
@@ -149,6 +189,7 @@ class _Search:
                 if lazy and stretch(limits[passed]) != stretch(limits[number]):
                     state = rows.closed(state)
                     row = rows[state]
+            # Nothing can be known to be dead beyond the furthest failure, which saves the look-up.
             mover = None
             if number > self.furthest or not self._is_dead(number, state, mask, used):
                 mover = self._choose(number, state, mask, used)
@@ -164,7 +205,9 @@ class _Search:
                     continue
                 resumed = self._backtrack()
                 if resumed is None:
-                    return None if self.hasty and self.indeterminate.actions else False
+                    if self.hasty and self.indeterminate.actions:
+                        return None  # it has not tried every use of the indeterminate steps
+                    return False
                 step, number, state, mask, used = resumed
             placed.append((step, limits[number]))
             pause -= 1
@@ -191,6 +234,7 @@ class _Search:
                 if not mask & bit and ways >> action & 1 and row[action] != NOWHERE:
                     chosen = mover
                     break
+        # An overwrite gives way to an open compare-and-set that is possible now, and may never be again.
         overwrites = self.overwrites
         if chosen is not None and overwrites[chosen[2]]:
             for mover in movers[: self.eagerness]:
@@ -210,19 +254,21 @@ class _Search:
         # A step stays open for about `width` limits. Go back one, two or three times as far.
         target = self.furthest - self.at.width * (1 + self.restarts % 3)
         choice = self.choices.pop()
-        while self.choices and choice[1] > target:
+        while self.choices and choice[1] > target:  # choice[1] is its limit
             choice = self.choices.pop()
         length, number, state, mask, used, _, _ = choice
         del self.placed[length:]
         self._start_backtracking()
         return number, state, mask, used
 
-    def _advance(self, number: int, row: Row, mask: int) -> tuple[int, int]:
+    def _advance(self, number: int, row: TransitionRow, mask: int) -> tuple[int, int]:
         """Skip all limits whose step is placed, and place newly opened read-only steps that fit the state."""
         at = self.at
-        bits, arriving, end = at.bits, at.arriving, len(at.bits)
+        bits = at.bits
+        arriving = at.arriving
+        end = len(at.bits)
         while mask & bits[number]:
-            mask ^= bits[number]
+            mask ^= bits[number]  # the step is no longer open, and its bit is free for another
             number += 1
             if number == end:
                 break
@@ -235,11 +281,14 @@ class _Search:
 
     def _backtrack(self) -> tuple[int, int, int, int, int] | None:
         """Take the next untried option of the latest choice. Returns (step, limit, state, mask, used) after it."""
-        rows, choices = self.steps.rows, self.choices
+        rows = self.steps.rows
+        choices = self.choices
         self.patience -= 1
+        # Invariant: each choice on the stack holds the options that were not tried from its configuration. A choice
+        # goes through three phases: other definite steps, then indeterminate steps (R3), then it is marked dead.
         while True:
             checkpoint()
-            if len(choices) <= self.floor or (self.waiting and self.patience < 0):
+            if len(choices) <= self.floor or (self.waiting and self.patience < 0):  # no choice may be taken back
                 self.waiting = False
                 if self.postponed:
                     return self._resume_postponed()
@@ -250,7 +299,7 @@ class _Search:
             length, number, state, mask, used, movers, indeterminate = choices.pop()
             row = rows[state]
             if indeterminate is None:
-                if isinstance(movers, int):
+                if isinstance(movers, int):  # the first return to this choice
                     tried = movers
                     movers = [mover for mover in self._rank_movers(number, state, mask) if mover[3] != tried]
                 if movers:
@@ -283,45 +332,63 @@ class _Search:
         self.hard = self.dead_count + EASY
         self.postponed.clear()
         self.seen.clear()
-        self.waiting, self.patience = self.hasty and bool(self.indeterminate.actions), PATIENCE
-        self.base = self.floor = max(0, len(self.choices) - WINDOW) if self.waiting else 0
+        self.waiting = self.hasty and bool(self.indeterminate.actions)
+        self.patience = PATIENCE
+        self.base = max(0, len(self.choices) - WINDOW) if self.waiting else 0
+        self.floor = self.base
 
     def _postpone(self, choice: Choice) -> None:
         """Save a choice from which only indeterminate steps continue."""
         length, number, state, mask, used = choice[:5]
-        key, total = self._key(number, state, mask), used % Indeterminate.ONES
-        if self.seen.get(key, total + 1) > total:
-            self.seen[key] = total
-            kept = self.choices[self.base][0] if self.base < len(self.choices) else length
-            self.postponed.append((number, [*self.choices[self.base :], choice], kept, self.placed[kept:length]))
+        key = self._key(number, state, mask)
+        total = used % Indeterminate.ONES
+        if key in self.seen and self.seen[key] <= total:
+            return
+        self.seen[key] = total
+        latest = self.choices[self.base :]
+        kept = latest[0][0] if latest else length  # the number of steps placed before the first saved choice
+        latest.append(choice)
+        self.postponed.append((number, latest, kept, self.placed[kept:length]))
 
     def _resume_postponed(self) -> tuple[int, int, int, int, int]:
         """Use an indeterminate step after all, at the latest postponed choice."""
+        # The one at the latest limit; of several there, the one that was postponed first.
         best = max(range(len(self.postponed)), key=lambda index: (self.postponed[index][0], -index))
         number, saved, kept, placed = self.postponed[best]
-        indeterminate = saved[-1][6]
+        length, _, state, mask, used_before, movers, indeterminate = saved[-1]
         assert indeterminate
         step, after, used = indeterminate.pop()
         if not indeterminate:
             del self.postponed[best]
-        self.choices[self.base :] = [*saved[:-1], (*saved[-1][:6], [])]
+        saved_without_options: Choice = (length, number, state, mask, used_before, movers, [])
+        self.choices[self.base :] = [*saved[:-1], saved_without_options]
         self.placed[kept:] = placed
         self.floor = len(self.choices)
-        return step, number, after, saved[-1][3], used
+        return step, number, after, mask, used
 
-    def _indeterminate_options(self, number: int, state: int, row: Row, used: int) -> list[Option]:
+    def _indeterminate_options(self, number: int, state: int, row: TransitionRow, used: int) -> list[Option]:
         """List the indeterminate steps to try. Those that enable the due step come last, and are popped first."""
         due = self.at.actions[number]
         if (state, due) not in self.leading:
             self.leading[state, due] = self._rank_leads(state, row, due)
         return self.indeterminate.next_steps(self.leading[state, due], used, self.at.limits[number])
 
-    def _rank_leads(self, state: int, row: Row, due: int) -> list[Lead]:
+    def _rank_leads(self, state: int, row: TransitionRow, due: int) -> list[Lead]:
         """The kinds of indeterminate steps that change a state, best last."""
         rows = self.steps.rows
-        leads = [(*kind, row[kind[1]]) for kind in self.indeterminate.actions if row[kind[1]] not in (NOWHERE, state)]
-        enabling = [lead for lead in leads if rows[lead[3]][due] != NOWHERE]
-        others = [] if self.hasty else [lead for lead in leads if rows[lead[3]][due] == NOWHERE]
+        leads: list[Lead] = []
+        for shift, action, steps in self.indeterminate.actions:
+            after = row[action]
+            if after not in (NOWHERE, state):
+                leads.append((shift, action, steps, after))
+        enabling: list[Lead] = []
+        others: list[Lead] = []
+        for lead in leads:
+            after = lead[3]
+            if rows[after][due] != NOWHERE:
+                enabling.append(lead)
+            elif not self.hasty:
+                others.append(lead)
         return others[::-1] + enabling[::-1]
 
     def _best_actions(self, number: int, state: int, mask: int, used: int) -> int | None:
@@ -330,7 +397,7 @@ class _Search:
         Returns None if nothing can enable it. The search has then jumped back to a choice after which something can.
         """
         if self.skip_lookahead:
-            return -1
+            return -1  # all bits are set
         open_actions = 0
         for _, bit, action, _ in self.at.movers[number]:
             if not mask & bit:
@@ -342,16 +409,25 @@ class _Search:
 
     def _rank_movers(self, number: int, state: int, mask: int) -> list[Mover]:
         """List one possible open step per action. Those that enable the due step soonest come last."""
-        row, due, open_actions, movers = self.steps.rows[state], self.at.actions[number], 0, []
-        for mover in self.at.movers[number]:
-            if not mask & mover[1] and not open_actions >> mover[2] & 1:
-                open_actions |= 1 << mover[2]
-                if row[mover[2]] != NOWHERE:
+        row = self.steps.rows[state]
+        due = self.at.actions[number]
+        open_actions = 0
+        movers = []
+        for mover in self.at.movers[number]:  # by response, so the first of each action is the one to try (R2)
+            _, bit, action, _ = mover
+            if not mask & bit and not open_actions >> action & 1:
+                open_actions |= 1 << action
+                if row[action] != NOWHERE:
                     movers.append(mover)
         if self.skip_lookahead or row[due] != NOWHERE:
             return movers[::-1]
         _, ways = self._cached_ways(state, open_actions, due)
-        return [mover for way in ways for mover in movers if way >> mover[2] & 1][::-1]
+        ranked = []
+        for way in ways:
+            for mover in movers:
+                if way >> mover[2] & 1:  # mover[2] is its action
+                    ranked.append(mover)
+        return ranked[::-1]
 
     def _cached_ways(self, state: int, actions: int, due: int) -> Ways:
         """Call `_find_ways` through a cache."""
@@ -360,7 +436,8 @@ class _Search:
         if ways is None:
             if len(self.ways_cache) > MEMORY:
                 self.ways_cache.clear()
-            ways = self.ways_cache[key] = self._find_ways(state, actions, due)
+            ways = self._find_ways(state, actions, due)
+            self.ways_cache[key] = ways
         return ways
 
     def _find_ways(self, state: int, actions: int, due: int) -> Ways:
@@ -368,8 +445,9 @@ class _Search:
 
         With more than STATES states, assume that `due` can be enabled and that all actions are equally good.
         """
-        rows, reachable = self.steps.rows, [state]
-        sources: dict[int, list[int]] = {state: []}
+        rows = self.steps.rows
+        reachable = [state]
+        sources: dict[int, list[int]] = {state: []}  # state → the states from which one action leads to it
         for node in reachable:  # grows during the loop
             for to, leading in self._successors(node, actions).items():
                 if leading & actions:
@@ -379,20 +457,22 @@ class _Search:
                         sources[to] = [node]
                         reachable.append(to)
             if len(reachable) > STATES:
-                possible = sum(self.successors[state].values()) & actions
+                possible = sum(self.successors[state].values()) & actions  # the sets are disjoint: a sum is a union
                 return True, (possible,) if possible else ()
         # Walk backwards from the states that enable `due`, one distance at a time. Visited states leave `sources`.
-        first, ways = self.successors[state], []
+        first = self.successors[state]
+        ways = []
         level = [node for node in reachable if rows[node][due] != NOWHERE]
         while level and sources:
-            way, further = 0, []
+            way = 0
+            further = []
             for node in level:
                 if node in sources:
                     further += sources.pop(node)
                     way |= first.get(node, 0)
             ways.append(way & actions)
             level = further
-        ways.append(sum(first.values()) & actions & ~sum(ways))
+        ways.append(sum(first.values()) & actions & ~sum(ways))  # the possible actions that do not help
         return state not in sources, tuple(filter(None, ways))
 
     def _successors(self, state: int, actions: int) -> dict[int, int]:
@@ -412,21 +492,28 @@ class _Search:
         The check lets every open step repeat, so a failure is certain. An earlier choice is dead as well if the check
         still fails from its state with all steps placed since.
         """
-        at, indeterminate, mark_dead = self.at, self.indeterminate, self._mark_dead
-        due, limit = at.actions[number], at.limits[number]
-        if (
-            indeterminate.actions
-            and self._cached_ways(state, open_actions | indeterminate.available(used, limit), due)[0]
-        ):
-            return False
+        at = self.at
+        indeterminate = self.indeterminate
+        mark_dead = self._mark_dead
+        due = at.actions[number]
+        limit = at.limits[number]
+        if indeterminate.actions:
+            reached, _ = self._cached_ways(state, open_actions | indeterminate.available(used, limit), due)
+            if reached:
+                return False
         mark_dead(number, state, mask, used)
-        choices, placed, action_of = self.choices, self.placed, self.steps.action
+        choices = self.choices
+        placed = self.placed
+        action_of = self.steps.action
+        # Invariant: `open_actions` holds every definite action that can be placed between the last choice that was
+        # popped and the limit, and the due step cannot be enabled from that choice.
         while choices:
             length, before, state, mask, used, _, _ = choices[-1]
             for step, _ in placed[length:]:
                 open_actions |= 1 << action_of[step]
             del placed[length:]
-            if self._cached_ways(state, open_actions | indeterminate.available(used, limit), due)[0]:
+            reached, _ = self._cached_ways(state, open_actions | indeterminate.available(used, limit), due)
+            if reached:
                 break
             mark_dead(before, state, mask, used)
             choices.pop()
@@ -462,14 +549,17 @@ class _Search:
             known[:] = [used % Indeterminate.ONES]  # the sum of the packed counts, just as 123 % 9 is 1 + 2 + 3
             return
         guards = self.indeterminate.guards
+        # Keep only minimal counts: drop those that are at least `used` for every action (R4).
         known[:] = [other for other in known if ((other | guards) - used) & guards != guards]
         known.append(used)
 
 
 def depth_first(steps: Steps, hasty: bool = False) -> Generator[int, None, list[int] | Dead | None]:
     """Search for a legal order; the module docstring describes what this generator yields and returns."""
-    search = _Search(steps, hasty)
+    search = _DepthFirst(steps, hasty)
     succeeded = yield from search.run()
     if succeeded:
         return order_of(steps, search.placed)
-    return None if succeeded is None else Dead(search.at.due[search.furthest])
+    if succeeded is None:
+        return None
+    return Dead(step=search.at.due[search.furthest])

@@ -28,7 +28,7 @@ from splitbrain.checkers.datatypes.collections import GROW_SET, SET
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE, Call, Model, model
 from splitbrain.checkers.datatypes.registers import MUTEX
 from splitbrain.checkers.json_values import Truth, token_of
-from splitbrain.checkers.linearizability.frontier import Window, reached
+from splitbrain.checkers.linearizability.frontier import StepWindow, reached
 from splitbrain.checkers.linearizability.objects import ModelObject, states_text
 from splitbrain.checkers.linearizability.steps import TooManyStatesError
 from splitbrain.checkers.wording import format_value
@@ -51,62 +51,67 @@ class Entering:
     looked: int = LOOKED
 
     def of(self, target: ModelObject, ops: Collection[int], since: int = 0, before: Sequence[Any] = ()) -> str:
-        """Describe the states before the first of some invocations.
-
-        Args:
-            target: The object.
-            ops: The invocations.
-            since: An event before which all calls had ended, if there is one.
-            before: The states that are possible at that event.
+        """Describe the states before the first of the invocations `ops`. `since` and `before` are as in `states`.
 
         Returns:
             A text such as "[1] or [1,2]", or "" if the states are unknown.
         """
         states = self.states(target, min(ops), since, before)
-        if states is None:
-            return "" if target.initial else self.without(target.calls, ops)
-        return states_text(list(map(target.model.describe_state, states)))
+        if states is not None:
+            return states_text([target.model.describe_state(state) for state in states])
+        if target.initial:
+            return ""
+        return self.without(target.calls, ops)
 
     def states(self, target: ModelObject, moment: int, since: int = 0, before: Sequence[Any] = ()) -> list[Any] | None:
-        """The possible states just before an event; None where they are not known.
+        """The possible states just before the event `moment`; None where they are not known.
 
-        Args:
-            target: The object.
-            moment: The event.
-            since: An event before which all calls had ended, if there is one.
-            before: The states that are possible at that event.
+        If all earlier calls had ended at the event `since`, the search starts there, from the states `before`.
         """
-        first, end = (bisect_left(target.calls, event, key=attrgetter("invoke")) for event in (since, moment))
+        first = _position(target.calls, since)
+        end = _position(target.calls, moment)
         if any(call.response >= since for call in target.calls[:first]):
-            first, before = 0, ()
+            first = 0
+            before = ()
         if end - first > self.calls or self.work <= 0:
             return None
         self.calls -= end - first
-        part = ModelObject(target.model, target.key, target.initial, target.calls[first:end])
+        part = ModelObject(model=target.model, key=target.key, initial=target.initial, calls=target.calls[first:end])
         certain = {step for step, call in enumerate(part.calls) if call.response < moment}
         try:
             starts = [part.number(state) for state in before or [target.initial]]
-            numbers, work = reached(part.steps, Window(starts, range(len(part)), certain, moment - 1), self.work)
+            window = StepWindow(states=starts, steps=range(len(part)), must=certain, until=moment - 1)
+            numbers, work = reached(part.steps, window, self.work)
         except (TooManyStatesError, TypeError, ValueError, LookupError):  # or values that the model cannot compare
             return None
         self.work -= work
-        return None if numbers is None else [part.state(number) for number in numbers]
+        if numbers is None:
+            return None
+        return [part.state(number) for number in numbers]
 
     def look(self, calls: Sequence[Call], moment: int) -> Sequence[Call] | None:
         """The calls that began before an event; None once the limit on scanned calls is reached."""
-        count = bisect_left(calls, moment, key=attrgetter("invoke"))
+        count = _position(calls, moment)
         self.looked -= count
         return calls[:count] if self.looked >= 0 else None
 
     def without(self, calls: Sequence[Call], ops: Collection[int]) -> str:
         """Describe the states of an initially empty object as "any without 7"; "" if 7 may have been put in earlier."""
-        named = [calls[bisect_left(calls, op, key=attrgetter("invoke"))] for op in sorted(ops)]
+        named = [calls[_position(calls, op)] for op in sorted(ops)]
         puts = [call for call in named if call.f in PUTS]
-        before = self.look(calls, puts[0].invoke) if puts else None
+        if not puts:
+            return ""
+        before = self.look(calls, puts[0].invoke)
         values = [call.argument for call in puts]
         if before is None or any(call.f in PUTS and call.argument in values for call in before):
             return ""
-        return f"{'any' if len(values) == 1 else 'those'} without {states_text(list(map(format_value, values)))}"
+        which = "any" if len(values) == 1 else "those"
+        return f"{which} without {states_text([format_value(value) for value in values])}"
+
+
+def _position(calls: Sequence[Call], event: int) -> int:
+    """The number of calls that were invoked before an event."""
+    return bisect_left(calls, event, key=attrgetter("invoke"))
 
 
 def entered(
@@ -122,7 +127,8 @@ def entered(
     """
     calls = {token_of(own[0].key): own for own in keys}
     declared: dict[Any, Model] = {}
-    entering, annotated = Entering(), list[Anomaly]()
+    entering = Entering()
+    annotated = list[Anomaly]()
     for anomaly in anomalies:
         key = token_of(anomaly.key)
         if key not in declared:
@@ -134,26 +140,31 @@ def entered(
 def _add_states(
     anomaly: Anomaly, calls: Sequence[Call], declared: Model, header: Header, entering: Entering
 ) -> Anomaly:
-    moment, states, element = min(anomaly.ops), None, ""
-    before = None if anomaly.before else entering.look(calls, moment)
+    if anomaly.before:
+        return anomaly
+    moment = min(anomaly.ops)
+    before = entering.look(calls, moment)
     if before is None:
         return anomaly
+    element = ""
     if declared.name == SET.name:  # a set is judged element by element
-        element = format_value(calls[bisect_left(calls, anomaly.culprit or 0, key=attrgetter("invoke"))].argument)
+        culprit = calls[_position(calls, anomaly.culprit or 0)]
+        element = format_value(culprit.argument)
         before = [call for call in before if format_value(call.argument) == element]
+    states = None
     if len(before) <= entering.calls:
         try:
-            target = ModelObject(declared, anomaly.key, declared.initial_state(header))
-            target.calls.extend(
-                prepared for call in before if (prepared := declared.prepare_call(call, header)) is not None
-            )
+            target = ModelObject(model=declared, key=anomaly.key, initial=declared.initial_state(header))
+            target.add_calls(before, header)
             states = entering.states(target, moment)
         except (TypeError, ValueError, LookupError):  # a value that the rule accepts and the model does not
             return anomaly
-    if states is None:
-        text = "" if header.initial else entering.without(calls, anomaly.ops)
-    else:
+    if states is not None:
         text = states_text([f"{element} {declared.describe_state(state)}".lstrip() for state in states])
+    elif header.initial:
+        text = ""
+    else:
+        text = entering.without(calls, anomaly.ops)
     return msgspec.structs.replace(anomaly, before=text)
 
 
@@ -161,8 +172,18 @@ def _model_of(name: str, calls: Sequence[Call]) -> Model:
     """The model of an object that a rule has judged."""
     if name == MUTEX.name:
         return _MUTEX
-    whole = name == SET.name and any(call.f == "read" for call in calls)
-    return GROW_SET if whole else model(name)
+    if name == SET.name and any(call.f == "read" for call in calls):
+        return GROW_SET  # a read returns the whole set, so it cannot be judged element by element
+    return model(name)
+
+
+def _interpret_mutex(call: Call, _: Header) -> Call | None:
+    """Leave out failed calls, except an acquire that was refused because the mutex was held."""
+    if call.status != FAIL:
+        return call
+    if call.f == "acquire" and call.error == "held":
+        return call
+    return None
 
 
 def _step_mutex(held: bool, call: Call) -> Any:
@@ -176,6 +197,6 @@ _MUTEX: Final = replace(
     step=_step_mutex,
     initial=lambda value: value in (Truth(True), "held"),
     is_read_only=lambda call: call.status == FAIL,
-    interpret=lambda call, _: call if call.status != FAIL or (call.f == "acquire" and call.error == "held") else None,
+    interpret=_interpret_mutex,
 )
 """A mutex that may be held at first, and whose refusals are observations."""

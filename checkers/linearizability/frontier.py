@@ -1,8 +1,9 @@
 """Follows all configurations at once, event by event. The first response that none survives is the earliest violation.
 
-Just-in-time linearization (Lowe, 2017): no step is placed before a response needs it. A configuration is a state and
-the set of open steps that are placed. Indeterminate steps are counted by action. A configuration that used fewer of
-them can do everything that one with more can, so only minimal counts are kept (R4; R1 to R3 are as in `search`).
+Just-in-time linearization (Lowe, "Testing for Linearizability", CCPE 2017): no step is placed before a response needs
+it. A configuration is a state and the set of open steps that are placed. Indeterminate steps are counted by action. A
+configuration that used fewer of them can do everything that one with more can, so only minimal counts are kept (R4; R1
+to R3 are as in `search`).
 
 With a `beam`, each configuration keeps only that many counts. An order that it finds is still legal, but finding none
 proves nothing.
@@ -15,6 +16,9 @@ is open, configurations are plain states, so a window can start there (R6).
                                        up to which an order exists
     result = its return value          list[int]: a legal order (empty for a window); Dead; or None: it gave up
 
+Cost: with w open steps and s states, up to s 2^w configurations at each response, times their minimal counts. That is
+linear in the length of the history, whether or not there is an order.
+
 Limits: it gives up with more than MEMORY configurations at one response.
 """
 
@@ -23,10 +27,11 @@ from __future__ import annotations
 from bisect import insort
 from collections.abc import Callable, Collection, Generator
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Final
 
 from splitbrain.checkers.linearizability.depth_first import Dead
-from splitbrain.checkers.linearizability.steps import NOWHERE, Path, Steps, order_of
+from splitbrain.checkers.linearizability.steps import NOWHERE, StepPath, Steps, order_of
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.operations import NEVER
 
@@ -37,9 +42,16 @@ EFFORT: Final = 200_000
 _WIDTH: Final = 24
 """Bits for one count; the highest of them stays clear, to compare all counts in one subtraction."""
 
+_Configuration = tuple[int, int]
+"""(state, mask of the open steps that are placed)."""
+_Route = tuple[int, StepPath]
+"""One way to reach a configuration: (the indeterminate steps used, as counts of _WIDTH bits each; the path)."""
+_Routes = dict[_Configuration, list[_Route]]
+"""The routes to each configuration. None of them used at least as many steps of every action as another."""
+
 
 @dataclass(frozen=True)
-class Window:
+class StepWindow:
     """Which part of an object's steps to look at.
 
     Attributes:
@@ -55,14 +67,14 @@ class Window:
     until: int = NEVER
 
 
-def whole(steps: Steps) -> Window:
+def whole(steps: Steps) -> StepWindow:
     """The window that covers the whole history."""
     definite = {step for step, end in enumerate(steps.response) if end != NEVER}
-    return Window((steps.initial,), range(len(steps)), definite)
+    return StepWindow(states=(steps.initial,), steps=range(len(steps)), must=definite)
 
 
 def frontier(
-    steps: Steps, window: Window | None = None, beam: int = 0
+    steps: Steps, window: StepWindow | None = None, beam: int = 0
 ) -> Generator[int, None, list[int] | Dead | None]:
     """Search with all configurations at once; see the module docstring.
 
@@ -75,47 +87,54 @@ def frontier(
     survived = yield from search.run()
     if not isinstance(survived, _Survived):
         return survived
-    return [] if window is not None else order_along(steps, survived.path)
+    if window is not None:
+        return []
+    return order_along(steps, survived.path)
 
 
-def states_reached(steps: Steps, window: Window) -> tuple[int, ...]:
+def states_reached(steps: Steps, window: StepWindow) -> tuple[int, ...]:
     """The states that are possible at the end of a window; () if there are too many."""
-    return reached(steps, window, EFFORT)[0] or ()
+    states, _ = reached(steps, window, EFFORT)
+    return states or ()
 
 
-def reached(steps: Steps, window: Window, effort: int) -> tuple[tuple[int, ...] | None, int]:
-    """Find the states that are possible at the end of a window.
-
-    Args:
-        steps: The steps of the object.
-        window: The part to look at.
-        effort: The most configurations to visit.
+def reached(steps: Steps, window: StepWindow, effort: int) -> tuple[tuple[int, ...] | None, int]:
+    """Find the states that are possible at the end of a window, visiting about `effort` configurations at most.
 
     Returns:
         The states, or None if that took too many configurations; and the number of configurations visited.
     """
-    search = _Frontier(steps, window, 0)
+    search = _Frontier(steps, window, beam=0)
     running = search.run()
     try:
         while search.work_done <= effort:
             next(running)
     except StopIteration as stop:
-        states = search.states(effort) if isinstance(stop.value, _Survived) else () if stop.value else None
+        states: tuple[int, ...] | None = None
+        if isinstance(stop.value, _Survived):
+            states = search.states(effort)
+        elif isinstance(stop.value, Dead):
+            states = ()
         return states, search.work_done
     return None, search.work_done
 
 
-def exits(steps: Steps) -> Generator[int, None, list[tuple[int, Path]] | None]:
+def exits(steps: Steps) -> Generator[int, None, list[tuple[int, StepPath]] | None]:
     """List every state in which a legal order can end, each with a path to it; None if the search gives up."""
-    search = _Frontier(steps, whole(steps), 0)
-    survived = yield from search.run()
-    if isinstance(survived, _Survived):
-        closed = steps.rows.closed
-        return [(closed(state), entries[0][1]) for (state, _), entries in search.configurations.items()]
-    return [] if survived else None
+    search = _Frontier(steps, whole(steps), beam=0)
+    outcome = yield from search.run()
+    if outcome is None:
+        return None
+    if isinstance(outcome, Dead):
+        return []
+    ends = []
+    for (state, _), routes in search.configurations.items():
+        _, path = routes[0]
+        ends.append((steps.rows.closed(state), path))
+    return ends
 
 
-def order_along(steps: Steps, path: Path) -> list[int]:
+def order_along(steps: Steps, path: StepPath) -> list[int]:
     """Turn a path of the frontier into a complete order of steps."""
     placed: list[tuple[int, int]] = []
     while path is not None:
@@ -128,7 +147,7 @@ def order_along(steps: Steps, path: Path) -> list[int]:
 class _Survived:
     """The path of the surviving configuration that used the fewest indeterminate steps."""
 
-    path: Path
+    path: StepPath
 
 
 @dataclass
@@ -144,47 +163,59 @@ class _ActionGroup:
 class _Frontier:
     """One search: the configurations that are possible after the events so far."""
 
-    def __init__(self, steps: Steps, window: Window, beam: int) -> None:
-        self.steps, self.window, self.beam = steps, window, beam
+    def __init__(self, steps: Steps, window: StepWindow, beam: int) -> None:
+        self.steps = steps
+        self.window = window
+        self.beam = beam
         self.must = window.must
-        self.groups: dict[tuple[int, bool], _ActionGroup] = {}
-        self.bit: dict[int, int] = {}
-        self.free: list[int] = []
+        self.groups: dict[tuple[int, bool], _ActionGroup] = {}  # by (action, whether its steps must happen)
+        self.bit: dict[int, int] = {}  # open step → its bit in the masks
+        self.free: list[int] = []  # bits of steps that have ended
         self.observers: dict[int, int] = {}  # action → bits of its open steps
-        # (state, mask of placed open steps) → minimal (used, path) pairs
-        self.configurations: dict[tuple[int, int], list[tuple[int, Path]]]
-        self.configurations = {(state, 0): [(0, None)] for state in window.states}
-        self.guards = 0
-        self.counted = 0
-        self.work_done = 0
+        self.configurations: _Routes = {(state, 0): [(0, None)] for state in window.states}
+        self.guards = 0  # the highest bit of every count in `used`
+        self.counted = 0  # the number of counts in `used`
+        self.work_done = 0  # configurations visited
         self.cuts: Cuts | None = None
-        self.stretch_over = False
+        self.stretch_over = False  # whether the next invocation begins a new stretch
 
     def run(self) -> Generator[int, None, _Survived | Dead | None]:
+        """Go through the events of the window. Returns None if the search gives up."""
+        # Invariant: every legal order of the events so far is one of `configurations`, or extends one by open steps.
+        # A beam weakens this to some of the legal orders.
         for moment, step in self._events():
             if moment == self.steps.invoke[step]:
                 if self.stretch_over:
                     self._next_stretch()
                 self._open(step)
-            elif not (yield from self._respond(step, moment)):
+                continue
+            fits_in_memory = yield from self._respond(step, moment)
+            if not fits_in_memory:
                 return None
-            elif not self.configurations:
-                return None if self.beam and self.counted else Dead(step)
-            elif self.cuts is not None and not self.bit:
+            if not self.configurations:
+                if self.beam and self.counted:
+                    return None  # the beam may have dropped the route that survives
+                return Dead(step)
+            if self.cuts is not None and not self.bit:
                 self.cuts.add(moment, {self.steps.rows.closed(state) for state, _ in self.configurations})
-        entry = min((entry for entries in self.configurations.values() for entry in entries), key=_count_used)
-        return _Survived(entry[1])
+        _, path = min(chain.from_iterable(self.configurations.values()), key=_count_used)
+        return _Survived(path)
 
     def _events(self) -> list[tuple[int, int]]:
-        invoke, response, until = self.steps.invoke, self.steps.response, self.window.until
-        events = [(invoke[step], step) for step in self.window.steps if invoke[step] <= until]
-        events += [(response[step], step) for step in self.window.steps if response[step] <= until]
-        return sorted(event for event in events if event[0] != NEVER)
+        """The invocations and responses in the window, as (event, step), in order."""
+        events = []
+        for step in self.window.steps:
+            for event in (self.steps.invoke[step], self.steps.response[step]):
+                if event <= self.window.until and event != NEVER:
+                    events.append((event, step))
+        return sorted(events)
 
     # ── events ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _open(self, step: int) -> None:
-        action, response = self.steps.action[step], self.steps.response[step]
+        """Make a step available. One that does not end in the window is only counted, or ignored if it only reads."""
+        action = self.steps.action[step]
+        response = self.steps.response[step]
         ends = response <= self.window.until and response != NEVER
         if self.steps.observes[action]:
             if ends:
@@ -201,9 +232,10 @@ class _Frontier:
             self.counted += 1
 
     def _next_stretch(self) -> None:
-        """Close the current batch of every state, so that later puts come after it; see `lines`."""
-        self.stretch_over, closed = False, self.steps.rows.closed
-        configurations: dict[tuple[int, int], list[tuple[int, Path]]] = {}
+        """Close the current batch of every state, so that later puts come after it; see `batches`."""
+        self.stretch_over = False
+        closed = self.steps.rows.closed
+        configurations: _Routes = {}
         for (state, mask), entries in self.configurations.items():
             kept = configurations.setdefault((closed(state), mask), [])
             for entry in entries:
@@ -211,11 +243,15 @@ class _Frontier:
         self.configurations = configurations
 
     def _take_bit(self, step: int) -> int:
-        self.bit[step] = self.free.pop() if self.free else 1 << len(self.bit)
+        if self.free:
+            self.bit[step] = self.free.pop()
+        else:
+            self.bit[step] = 1 << len(self.bit)
         return self.bit[step]
 
     def _close(self, step: int) -> None:
-        action, bit = self.steps.action[step], self.bit.pop(step)
+        action = self.steps.action[step]
+        bit = self.bit.pop(step)
         if self.steps.observes[action]:
             self.observers[action] &= ~bit
             if not self.observers[action]:
@@ -229,7 +265,8 @@ class _Frontier:
 
     def _satisfied_observers(self, state: int) -> int:
         """The bits of the open read-only steps that fit a state."""
-        row, satisfied = self.steps.rows[state], 0
+        row = self.steps.rows[state]
+        satisfied = 0
         for action, bits in self.observers.items():
             if row[action] != NOWHERE:
                 satisfied |= bits
@@ -238,18 +275,20 @@ class _Frontier:
     def _respond(self, step: int, moment: int) -> Generator[int, None, bool]:
         """Keep the configurations in which the step can have been placed by now; False if there are too many."""
         bit = self.bit[step]
-        kept: dict[tuple[int, int], list[tuple[int, Path]]] = {}
-        todo: list[tuple[int, int, int, Path]] = []
-        seen: dict[tuple[int, int], list[tuple[int, Path]]] = {}
-        satisfied: dict[int, int] = {}
+        kept: _Routes = {}  # the configurations after the response
+        seen: _Routes = {}
+        todo: list[tuple[int, int, int, StepPath]] = []  # (state, mask, used, path)
+        satisfied: dict[int, int] = {}  # state → `_satisfied_observers`
         size = 0
         for (state, mask), entries in self.configurations.items():
             if state not in satisfied:
                 satisfied[state] = self._satisfied_observers(state)
             for used, path in entries:
-                if step not in self.must:
+                if step not in self.must:  # then it may also never have happened
                     self._insert(kept.setdefault((state, mask & ~bit), []), (used, path))
                 size += self._add(seen, todo, (state, mask | satisfied[state], used, path), bit)
+        # Invariant: a route in `seen` has placed the step, or waits in `todo`, or has had its successors added. No
+        # route is extended once it has placed the step: whatever is still open can be placed at a later response.
         while todo:
             checkpoint()
             state, mask, used, path = todo.pop()
@@ -271,7 +310,8 @@ class _Frontier:
                 for entry in entries:
                     self._insert(target, entry)
         self._close(step)
-        self.configurations, self.stretch_over = kept, self.steps.rows.lazy
+        self.configurations = kept
+        self.stretch_over = self.steps.rows.lazy
         return True
 
     def _successors(self, state: int, mask: int, used: int) -> list[tuple[int, int, int, int]]:
@@ -282,7 +322,7 @@ class _Frontier:
             after = row[group.action]
             if after == NOWHERE:
                 continue
-            for _, bit, step in group.open:
+            for _, bit, step in group.open:  # only the unplaced step that responds first (R2)
                 if not mask & bit:
                     successors.append((step, after, mask | bit, used))
                     break
@@ -294,7 +334,9 @@ class _Frontier:
 
     def states(self, effort: int) -> tuple[int, ...] | None:
         """The current states and all that open steps can lead to; None if that takes more than `effort`."""
-        todo = [(state, mask, used) for (state, mask), entries in self.configurations.items() for used, _ in entries]
+        todo = []
+        for (state, mask), routes in self.configurations.items():
+            todo += [(state, mask, used) for used, _ in routes]
         seen = set(todo)
         while todo and len(seen) <= effort:
             checkpoint()
@@ -303,15 +345,17 @@ class _Frontier:
                 if (state, mask, used) not in seen:
                     seen.add((state, mask, used))
                     todo.append((state, mask, used))
-        return None if todo else tuple(sorted({state for state, _, _ in seen}))
+        if todo:
+            return None
+        return tuple(sorted({state for state, _, _ in seen}))
 
     # ── minimal counts ───────────────────────────────────────────────────────────────────────────────────────────────
 
     def _add(
         self,
-        seen: dict[tuple[int, int], list[tuple[int, Path]]],
-        todo: list[tuple[int, int, int, Path]],
-        configuration: tuple[int, int, int, Path],
+        seen: _Routes,
+        todo: list[tuple[int, int, int, StepPath]],
+        configuration: tuple[int, int, int, StepPath],
         bit: int,
     ) -> int:
         """Remember a configuration unless a better one is known; 1 if it is new."""
@@ -322,9 +366,11 @@ class _Frontier:
             todo.append(configuration)
         return 1
 
-    def _insert(self, entries: list[tuple[int, Path]], entry: tuple[int, Path]) -> bool:
+    def _insert(self, entries: list[_Route], entry: _Route) -> bool:
+        """Add a route unless another dominates it, and drop those that it dominates (R4). True if it is kept."""
         # A guard bit survives the subtraction exactly if its count in `used` is at least that in `other`.
-        guards, used = self.guards, entry[0]
+        guards = self.guards
+        used = entry[0]
         for other, _ in entries:
             if ((used | guards) - other) & guards == guards:
                 return False
@@ -337,9 +383,10 @@ class _Frontier:
         return True
 
 
-def _count_used(entry: tuple[int, Path]) -> int:
+def _count_used(entry: _Route) -> int:
     """How many indeterminate steps a configuration used."""
-    counts, total = entry[0], 0
+    counts = entry[0]
+    total = 0
     while counts:
         total += counts & ((1 << _WIDTH) - 1)
         counts >>= _WIDTH
@@ -360,7 +407,8 @@ class Cuts:
         self.moments: list[int] = [0]
         self.states: list[tuple[int, ...]] = [(steps.initial,)]
         certain = {step for step, end in enumerate(steps.response) if end <= until}
-        search = _Frontier(steps, Window((steps.initial,), range(len(steps)), certain, until), 0)
+        window = StepWindow(states=(steps.initial,), steps=range(len(steps)), must=certain, until=until)
+        search = _Frontier(steps, window, beam=0)
         search.cuts = self
         for _ in search.run():
             if search.work_done > EFFORT or spent():

@@ -1,8 +1,17 @@
 """The steps that a depth-first search chooses from: definite steps open at each response, and indeterminate ones.
 
-at = Limits(steps)
-at.add()                  computes the next limits; the search may return to earlier ones at any time
-at.movers[0]              the steps that are open at the first response
+    at = Limits(steps)
+    at.add()                  computes the next limits; the search may return to earlier ones at any time
+    at.movers[0]              the steps that are open at the first response
+
+A limit is the response of a definite step: by then, that step must be placed. For three steps:
+
+    event     0    1    2    3    4    5         limit   event   due    movers     observers
+    step 0    ├─write 1─┤                        0       2       0      step 0     step 1
+    step 1         ├────read 1────┤              1       4       1      step 2     step 1
+    step 2                   ├─write 2─┤         2       5       2      step 2
+
+Cost: O(n log n + n w) for n steps of which w are open at a time. This is on the hot path of `depth_first`.
 """
 
 from __future__ import annotations
@@ -31,6 +40,11 @@ class Indeterminate:
 
     The numbers of used steps are packed into one integer, WIDTH bits per action: 2 of action 0 and 1 of action 1 is 2 +
     (1 << WIDTH). The top bit of each field is a guard, so one subtraction compares all counts.
+
+    Attributes:
+        actions: For each action, (bit offset of its count, action, its steps), such as (24, 5, [3, 17]).
+        guards: The guard bits of all counts.
+        moments: For each entry of `actions`, the invocations of its steps.
     """
 
     WIDTH: Final = 24
@@ -41,20 +55,16 @@ class Indeterminate:
         for step, end in enumerate(steps.response):
             if end == NEVER:
                 by_action.setdefault(steps.action[step], []).append(step)
-        self.actions = [(i * self.WIDTH, action, group) for i, (action, group) in enumerate(by_action.items())]
+        self.actions: list[tuple[int, int, list[int]]] = []
+        for position, (action, group) in enumerate(by_action.items()):
+            self.actions.append((position * self.WIDTH, action, group))
         self.guards = sum(1 << (shift + self.WIDTH - 1) for shift, _, _ in self.actions)
         self.moments = [[steps.invoke[step] for step in group] for group in by_action.values()]
         self.invoke = steps.invoke
         self._known: dict[int, tuple[list[int], list[int]]] = {}
 
     def next_steps(self, leads: Sequence[Lead], used: int, limit: int) -> list[Option]:
-        """Find the next indeterminate step of each kind that was invoked before a limit.
-
-        Args:
-            leads: The kinds to consider.
-            used: How many steps of each kind are used, in one number.
-            limit: The event of the limit.
-        """
+        """Find the next unused step of each of the `leads`, if it was invoked before the event `limit`."""
         options = []
         for shift, _, steps, after in leads:
             count = used >> shift & self.ONES
@@ -68,8 +78,10 @@ class Indeterminate:
         if known is None:
             if len(self._known) > REMEMBERED:
                 self._known.clear()
-            known = self._known[used] = self._next_of_each(used)
-        return known[1][bisect_left(known[0], limit)]
+            known = self._next_of_each(used)
+            self._known[used] = known
+        moments, actions_before = known
+        return actions_before[bisect_left(moments, limit)]
 
     def _next_of_each(self, used: int) -> tuple[list[int], list[int]]:
         """Return the sorted invocations of each action's next step, and the bit set of actions for each prefix."""
@@ -93,15 +105,21 @@ class Limits:
 
     Attributes:
         limits: The responses, in order.
+        definite: The definite steps, by invocation.
+        arrived: At each limit, how many of `definite` were invoked before it.
+        bit: The bit of each step in a mask.
         due, bits, actions: The step that is due at each limit, its bit and its action.
         movers: At each limit, the open steps that may change the state, by response.
         observers: At each limit, the open read-only steps.
         arriving: At each limit, the new ones among them, as (action, bit).
+        open: The `observers` of the last limit computed, which `add` updates in place.
         width: The number of bits in a mask.
     """
 
     def __init__(self, steps: Steps) -> None:
-        response, self.action, self.observes = steps.response, steps.action, steps.observes
+        response = steps.response
+        self.action = steps.action
+        self.observes = steps.observes
         self.response = response
         self.definite = [step for step, end in enumerate(response) if end != NEVER]
         self.due = sorted(self.definite, key=response.__getitem__)
@@ -119,7 +137,11 @@ class Limits:
     def _assign_bits(self, invoke: Sequence[int]) -> None:
         """Give each step a bit that no other has while it is open."""
         free: list[int] = []
-        bit, definite, cursor, self.width = self.bit, self.definite, 0, 0
+        bit = self.bit
+        definite = self.definite
+        cursor = 0
+        self.width = 0
+        # Invariant: the steps before `cursor` have their bits. Each of the `width` bits is free or has one open step.
         for limit, step in zip(self.limits, self.due, strict=True):
             while cursor < len(definite) and invoke[definite[cursor]] < limit:
                 if not free:
@@ -133,10 +155,21 @@ class Limits:
 
     def add(self) -> None:
         """Compute the next AT_ONCE limits."""
-        observes, action, bit, response, opened = self.observes, self.action, self.bit, self.response, self.open
+        observes = self.observes
+        action = self.action
+        bit = self.bit
+        response = self.response
+        opened = self.open
         first = len(self.movers)
-        movers, observers = (self.movers[-1], self.observers[-1]) if first else ([], {})
-        cursor = self.arrived[first - 1] if first else 0
+        movers: list[Mover] = []
+        observers: Observers = {}
+        cursor = 0
+        if first:
+            movers = self.movers[-1]
+            observers = self.observers[-1]
+            cursor = self.arrived[first - 1]
+        # Invariant: `movers` and `observers` are those of the limit before. Limits share them while nothing changes,
+        # so they are copied before a change. Each round removes the step that was due, and adds the new ones.
         for number in range(first, min(first + AT_ONCE, len(self.limits))):
             changed = False
             if number:

@@ -14,8 +14,8 @@ from typing import Any, Final
 from splitbrain.checkers.datatypes.calls import calls_of
 from splitbrain.checkers.datatypes.models import IMPOSSIBLE, Call, Model
 from splitbrain.checkers.json_values import frozen, thawed
-from splitbrain.checkers.linearizability.lines import Lines
-from splitbrain.checkers.linearizability.steps import ALTERED, NOWHERE, Rows, Steps, TooManyStatesError
+from splitbrain.checkers.linearizability.batches import BatchTransitions
+from splitbrain.checkers.linearizability.steps import ALTERED, NOWHERE, Steps, TooManyStatesError, Transitions
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.errors import HistoryError
@@ -47,25 +47,37 @@ class ModelObject:
         """The number of indeterminate calls."""
         return sum(call.response == NEVER for call in self.calls)
 
+    def add_calls(self, calls: Sequence[Call], header: Header) -> None:
+        """Prepare calls and add those that the model does not leave out. Use this before `steps` or `reduced`."""
+        for call in calls:
+            prepared = self.model.prepare_call(call, header)
+            if prepared is not None:
+                self.calls.append(prepared)
+
     @cached_property
     def steps(self) -> Steps:
         """The calls as numbered steps for the searches."""
         action, examples = self._actions
-        rows = _Transitions(self.model, self.initial, examples)
-        observes = [self.model.is_read_only(call) for call in examples]
-        invoke, response = [call.invoke for call in self.calls], [call.response for call in self.calls]
-        return Steps(action, invoke, response, observes, 0, rows)
+        return Steps(
+            action=action,
+            invoke=[call.invoke for call in self.calls],
+            response=[call.response for call in self.calls],
+            observes=[self.model.is_read_only(call) for call in examples],
+            initial=0,
+            rows=_ModelTransitions(self.model, self.initial, examples),
+        )
 
     @cached_property
     def reduced(self) -> Steps:
         """Like `steps`, but with equivalent states merged. Faster, but the states cannot always be shown."""
-        model, steps = self.model, self.steps
+        model = self.model
+        steps = self.steps
         _, examples = self._actions
         if model.removes:
-            lines = Lines(examples, model.fs[0], model.removes == "newest")
+            lines = BatchTransitions(examples, put=model.fs[0], newest=model.removes == "newest")
             return replace(steps, initial=lines.begin(self.initial, steps.action), rows=lines)
         if model.canonicalize is not None:
-            return replace(steps, rows=_Transitions(model, self.initial, examples, model.canonicalize(examples)))
+            return replace(steps, rows=_ModelTransitions(model, self.initial, examples, model.canonicalize(examples)))
         return steps
 
     @cached_property
@@ -90,20 +102,29 @@ class ModelObject:
         return self._transitions.number(state)
 
     @property
-    def _transitions(self) -> _Transitions:
+    def _transitions(self) -> _ModelTransitions:
         rows = self.steps.rows
-        assert isinstance(rows, _Transitions)
+        assert isinstance(rows, _ModelTransitions)
         return rows
 
 
-class _Transitions(Rows):
-    """The transitions of a model, with states numbered as they appear."""
+class _ModelTransitions(Transitions):
+    """The transitions of a model, with states numbered as they appear.
+
+    Attributes:
+        calls: A call of each action.
+        states, numbers: The state with each number, and the number of each state.
+        altered: The states that `canonicalize` had changed when they first came up.
+        size: The size of all states together, see ELEMENTS.
+    """
 
     def __init__(
         self, model: Model, initial: Any, calls: Sequence[Call], canonicalize: Callable[[Any], Any] | None = None
     ) -> None:
         super().__init__()
-        self.model, self.calls, self.canonicalize = model, calls, canonicalize
+        self.model = model
+        self.calls = calls
+        self.canonicalize = canonicalize
         self.altered: set[int] = set()
         first = initial if canonicalize is None else canonicalize(initial)
         self.states = [first]
@@ -129,25 +150,29 @@ class _Transitions(Rows):
             if after != reached:
                 self.altered.add(number)
             self.states.append(after)
-            self.size += len(after) // 8 if isinstance(after, str) else len(after) if isinstance(after, Sized) else 1
+            self.size += _size_of(after)
             if number > STATES or self.size > ELEMENTS:
                 raise TooManyStatesError
         return number
 
 
-def object_of(model: Model, calls: Sequence[Call], header: Header) -> ModelObject:
-    """Build one object from its calls.
+def _size_of(state: Any) -> int:
+    """Estimate the memory of a state in elements. Eight characters take as much as one element."""
+    if isinstance(state, str):
+        return len(state) // 8
+    if isinstance(state, Sized):
+        return len(state)
+    return 1
 
-    Args:
-        model: What the object is.
-        calls: All calls on it, including failed ones.
-        header: The header of the history.
+
+def object_of(model: Model, calls: Sequence[Call], header: Header) -> ModelObject:
+    """Build one object from all calls on it, including failed ones.
 
     Raises:
         TypeError, ValueError, LookupError: The model does not support a value.
     """
-    target = ModelObject(model, calls[0].key, model.initial_state(header))
-    target.calls.extend(prepared for call in calls if (prepared := model.prepare_call(call, header)) is not None)
+    target = ModelObject(model=model, key=calls[0].key, initial=model.initial_state(header))
+    target.add_calls(calls, header)
     return target
 
 
@@ -164,20 +189,22 @@ def objects(history: History, model: Model) -> list[ModelObject]:
         key = frozen(model.key(prepared or call))
         target = by_key.get(key)
         if target is None:
-            target = by_key[key] = ModelObject(model, thawed(key), initial)
+            target = ModelObject(model=model, key=thawed(key), initial=initial)
+            by_key[key] = target
         if prepared is not None:
             target.calls.append(prepared)
     return list(by_key.values())
 
 
 def _prepared_calls(history: History, model: Model) -> Iterator[tuple[Call, Call | None]]:
+    """Yield each call with its prepared form, which is None if the model leaves the call out."""
     for call in calls_of(history):
         if call.f not in model.fs:
             wanted = ", ".join(model.fs)
             raise HistoryError(f"Event {call.invoke} asks for {call.f!r}; the model {model.name} has {wanted}.")
         try:
             prepared = model.prepare_call(call, history.header)
-            hash(frozen(model.key(prepared or call)))
+            hash(frozen(model.key(prepared or call)))  # a key that cannot be used fails here, and gets a message
         except RecursionError as error:
             raise HistoryError(f"Event {call.invoke}: the value of {call.f} is nested too deeply.") from error
         except (TypeError, ValueError, LookupError) as error:
@@ -191,8 +218,10 @@ def _prepared_calls(history: History, model: Model) -> Iterator[tuple[Call, Call
 def states_text(words: Sequence[str]) -> str:
     """Join descriptions of states: "1 or 2 or 3 or 4 or 7 more"."""
     texts = list(dict.fromkeys(map(_truncate, words)))
-    named, more = texts[:STATES_NAMED], len(texts) - STATES_NAMED
-    return " or ".join([*named, f"{more} more"] if more > 0 else named)
+    named = texts[:STATES_NAMED]
+    if len(texts) > STATES_NAMED:
+        named.append(f"{len(texts) - STATES_NAMED} more")
+    return " or ".join(named)
 
 
 def _truncate(text: str) -> str:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from splitbrain.checkers.linearizability.register import Register
+from splitbrain.checkers.linearizability.register import RegisterHistory
 
 
 @dataclass(frozen=True)
@@ -35,7 +35,7 @@ class Refutation:
     rule: str
     steps: tuple[int, ...]
     culprit: int
-    register: Register = field(repr=False)
+    register: RegisterHistory = field(repr=False)
     since: int = 0
     until: int = -1
     states: tuple[int, ...] = ()

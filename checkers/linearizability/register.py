@@ -22,7 +22,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.linearizability.steps import Rows, Steps
+from splitbrain.checkers.linearizability.steps import Steps, Transitions
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.header import Header
@@ -30,7 +30,12 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.operations import FAIL, NEVER, OK, Interner, Operations
 from splitbrain.harness.history.values import Values
 
-READ, NOT, WRITE, CAS = 0, 1, 2, 3
+READ: Final = 0
+NOT: Final = 1
+WRITE: Final = 2
+CAS: Final = 3
+NO_STEP: Final = -1
+"""The kind of an operation that is left out."""
 NO_VALUE: Final = -1
 """In `expected` and `produced`: none. A READ that expects it can never be right."""
 MODELS: Final[dict[str, tuple[str, ...]]] = {
@@ -42,7 +47,7 @@ _MUTEX: Final = {"acquire": ("free", "held"), "release": ("held", "free")}
 
 
 @dataclass(frozen=True)
-class Register:
+class RegisterHistory:
     """Steps on one register, ordered by invocation; all lists have the same length.
 
     Attributes:
@@ -79,11 +84,22 @@ class Register:
         effects = zip(self.kind, self.expected, self.produced, strict=True)
         action = [actions.setdefault(effect, len(actions)) for effect in effects]
         observes = [kind in (READ, NOT) for kind, _, _ in actions]
-        moves = [(-1 if kind in (WRITE, NOT) else expected, produced) for kind, expected, produced in actions]
-        return Steps(action, self.invoke, self.response, observes, self.initial, _Effects(list(actions)), moves)
+        moves = []
+        for kind, expected, produced in actions:
+            needed = NO_VALUE if kind in (WRITE, NOT) else expected
+            moves.append((needed, produced))
+        return Steps(
+            action=action,
+            invoke=self.invoke,
+            response=self.response,
+            observes=observes,
+            initial=self.initial,
+            rows=_RegisterTransitions(list(actions)),
+            moves=moves,
+        )
 
 
-class _Effects(Rows):
+class _RegisterTransitions(Transitions):
     """The transitions of a register."""
 
     def __init__(self, effects: list[tuple[int, int, int]]) -> None:
@@ -95,17 +111,7 @@ class _Effects(Rows):
 
 
 def after(state: int, kind: int, expected: int, produced: int) -> int:
-    """Compute the next state of a register.
-
-    Args:
-        state: The current value, as a code.
-        kind: READ, NOT, WRITE or CAS.
-        expected: The value that the step expects.
-        produced: The value that it writes.
-
-    Returns:
-        The value after the step, or NO_VALUE if it is impossible in this state.
-    """
+    """The value of a register after a step, or NO_VALUE if the step is impossible in `state`. All values are codes."""
     if kind == WRITE:
         return produced
     if kind == NOT:
@@ -115,39 +121,48 @@ def after(state: int, kind: int, expected: int, produced: int) -> int:
     return produced if kind == CAS else state
 
 
-def columns_of(history: History, model: str) -> Columns:
+def columns_of(history: History, model: str) -> RegisterColumns:
     """All registers of a history, in columns.
 
     Raises:
         HistoryError: An operation that the model does not have, or a compare-and-set without its two values.
     """
     _refuse_unknown(history.operations, model)
-    return Columns(history.operations, history.header, model)
+    return RegisterColumns(history.operations, history.header, model)
 
 
 def _refuse_unknown(operations: Operations, model: str) -> None:
     known = MODELS[model]
     for code, f in enumerate(operations.fs):
-        rows = np.flatnonzero(operations.f == code) if f not in known else np.empty(0)
+        if f in known:
+            continue
+        rows = np.flatnonzero(operations.f == code)
         if len(rows):
             first = operations.invoke[rows[0]]
             raise HistoryError(f"Event {first} asks for {f!r}; the model {model} has {', '.join(known)}.")
 
 
-class Columns:
+class RegisterColumns:
     """The steps of all registers, with one row per operation.
 
+    The arrays below have the shape (operations,). The example is a cas from the value with code 3 to that with code 5
+    that succeeded, on the second key of the history.
+
     Attributes:
-        kind, expected, produced: See the module docstring. `kind` is -1 for an operation that is not a step.
-        place, places: The number of each operation's register, and the number of registers.
-        aborted, intended: Whether each operation is a failed write, and the value that it tried to write.
+        kind: int8, e.g. CAS. See the module docstring; NO_STEP for an operation that is left out.
+        expected, produced: int64, e.g. 3 and 5. Codes into `values`, or NO_VALUE.
+        place: int64, e.g. 1. The number of the operation's register, below `places`.
+        aborted: bool, e.g. False. Whether the operation is a failed write or compare-and-set.
+        intended: int64, e.g. NO_VALUE. The value that an aborted operation tried to write. Empty for a mutex.
+        order: intp. The rows sorted by register, or None if there is only one. Those of register r are
+            `order[edges[r] : edges[r + 1]]`.
     """
 
     def __init__(self, operations: Operations, header: Header, model: str) -> None:
         self.operations = operations
-        self.codes = _Codes(operations.values)
+        self.codes = _ValueCodes(operations.values)
         self.initial = self.codes.code("free" if model == "mutex" else header.initial)
-        self.kind = np.full(len(operations), -1, dtype=np.int8)
+        self.kind = np.full(len(operations), NO_STEP, dtype=np.int8)
         self.expected = np.full(len(operations), NO_VALUE, dtype=np.int64)
         self.produced = np.full(len(operations), NO_VALUE, dtype=np.int64)
         self.aborted: NDArray[np.bool_] = np.zeros(len(operations), dtype=np.bool_)
@@ -165,12 +180,14 @@ class Columns:
         key = self.operations.key
         self.order: NDArray[np.intp] | None = None
         if len(key) and int(key.min()) == int(key.max()):
-            self.place, self.places = np.zeros(len(key), dtype=np.int64), 1
+            self.place = np.zeros(len(key), dtype=np.int64)
+            self.places = 1
             return
         distinct, first, inverse = np.unique(key, return_index=True, return_inverse=True)
         places = np.empty(len(distinct), dtype=np.int64)
         places[np.argsort(first)] = np.arange(len(distinct))
-        self.place, self.places = places[inverse], len(distinct)
+        self.place = places[inverse]
+        self.places = len(distinct)
         self.order = np.argsort(self.place, kind="stable")
         self.edges = np.searchsorted(self.place[self.order], np.arange(self.places + 1))
 
@@ -182,19 +199,22 @@ class Columns:
 
     def failures_behind(self, rows: NDArray[np.intp], own: NDArray[np.intp]) -> NDArray[np.intp]:
         """Find failed writes among the register's `own` rows that would have written a value that `rows` saw."""
-        aborted = own[self.aborted[own] & (self.kind[own] < 0)]
-        return aborted[np.isin(self.intended[aborted], self.expected[rows])] if len(aborted) else aborted
+        aborted = own[self.aborted[own] & (self.kind[own] == NO_STEP)]
+        if not len(aborted):
+            return aborted
+        return aborted[np.isin(self.intended[aborted], self.expected[rows])]
 
     def key(self, place: int) -> Any:
         """The key of a register."""
-        return self.operations.keys[self.operations.key[self.rows(place)[0] if self.order is not None else 0]]
+        first_row = 0 if self.order is None else self.rows(place)[0]
+        return self.operations.keys[self.operations.key[first_row]]
 
-    def register(self, rows: NDArray[np.intp]) -> Register:
+    def register(self, rows: NDArray[np.intp]) -> RegisterHistory:
         """The register of these rows, which share a key."""
         operations = self.operations
         aborted = rows[self.aborted[rows]]
-        kept = rows[self.kind[rows] >= 0]
-        return Register(
+        kept = rows[self.kind[rows] != NO_STEP]
+        return RegisterHistory(
             key=operations.keys[operations.key[rows[0]]],
             initial=self.initial,
             kind=self.kind[kept].tolist(),
@@ -227,13 +247,14 @@ class Columns:
         rows = np.flatnonzero(self._has_function("cas"))
         argument = operations.argument[rows]
         values = operations.values
-        if isinstance(values, Values):  # pairs of numbers are numbered already
-            numbers = len(values.numbers)
-            pair = argument - 1 - numbers
+        if isinstance(values, Values):
+            # Pairs of numbers are taken apart already. Their codes follow those of null (0) and of the numbers.
+            pair = argument - 1 - len(values.numbers)
             plain = (pair >= 0) & (pair < len(values.firsts))
             self.expected[rows[plain]] = values.firsts[pair[plain]]
             self.produced[rows[plain]] = values.seconds[pair[plain]]
-            rest, argument = rows[~plain], argument[~plain]
+            rest = rows[~plain]
+            argument = argument[~plain]
         else:
             rest = rows
         self._parse_pairs(rest, argument)
@@ -242,13 +263,15 @@ class Columns:
         self.aborted[failed] = True
         self.intended[failed] = self.produced[failed]
         self.produced[failed] = NO_VALUE
-        self.kind[failed] = -1
+        self.kind[failed] = NO_STEP
         if header.fail_cas != "drop":
             for row in failed.tolist():
                 self._parse_refusal(row, operations.events[int(operations.completion[row])], header)
 
     def _parse_pairs(self, rows: NDArray[np.intp], arguments: NDArray[np.int32]) -> None:
-        operations, code = self.operations, self.codes.code
+        """Set `expected` and `produced` from the [old, new] of each compare-and-set, parsing each distinct one once."""
+        operations = self.operations
+        code = self.codes.code
         pairs: dict[int, tuple[int, int]] = {}
         for row, argument in zip(rows.tolist(), arguments.tolist(), strict=True):
             if argument not in pairs:
@@ -260,23 +283,26 @@ class Columns:
 
     def _parse_refusal(self, row: int, completion: Op, header: Header) -> None:
         """Interpret a failed compare-and-set as the header says."""
-        old = self.expected[row]
-        is_mismatch = header.is_mismatch(completion.error)
-        self.kind[row] = NOT if is_mismatch else -1
+        if not header.is_mismatch(completion.error):
+            return  # the failure says nothing about the state
         value = completion.value
-        if is_mismatch and header.fail_cas == "returned" and isinstance(value, list | tuple) and len(value) == 3:
+        if header.fail_cas == "returned" and isinstance(value, list | tuple) and len(value) == 3:
             current = self.codes.code(value[2])
             self.kind[row] = READ
-            self.expected[row] = NO_VALUE if current == old else current
+            # A refusal that returns the very value that it expected contradicts itself.
+            self.expected[row] = NO_VALUE if current == self.expected[row] else current
+        else:
+            self.kind[row] = NOT
 
     def _parse_mutex(self) -> None:
         for f, (old, new) in _MUTEX.items():
             rows = self._has_function(f) & (self.operations.status != FAIL)
             self.kind[rows] = CAS
-            self.expected[rows], self.produced[rows] = self.codes.code(old), self.codes.code(new)
+            self.expected[rows] = self.codes.code(old)
+            self.produced[rows] = self.codes.code(new)
 
 
-class _Codes:
+class _ValueCodes:
     """Codes for values: those of the history, extended by values that occur only inside a cas argument."""
 
     def __init__(self, values: Sequence[Any]) -> None:
@@ -290,6 +316,8 @@ class _Codes:
         if value is None:
             return 0
         numbers = self.source.numbers if isinstance(self.source, Values) else None
+        # The numbers of a history are sorted, and have the codes from 1 on. All other values need a dictionary, which
+        # is built when the first of them comes up.
         if numbers is not None and type(value) is int:
             index = int(np.searchsorted(numbers, value))
             if index < len(numbers) and numbers[index] == value:

@@ -1,9 +1,10 @@
 """Checks linearizability of registers event by event. Exact if all written values are different.
 
-This applies the theorem of `checkers.linearizability.zones` while the history grows. For each value, it tracks when
-the first operation on it ended (`finished`) and the last one began (`starting`). Values that compare-and-sets replaced
-one by another form a chain, which is judged as one value. Inside a chain, no operation may end before one on an earlier
-value began. Two chains conflict if an operation on each began after one on the other had ended:
+This applies the theorem of `zones` (Gibbons and Korach, SIAM J. Comput. 1997) while the history grows. For each value,
+it tracks when the first operation on it ended (`finished`) and the last one began (`starting`). Values that
+compare-and-sets replaced one by another form a chain, which is judged as one value. Inside a chain, no operation may
+end before one on an earlier value began. Two chains conflict if an operation on each began after one on the other had
+ended:
 
     read 1 ends ... read 2 begins and ends ... read 1 begins      1 and 2 conflict as soon as the last read ends
 
@@ -11,6 +12,8 @@ A chain is dead once another one was begun after an operation on it had ended: a
 forgotten when all open reads and compare-and-sets began after that, and every other chain either ended later than the
 last operation on it began or is dead as well. The front of a chain is forgotten in the same way. A later operation that
 sees a forgotten value is reported as seeing an unknown one, which is wrong either way.
+
+Cost: each completion takes time linear in the number of values that its key still remembers.
 
 Limits: keeps open operations, indeterminate writes that were never seen, and one or two chains of each key. A key
 becomes undecided if a value is written twice while it is remembered, or if a refused compare-and-set does not return
@@ -28,7 +31,7 @@ from splitbrain.checkers.protocol import CheckerInfo
 from splitbrain.checkers.wording import format_key, format_plain
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op
-from splitbrain.harness.history.verdict import Anomaly, Verdict
+from splitbrain.harness.history.verdict import Anomaly, Answer, Verdict
 
 NEVER: Final = 1 << 62
 ANOMALIES_MAX: Final = 100
@@ -37,7 +40,7 @@ SWEEP_EVERY: Final = 16
 
 
 @dataclass(eq=False)
-class Write:
+class _PendingWrite:
     """An open or indeterminate write or cas. `seen`: it is known to have happened. `linking` detects cas cycles."""
 
     op: Op
@@ -49,23 +52,35 @@ class Write:
 
 
 @dataclass(eq=False)
-class Block:
-    """One value, with the first operation on it to finish, and the compare-and-set that replaced it."""
+class _LiveValue:
+    """One value that is still remembered.
+
+    Attributes:
+        finished, finished_by: The earliest completion of an operation on it, and the invocation of that operation.
+        next, linked_by: The value that replaced it, and the invocation of the compare-and-set that did so.
+    """
 
     token: Token
     value: Any
-    chain: Chain
+    chain: _LiveChain
     finished: int = NEVER
     finished_by: int = -1
-    next: Block | None = None
+    next: _LiveValue | None = None
     linked_by: int = -1
 
 
 @dataclass(eq=False)
-class Chain:
-    """Values linked by compare-and-sets. No operation that begins after the event `dead` may see them."""
+class _LiveChain:
+    """Values linked by compare-and-sets.
 
-    blocks: list[Block] = field(default_factory=list)
+    Attributes:
+        blocks: The values, oldest first.
+        finished, finished_by: The earliest completion of an operation on them, and the invocation of that operation.
+        starting: The latest invocation of an operation on them. At first it is before the initial write ends, at -1.
+        dead: No operation that begins after this event may see them.
+    """
+
+    blocks: list[_LiveValue] = field(default_factory=list)
     finished: int = NEVER
     finished_by: int = -1
     starting: int = -2
@@ -88,7 +103,7 @@ class StreamingRegister:
     def __init__(self, header: Header) -> None:
         self.header = header
         self.anomalies: list[Anomaly] = []
-        self._keys: dict[Token, _Key] = {}
+        self._keys: dict[Token, _LiveRegister] = {}
         self._running: dict[int | str, Op] = {}
 
     def event(self, op: Op) -> Sequence[Anomaly]:
@@ -115,46 +130,62 @@ class StreamingRegister:
         return ()
 
     def verdicts(self) -> Sequence[Verdict]:
+        total = len(self._keys)
         broken = sum(key.broken for key in self._keys.values())
         undecided = [key for key in self._keys.values() if key.undecided and not key.broken]
-        counts = {"anomalies": broken, "keys": len(self._keys), "keys_decided": len(self._keys) - len(undecided)}
+        decided = total - len(undecided)
+        answer: Answer
+        reason = ""
         if broken:
-            summary = f"{broken} of {len(self._keys)} keys are not linearizable."
-            return (Verdict(self.info.name, "invalid", summary, tuple(self.anomalies), counts),)
-        if undecided:
+            answer = "invalid"
+            summary = f"{broken} of {total} keys are not linearizable."
+        elif undecided:
+            answer = "unknown"
+            summary = "Not every key could be decided."
             examples = "; ".join(f"{format_key(key.key)}: {key.undecided}" for key in undecided[:3])
-            reason = f"{examples}; keys decided: {counts['keys_decided']} of {len(self._keys)}."
-            return (
-                Verdict(self.info.name, "unknown", "Not every key could be decided.", counts=counts, reason=reason),
-            )
-        return (Verdict(self.info.name, "valid", f"All {len(self._keys)} keys are linearizable.", counts=counts),)
+            reason = f"{examples}; keys decided: {decided} of {total}."
+        else:
+            answer = "valid"
+            summary = f"All {total} keys are linearizable."
+        verdict = Verdict(
+            checker=self.info.name,
+            answer=answer,
+            summary=summary,
+            anomalies=tuple(self.anomalies),
+            counts={"anomalies": broken, "keys": total, "keys_decided": decided},
+            reason=reason,
+        )
+        return (verdict,)
 
     def held(self) -> int:
         """Count blocks, and open or indeterminate operations."""
         return len(self._running) + sum(len(key.blocks) + len(key.writes) for key in self._keys.values())
 
-    def _key(self, op: Op) -> _Key:
+    def _key(self, op: Op) -> _LiveRegister:
         token = token_of(op.key)
         key = self._keys.get(token)
         if key is None:
-            key = self._keys[token] = _Key(op.key, self.header)
+            key = _LiveRegister(op.key, self.header)
+            self._keys[token] = key
         return key
 
 
-class _Key:
+class _LiveRegister:
     """One register."""
 
     def __init__(self, key: Any, header: Header) -> None:
-        self.key, self.header = key, header
+        self.key = key
+        self.header = header
         self.broken = False
         self.undecided = ""
-        self.blocks: dict[Token, Block] = {}
-        self.chains: list[Chain] = []
-        self.writes: dict[Token, Write] = {}
+        self.blocks: dict[Token, _LiveValue] = {}
+        self.chains: list[_LiveChain] = []
+        self.writes: dict[Token, _PendingWrite] = {}
         self.observers: dict[int, Op] = {}  # reads and compare-and-sets under way, by invocation
         self._since_sweep = 0
         first = self._new_chain(token_of(header.initial), header.initial)
-        first.blocks[0].finished = first.finished = -1
+        first.finished = -1  # the initial value was written before the first event
+        first.blocks[0].finished = -1
 
     # ── events ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -170,12 +201,13 @@ class _Key:
         if op.f != "write" and not (is_cas and isinstance(op.value, list) and len(op.value) == 2):
             self.undecided = f"{op.f!r} is not an operation of a register"
             return
-        new = op.value[1] if is_cas else op.value
+        new = _written_value(op)
         token = token_of(new)
         if token in self.writes or token in self.blocks:
             self.undecided = f"the value {format_plain(new)} was written twice or is the initial one"
             return
-        self.writes[token] = Write(op, token_of(op.value[0]) if is_cas else None, token, is_cas)
+        old = token_of(op.value[0]) if is_cas else None
+        self.writes[token] = _PendingWrite(op=op, old=old, new=token, is_cas=is_cas)
 
     def end(self, begun: Op, ended: Op) -> None:
         """Process a completion. Raises `_BrokenError` at a violation."""
@@ -191,7 +223,7 @@ class _Key:
             self._sweep()
 
     def _end_write(self, begun: Op, ended: Op) -> None:
-        new = begun.value[1] if begun.f == "cas" else begun.value
+        new = _written_value(begun)
         token = token_of(new)
         write = self.writes.get(token)
         if write is None or ended.type == "info":
@@ -236,19 +268,26 @@ class _Key:
             block = self._apply_write(write, begun)
         self._touch(block, begun, now)
 
-    def _apply_write(self, write: Write, by: Op) -> Block:
+    def _apply_write(self, write: _PendingWrite, by: Op) -> _LiveValue:
         """A write took effect: its value gets a block, behind the one that it replaced if it is a compare-and-set."""
-        op, new = write.op, write.op.value[1] if write.is_cas else write.op.value
-        block = self._link_cas(write, new, by) if write.is_cas else self._new_chain(write.new, new).blocks[0]
+        op = write.op
+        new = _written_value(op)
+        if write.is_cas:
+            block = self._link_cas(write, new, by)
+        else:
+            chain = self._new_chain(write.new, new)
+            block = chain.blocks[0]
         write.seen = True
         block.chain.starting = max(block.chain.starting, op.index)
         return block
 
-    def _link_cas(self, write: Write, new: Any, by: Op) -> Block:
+    def _link_cas(self, write: _PendingWrite, new: Any, by: Op) -> _LiveValue:
+        """Append the new value to the chain of the old one. The write of the old one has then taken effect, too."""
         if write.linking:
             raise _BrokenError([write.op.index, by.index], "compare-and-sets replace each other in a cycle")
         write.linking = True
-        old, parent = write.op.value[0], self.blocks.get(write.old)
+        old = write.op.value[0]
+        parent = self.blocks.get(write.old)
         if parent is None:
             before = self.writes.get(write.old)
             if before is None or before.seen:
@@ -259,12 +298,13 @@ class _Key:
             text = f"two compare-and-sets replaced {format_plain(old)}, which was there once"
             raise _BrokenError([parent.linked_by, write.op.index], text)
         parent.linked_by = write.op.index
-        block = self.blocks[write.new] = Block(write.new, new, parent.chain)
+        block = _LiveValue(token=write.new, value=new, chain=parent.chain)
+        self.blocks[write.new] = block
         parent.next = block
         parent.chain.blocks.append(block)
         return block
 
-    def _touch(self, block: Block, op: Op, now: int) -> None:
+    def _touch(self, block: _LiveValue, op: Op, now: int) -> None:
         """Update the zones for a completed operation on a value, and raise if they now conflict."""
         later = block.next
         while later is not None:
@@ -274,23 +314,31 @@ class _Key:
             later = later.next
         chain = block.chain
         if now < block.finished:
-            block.finished, block.finished_by = now, op.index
+            block.finished = now
+            block.finished_by = op.index
         if now < chain.finished:
-            chain.finished, chain.finished_by = now, op.index
+            chain.finished = now
+            chain.finished_by = op.index
         chain.starting = max(chain.starting, op.index)
+        # Invariant: no two chains conflict. Only this chain has changed, so only its pairs need a look.
         for other in self.chains:
-            if other is not chain and other.finished < chain.starting:
-                if chain.finished < other.starting:
-                    ops = [chain.finished_by, other.starting, other.finished_by, chain.starting]
-                    text = f"p{op.process} found {format_plain(block.value)} after something newer had been found"
-                    raise _BrokenError(ops, text)
+            if other is chain:
+                continue
+            other_came_first = other.finished < chain.starting
+            this_came_first = chain.finished < other.starting
+            if other_came_first and this_came_first:
+                ops = [chain.finished_by, other.starting, other.finished_by, chain.starting]
+                text = f"p{op.process} found {format_plain(block.value)} after something newer had been found"
+                raise _BrokenError(ops, text)
+            if other_came_first:
                 other.dead = min(other.dead, now)
-            if other is not chain and chain.finished < other.starting:
+            if this_came_first:
                 chain.dead = min(chain.dead, now)
 
-    def _new_chain(self, token: Token, value: Any) -> Chain:
-        chain = Chain()
-        block = self.blocks[token] = Block(token, value, chain)
+    def _new_chain(self, token: Token, value: Any) -> _LiveChain:
+        chain = _LiveChain()
+        block = _LiveValue(token=token, value=value, chain=chain)
+        self.blocks[token] = block
         chain.blocks.append(block)
         self.chains.append(chain)
         return chain
@@ -311,9 +359,10 @@ class _Key:
             if len(chain.blocks) > 1:
                 self._shorten(chain, oldest)
 
-    def _shorten(self, chain: Chain, oldest: int) -> None:
+    def _shorten(self, chain: _LiveChain, oldest: int) -> None:
         """Forget the values whose successor had finished before the oldest running observer began."""
         soonest = NEVER
+        # Invariant: `soonest` is the earliest completion on the values from `index` to the end of the chain.
         for index in range(len(chain.blocks) - 1, 0, -1):
             soonest = min(soonest, chain.blocks[index].finished)
             if soonest < oldest:
@@ -323,9 +372,20 @@ class _Key:
                 return
 
 
+def _written_value(op: Op) -> Any:
+    """The value that a write or a compare-and-set asks for."""
+    return op.value[1] if op.f == "cas" else op.value
+
+
 def _anomaly(begun: Op, broken: _BrokenError) -> Anomaly:
     where = f"At {format_key(begun.key)}, " if begun.key is not None else ""
     sentence = f"{where}{broken}."
-    ops = tuple(sorted({begun.index, *(index for index in broken.ops if index >= 0)}))
-    sentence = sentence[0].upper() + sentence[1:]
-    return Anomaly("non-linearizable", "linearizability", sentence, begun.key, ops, begun.index)
+    ops = {begun.index, *(index for index in broken.ops if index >= 0)}  # the initial write has no event
+    return Anomaly(
+        name="non-linearizable",
+        guarantee="linearizability",
+        sentence=sentence[0].upper() + sentence[1:],
+        key=begun.key,
+        ops=tuple(sorted(ops)),
+        culprit=begun.index,
+    )

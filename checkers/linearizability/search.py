@@ -1,7 +1,7 @@
 """Decides whether an object is linearizable if no faster rule does, with two searches that take turns.
 
 1. Try the orders that many short valid histories have: by invocation, by the middle of each step, and by response. If
-   counting shows a step that no order gets past (`Rows.excess`), search only what comes before it.
+   counting shows a step that no order gets past (`Transitions.excess`), search only what comes before it.
 2. Search depth-first, hastily: fast if there is an order.
 3. After a while, take turns with an exhaustive depth-first search and with the frontier. The frontier first keeps few
    counts of indeterminate steps per configuration, which can only confirm, then all that matter. Without indeterminate
@@ -17,7 +17,7 @@ The modules refer to the rules that keep searches short by these names:
     R6  cuts: where nothing is open, only the possible states matter. Objects are searched piece by piece between cuts
         (`segments`), and proofs of violations start at one (`frontier.Cuts`)
 
-For queues and stacks, the order of concurrent puts stays open (`lines`). For other objects, states that no remaining
+For queues and stacks, the order of concurrent puts stays open (`batches`). For other objects, states that no remaining
 call can distinguish become one (`Model.canonicalize`).
 
 Relaxing the real-time order to a few bounds (Bouajjani et al., POPL 2015) was tried and is not used. It can only
@@ -35,7 +35,7 @@ from typing import Final
 
 from splitbrain.checkers.linearizability.depth_first import PAUSE, Dead, depth_first
 from splitbrain.checkers.linearizability.frontier import frontier
-from splitbrain.checkers.linearizability.segments import Result, Segments, Turns, blocks_of
+from splitbrain.checkers.linearizability.segments import SearchResult, Segments, Turns, blocks_of
 from splitbrain.checkers.linearizability.steps import (
     NOWHERE,
     Steps,
@@ -56,31 +56,42 @@ def search(steps: Steps, spent: Callable[[], bool]) -> list[int] | Dead | Undeci
     try:
         order = canonical(steps)
     except TooManyStatesError:
-        return Undecided(0)
+        return Undecided(until=0)
     if order is not None:
         return settled(steps, order)
     excess = steps.rows.excess(steps)
     if excess is not None:
+        # No order gets past this step, but an earlier response may already be impossible.
         prefix_result = search(until(steps, steps.response[excess]), spent)
-        return Dead(excess) if isinstance(prefix_result, list) else prefix_result
-    turns, furthest = _search_in_pieces(steps), 0
+        if isinstance(prefix_result, list):
+            return Dead(excess)
+        return prefix_result
+    turns = _search_in_pieces(steps)
+    furthest = 0
     while not spent():
         try:
             furthest = max(furthest, next(turns))
         except StopIteration as stop:
-            result: Result = stop.value
+            result: SearchResult = stop.value
             if isinstance(result, list):
                 return settled(steps, result)
-            return Undecided(furthest) if result is None else result
+            if isinstance(result, Dead):
+                return result
+            break  # every search gave up
     return Undecided(furthest)
 
 
 def _search_in_pieces(steps: Steps) -> Turns:
     """Search piece by piece if possible. If pieces can end in many states, also search the whole, in turns."""
-    blocks = blocks_of(steps) if steps.moves is None else []
-    pieces = Segments(steps, blocks, _search_piece) if len(blocks) > 1 else None
-    searches = [_search_whole(steps) if pieces is None else pieces.run()]
+    blocks = blocks_of(steps) if steps.moves is None else []  # registers are always searched as a whole
+    if len(blocks) <= 1:
+        pieces = None
+        searches = [_search_whole(steps)]
+    else:
+        pieces = Segments(steps, blocks, _search_piece)
+        searches = [pieces.run()]
     turn = 0
+    # Invariant: `pieces` is None once the search of the whole has started, which is then the last of `searches`.
     while searches:
         if pieces is not None and pieces.wide:
             searches.append(_search_whole(steps))
@@ -92,7 +103,7 @@ def _search_in_pieces(steps: Steps) -> Turns:
             yield progress
         elif progress is not None:
             return progress
-        if not searches and pieces is not None:
+        if not searches and pieces is not None:  # the search in pieces gave up
             searches.append(_search_whole(steps))
             pieces = None
     return None
@@ -100,24 +111,33 @@ def _search_in_pieces(steps: Steps) -> Turns:
 
 def _search_piece(steps: Steps) -> Turns:
     order = canonical(steps)
-    return order if order is not None else (yield from _search_whole(steps))
+    if order is not None:
+        return order
+    return (yield from _search_whole(steps))
 
 
 def canonical(steps: Steps) -> list[int] | None:
     """Try the definite steps in order of invocation, midpoint and response. Each of these respects real time."""
-    invoke, response = steps.invoke, steps.response
+    invoke = steps.invoke
+    response = steps.response
     definite = [step for step, end in enumerate(response) if end != NEVER]
-    sort_keys = (invoke.__getitem__, lambda step: invoke[step] + response[step], response.__getitem__)
-    orders = (sorted(definite, key=key) for key in sort_keys)
-    return next((order for order in orders if end_of(steps, order) != NOWHERE), None)
+
+    def twice_the_midpoint(step: int) -> int:
+        return invoke[step] + response[step]
+
+    for key in (invoke.__getitem__, twice_the_midpoint, response.__getitem__):
+        order = sorted(definite, key=key)
+        if end_of(steps, order) != NOWHERE:
+            return order
+    return None
 
 
-def _take_turn(current: Turns, searches: list[Turns]) -> int | Result:
+def _take_turn(current: Turns, searches: list[Turns]) -> int | SearchResult:
     """Run a search for one turn, and return its progress or result. If it gives up, remove it and return None."""
     try:
         return next(current)
     except StopIteration as stop:
-        result: Result = stop.value
+        result: SearchResult = stop.value
     except TooManyStatesError:
         result = None
     if result is None:
@@ -127,14 +147,16 @@ def _take_turn(current: Turns, searches: list[Turns]) -> int | Result:
 
 def _search_whole(steps: Steps) -> Turns:
     """Give the hasty search a head start, then let the other searches share every second turn."""
-    head_start = (100_000 + 60 * len(steps)) // PAUSE
+    head_start = (100_000 + 60 * len(steps)) // PAUSE  # in turns, of PAUSE placements each
     searches: list[Turns] = [depth_first(steps, hasty=True), _frontiers(steps)]
-    if NEVER in steps.response:
+    if NEVER in steps.response:  # otherwise the hasty search is exhaustive already
         searches.insert(1, depth_first(steps))
     turn = 0
     while searches:
-        others = searches[1:] if turn >= head_start and turn % 2 else []
-        current = others[turn // 2 % len(others)] if others else searches[0]
+        current = searches[0]
+        others = searches[1:]
+        if others and turn >= head_start and turn % 2:
+            current = others[turn // 2 % len(others)]
         turn += 1
         progress = _take_turn(current, searches)
         if isinstance(progress, int):

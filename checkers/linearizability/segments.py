@@ -13,6 +13,8 @@ A search of the whole history would go back through every configuration of all p
     search = Segments(steps, blocks, solve)
     search.run()                                 a generator like those in `search`; `solve` searches one piece
 
+Cost: one search for each piece if the first end state of each is right; at worst, one for each piece and start state.
+
 Limits: a piece has at least BLOCK steps. Everything after the first indeterminate step is one piece.
 """
 
@@ -20,32 +22,37 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass, replace
+from itertools import pairwise
 from typing import Final
 
 from splitbrain.checkers.linearizability.depth_first import Dead
 from splitbrain.checkers.linearizability.frontier import exits, order_along
-from splitbrain.checkers.linearizability.steps import Path, Steps, end_of
+from splitbrain.checkers.linearizability.steps import StepPath, Steps, end_of
 from splitbrain.harness.history.operations import NEVER
 
 BLOCK: Final = 100
 WAYS: Final = 4
+"""A piece that can end in more states than this makes the search `wide`."""
 
-Result = list[int] | Dead | None
-Turns = Generator[int, None, Result]
-Block = tuple[int, int]
+SearchResult = list[int] | Dead | None
+"""A legal order, the step that no order gets past, or None if the search gave up."""
+Turns = Generator[int, None, SearchResult]
+"""A search that pauses after each turn, and yields the event up to which it has found an order."""
+StepRange = tuple[int, int]
 """The half-open range of a piece's steps."""
 
 
-def blocks_of(steps: Steps) -> list[Block]:
+def blocks_of(steps: Steps) -> list[StepRange]:
     """Cut the steps into pieces where no operation is open."""
-    begins, latest = [0], -1
+    begins = [0]
+    latest = -1  # the latest response of the steps so far
     for step, (invoke, response) in enumerate(zip(steps.invoke, steps.response, strict=True)):
         if latest < invoke and step - begins[-1] >= BLOCK:
             begins.append(step)
         if response == NEVER:
             break
         latest = max(latest, response)
-    return list(zip(begins, [*begins[1:], len(steps)], strict=True))
+    return list(pairwise([*begins, len(steps)]))
 
 
 @dataclass
@@ -55,7 +62,7 @@ class _Piece:
     state: int
     order: list[int]
     end: int
-    others: Iterator[tuple[int, Path]] | None = None
+    others: Iterator[tuple[int, StepPath]] | None = None
 
 
 class Segments:
@@ -66,16 +73,23 @@ class Segments:
             does not repeat the work for each state.
     """
 
-    def __init__(self, steps: Steps, blocks: list[Block], solve: Callable[[Steps], Turns]) -> None:
-        self.steps, self.blocks, self.solve = steps, blocks, solve
+    def __init__(self, steps: Steps, blocks: list[StepRange], solve: Callable[[Steps], Turns]) -> None:
+        self.steps = steps
+        self.blocks = blocks
+        self.solve = solve
         self.wide = False
         self._done: list[_Piece] = []
-        self._dead: set[tuple[int, int]] = set()
+        self._dead: set[tuple[int, int]] = set()  # (piece, state) from which no order reaches the end
 
     def run(self) -> Turns:
         """Solve the pieces in order. Returns None if the search of a piece gives up."""
-        steps, done, dead, furthest = self.steps, self._done, self._dead, -1
+        steps = self.steps
+        done = self._done
+        dead = self._dead
+        furthest: int | None = None  # of the steps at which a piece failed, the one that responds last
         state = steps.initial
+        # Invariant: the orders in `done` form a legal order of the first pieces. It ends in `state`, from which the
+        # next piece is not known to fail.
         while len(done) < len(self.blocks):
             begin, _ = self.blocks[len(done)]
             part = self._part(len(done), state)
@@ -84,20 +98,27 @@ class Segments:
             if result is None:
                 return None
             if isinstance(result, Dead):
-                furthest = max(furthest, begin + result.step, key=lambda step: -1 if step < 0 else steps.response[step])
+                failed = begin + result.step
+                if furthest is None or steps.response[failed] > steps.response[furthest]:
+                    furthest = failed
                 dead.add((len(done), state))
             else:
-                done.append(_Piece(state, result, end_of(part, result)))
+                done.append(_Piece(state=state, order=result, end=end_of(part, result)))
             if not (yield from self._backtrack()):
                 return None
             if not done and (0, steps.initial) in dead:
+                assert furthest is not None
                 return Dead(furthest)
             state = done[-1].end if done else steps.initial
-        return [begin + step for (begin, _), piece in zip(self.blocks, done, strict=True) for step in piece.order]
+        order = []
+        for (begin, _), piece in zip(self.blocks, done, strict=True):
+            order += [begin + step for step in piece.order]
+        return order
 
     def _backtrack(self) -> Generator[int, None, bool]:
         """Choose other end states until the last piece ends in one that has not failed. False if that gives up."""
-        done, dead = self._done, self._dead
+        done = self._done
+        dead = self._dead
         while done and (len(done), done[-1].end) in dead:
             last = done.pop()
             part = self._part(len(done), last.state)
@@ -105,18 +126,26 @@ class Segments:
                 ways = yield from exits(part)
                 if ways is None:
                     return False
-                self.wide |= len(ways) > WAYS
+                if len(ways) > WAYS:
+                    self.wide = True
                 last.others = iter(ways)
-            other = next((way for way in last.others if (len(done) + 1, way[0]) not in dead), None)
-            if other is None:
-                dead.add((len(done), last.state))
+            for end, path in last.others:  # continues behind the end states that were tried before
+                if (len(done) + 1, end) not in dead:
+                    last.end = end
+                    last.order = order_along(part, path)
+                    done.append(last)
+                    break
             else:
-                last.end, last.order = other[0], order_along(part, other[1])
-                done.append(last)
+                dead.add((len(done), last.state))
         return True
 
     def _part(self, number: int, state: int) -> Steps:
         """The steps of one piece, starting from a given state."""
-        steps, part = self.steps, slice(*self.blocks[number])
-        action, invoke, response = steps.action[part], steps.invoke[part], steps.response[part]
-        return replace(steps, action=action, invoke=invoke, response=response, initial=state)
+        begin, end = self.blocks[number]
+        return replace(
+            self.steps,
+            action=self.steps.action[begin:end],
+            invoke=self.steps.invoke[begin:end],
+            response=self.steps.response[begin:end],
+            initial=state,
+        )

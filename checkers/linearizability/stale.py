@@ -14,19 +14,17 @@ history, nothing follows.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass
 
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.linearizability.register import CAS, NO_VALUE, READ, Columns, Register
+from splitbrain.checkers.linearizability.register import CAS, NO_STEP, NO_VALUE, READ, RegisterColumns, RegisterHistory
 from splitbrain.harness.history.operations import NEVER
 
 _BEFORE_ALL = -2
 """P of a value that nobody has written. It is below -1, the event at which the write of the initial value ends."""
 Numbers = NDArray[np.int64]
-Latest = Callable[[Numbers, Numbers], Numbers]
 
 
 @dataclass(frozen=True)
@@ -37,53 +35,80 @@ class Stale:
     overwrite: int | None
 
 
-def first_stale(register: Register) -> Stale | None:
+def first_stale(register: RegisterHistory) -> Stale | None:
     """The stale step with the earliest response, or None."""
-    invoke, produced = np.array(register.invoke), np.array(register.produced)
-    response, expected, kind = np.array(register.response), np.array(register.expected), np.array(register.kind)
-    readers = np.flatnonzero(((kind == READ) | (kind == CAS)) & (response != NEVER))
+    # int64, shape (steps,). A cas 1→2 from event 3 to event 6 has the row CAS, 1, 2, 3, 6.
+    kind = np.array(register.kind)
+    expected = np.array(register.expected)
+    produced = np.array(register.produced)
+    invoke = np.array(register.invoke)
+    response = np.array(register.response)
+
+    definite = response != NEVER
+    readers = np.flatnonzero(((kind == READ) | (kind == CAS)) & definite)
     if not len(readers):
         return None
-    after_all = int(max(invoke[-1], response[response != NEVER].max())) + 1
+    after_all = int(max(invoke[-1], response[definite].max())) + 1
     response = np.minimum(response, after_all)  # replaces NEVER, so that responses fit into sort keys
-    span = after_all + 3  # the number of events from -2 to `after_all`
     writes = np.flatnonzero(produced != NO_VALUE)
-    latest = _latest_response(register.initial, span, (produced[writes], invoke[writes], response[writes]))
-    ends = latest(expected[readers], response[readers])  # P
-    completed = writes[response[writes] < after_all]
+
+    # P, for each reader. The initial value counts as a write that begins at event -2 and ends at -1.
+    by_value = _WritesByValue(
+        values=np.append(register.initial, produced[writes]),
+        invoke=np.append(-2, invoke[writes]),
+        response=np.append(-1, response[writes]),
+        span=after_all + 3,
+    )
+    last_written = by_value.latest_response(expected[readers], response[readers])
+
+    # Q, for each reader; -1 if no write had responded when it began.
+    completed = writes[definite[writes]]
     completed = completed[np.argsort(response[completed])]
-    count = np.searchsorted(response[completed], invoke[readers])
-    newest = np.maximum.accumulate(np.append(-1, invoke[completed]))[count]  # Q, or -1
-    wrong = np.flatnonzero(ends < newest)  # includes unwritten values, whose P is _BEFORE_ALL
+    completed_before = np.searchsorted(response[completed], invoke[readers])
+    overwritten = np.maximum.accumulate(np.append(-1, invoke[completed]))[completed_before]
+
+    wrong = np.flatnonzero(last_written < overwritten)  # includes unwritten values, whose P is _BEFORE_ALL
     if not len(wrong):
         return None
     first = int(wrong[np.argmin(response[readers[wrong]])])
-    overwrite = None if ends[first] == _BEFORE_ALL else int(np.searchsorted(invoke, newest[first]))
-    return Stale(int(readers[first]), overwrite)
+    step = int(readers[first])
+    if last_written[first] == _BEFORE_ALL:
+        return Stale(step=step, overwrite=None)
+    return Stale(step=step, overwrite=int(np.searchsorted(invoke, overwritten[first])))
 
 
-def _latest_response(initial: int, span: int, writes: tuple[Numbers, Numbers, Numbers]) -> Latest:
-    """Values and moments → the latest response of the writes of each value that were invoked before the moment."""
-    # The initial value counts as a write that begins at event -2 and ends at -1.
-    values, starts, ends = (np.append(first, rest) for first, rest in zip((initial, -2, -1), writes, strict=True))
-    # Sort by value, then invocation. The offset value * span makes the running maximum restart at each value.
-    # Adding 2 to invocations and 1 to responses makes them count from 0. With a span of 10, the initial value 0 has the
-    # key 0, and writes of 1 that begin at events 0 and 4 have the keys 12 and 16.
-    order = np.argsort(values * span + starts + 2)
-    values, keys = values[order], (values * span + starts + 2)[order]
-    so_far = np.maximum.accumulate(values * span + ends[order] + 1) - values * span - 1
+class _WritesByValue:
+    """The writes of a register, sorted by value and then by invocation.
 
-    def latest(value: Numbers, moment: Numbers) -> Numbers:
-        index = np.searchsorted(keys, value * span + moment + 2) - 1  # the last key before this value and moment
-        return np.where((index >= 0) & (values[index] == value), so_far[index], _BEFORE_ALL)
+    The arrays are int64 of shape (writes,). `span` is the number of events, counted from -2. With a span of 10, for the
+    initial value 0 and two writes of 1, from event 0 to 6 and from 4 to 5:
 
-    return latest
+        values     0     1     1
+        keys       0     12    16      value * span + invocation + 2
+        so_far     -1    6     6       the latest response of the writes of this value, up to this one
+    """
+
+    def __init__(self, values: Numbers, invoke: Numbers, response: Numbers, span: int) -> None:
+        self.span = span
+        keys = values * span + invoke + 2
+        order = np.argsort(keys)
+        self.values = values[order]
+        self.keys = keys[order]
+        # The offset makes the running maximum restart at each value.
+        offset = self.values * span
+        self.so_far = np.maximum.accumulate(offset + response[order]) - offset
+
+    def latest_response(self, value: Numbers, moment: Numbers) -> Numbers:
+        """For each value, the latest response of its writes that were invoked before its moment, or _BEFORE_ALL."""
+        index = np.searchsorted(self.keys, value * self.span + moment + 2) - 1  # the last key before these two
+        is_written = (index >= 0) & (self.values[index] == value)
+        return np.where(is_written, self.so_far[index], _BEFORE_ALL)
 
 
-def possible_states(register: Register, moment: int) -> tuple[int, ...]:
+def possible_states(register: RegisterHistory, moment: int) -> tuple[int, ...]:
     """A superset of the states that the register may be in just before an event."""
-    latest = {register.initial: -1}
-    overwrites: dict[int, int] = {}
+    latest = {register.initial: -1}  # value → the latest response of its writes so far
+    overwrites: dict[int, int] = {}  # value → the latest invocation of its writes that had responded
     for step, value in enumerate(register.produced):
         if register.invoke[step] >= moment:
             break
@@ -102,18 +127,13 @@ def possible_states(register: Register, moment: int) -> tuple[int, ...]:
     return tuple(value for value, end in latest.items() if possible(value, end))
 
 
-def possible_in_columns(columns: Columns, place: int, moment: int) -> tuple[int, ...]:
-    """Find the states that one register of a long history may be in just before an event.
-
-    Args:
-        columns: All registers of the history.
-        place: The number of the register.
-        moment: The event.
-    """
+def possible_in_columns(columns: RegisterColumns, place: int, moment: int) -> tuple[int, ...]:
+    """Like `possible_states`, for the register with the number `place`, without turning its columns into lists."""
     rows = columns.rows(place)
     invoke = columns.operations.invoke[rows]
     rows = rows[: int(np.searchsorted(invoke, moment))]
-    rows = rows[(columns.produced[rows] != NO_VALUE) & (columns.kind[rows] >= 0)]
+    rows = rows[(columns.produced[rows] != NO_VALUE) & (columns.kind[rows] != NO_STEP)]
+    # int64, shape (writes + 1,): the value and the response of each write. The last row is the initial value, and -1.
     values = np.append(columns.produced[rows], columns.initial)
     ends = np.append(columns.operations.response[rows], -1)
     completed = np.flatnonzero(ends[:-1] < moment)

@@ -5,7 +5,7 @@ and which action it is; and `rows`, which say where an action leads. Steps with 
 
     after = steps.rows[state][action]      the next state; NOWHERE if the action is impossible in this state
 
-States and actions are small numbers. Rows are filled in when the search gets there, so there may be infinitely many
+States and actions are small numbers. The rows are filled in when the search gets there, so there may be infinitely many
 states.
 """
 
@@ -38,16 +38,17 @@ class TooManyStatesError(Exception):
     """The states that came up in a search outgrew its memory."""
 
 
-Path = Any
+StepPath = Any
 """(path before, step, event at which it was placed), or None."""
 
 
-class Rows(dict[int, "Row"], ABC):
+class Transitions(dict[int, "TransitionRow"], ABC):
     """The transition table, filled on demand: state → action → next state."""
 
     kept = 0
+    """The number of rows and entries in the cache, see ENTRIES_KEPT."""
     lazy = False
-    """Whether states leave the order within a stretch open, see `lines`."""
+    """Whether states leave the order within a stretch open, see `batches`."""
 
     @abstractmethod
     def leads(self, state: int, action: int) -> int:
@@ -85,22 +86,23 @@ class Rows(dict[int, "Row"], ABC):
         """
         return list(order)
 
-    def __missing__(self, state: int) -> Row:
-        row = Row(self, state)
+    def __missing__(self, state: int) -> TransitionRow:
+        row = TransitionRow(self, state)
         if self.kept < ENTRIES_KEPT:
             self[state] = row
             self.kept += 1
         return row
 
 
-class Row(dict[int, int]):
+class TransitionRow(dict[int, int]):
     """Action → the state after it, from one state."""
 
     __slots__ = ("rows", "state")
 
-    def __init__(self, rows: Rows, state: int) -> None:
+    def __init__(self, rows: Transitions, state: int) -> None:
         super().__init__()
-        self.rows, self.state = rows, state
+        self.rows = rows
+        self.state = state
 
     def __missing__(self, action: int) -> int:
         after = self.rows.leads(self.state, action)
@@ -129,7 +131,7 @@ class Steps:
     response: Sequence[int]
     observes: Sequence[bool]
     initial: int
-    rows: Rows
+    rows: Transitions
     moves: Sequence[tuple[int, int]] | None = None
 
     def __len__(self) -> int:
@@ -153,8 +155,12 @@ def order_of(steps: Steps, placed: Sequence[tuple[int, int]]) -> list[int]:
 
     Each observer goes into the first state that fits it while it was open.
     """
-    action, invoke, rows = steps.action, steps.invoke, steps.rows
-    states, begins = [steps.initial], [-1]
+    action = steps.action
+    invoke = steps.invoke
+    rows = steps.rows
+    # Replay the movers. State i comes about through mover i - 1, and lasts from `begins[i]` to `ends[i]`.
+    states = [steps.initial]
+    begins = [-1]
     for step, moment in placed:
         state = states[-1]
         if rows.lazy and steps.stretch(moment) != steps.stretch(begins[-1]):
@@ -163,9 +169,11 @@ def order_of(steps: Steps, placed: Sequence[tuple[int, int]]) -> list[int]:
         begins.append(moment)
     ends = [*begins[1:], NEVER]
     beside: list[list[int]] = [[] for _ in states]  # the observers of each state, by invocation
-    observes, response = steps.observes, steps.response
+    observes = steps.observes
+    response = steps.response
     for step, kind in enumerate(action):
         if observes[kind] and response[step] != NEVER:
+            # Start at the first state that ends after the invocation. The search has seen that a later one fits.
             number = bisect_right(ends, invoke[step])
             while rows[states[number]][kind] == NOWHERE:
                 number += 1
@@ -181,13 +189,14 @@ def order_of(steps: Steps, placed: Sequence[tuple[int, int]]) -> list[int]:
 def until(steps: Steps, moment: int) -> Steps:
     """The steps as known before an event: those without a response by then become indeterminate."""
     end = bisect_left(steps.invoke, moment)
-    response = [response if response < moment else NEVER for response in steps.response[:end]]
+    response = [event if event < moment else NEVER for event in steps.response[:end]]
     return replace(steps, action=steps.action[:end], invoke=steps.invoke[:end], response=response)
 
 
 def stretches_of(steps: Steps, order: Sequence[int]) -> list[int]:
     """For each position in an order, the stretch of the earliest response among the steps from there on."""
-    stretches, limit = [], NEVER
+    stretches = []
+    limit = NEVER
     for step in reversed(order):
         limit = min(limit, steps.response[step])
         stretches.append(steps.stretch(limit))
@@ -196,7 +205,9 @@ def stretches_of(steps: Steps, order: Sequence[int]) -> list[int]:
 
 def end_of(steps: Steps, order: Sequence[int]) -> int:
     """The state after an order of steps; NOWHERE if they are not legal in it."""
-    state, rows, action = steps.initial, steps.rows, steps.action
+    state = steps.initial
+    rows = steps.rows
+    action = steps.action
     if not rows.lazy:
         for step in order:
             state = rows[state][action[step]]
@@ -206,7 +217,8 @@ def end_of(steps: Steps, order: Sequence[int]) -> int:
     last = -1
     for step, stretch in zip(order, stretches_of(steps, order), strict=True):
         if stretch != last:
-            state, last = rows.closed(state), stretch
+            state = rows.closed(state)
+            last = stretch
         state = rows[state][action[step]]
         if state == NOWHERE:
             return state

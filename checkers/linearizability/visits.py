@@ -15,6 +15,8 @@ a value too early, and notices thousands of configurations later.
 The search reaches each limit with many sets of placed steps. So the needs of a limit are computed once, as bits of the
 steps that are open there, and each check counts a few bits.
 
+Cost: the needs of a limit take O(HORIZON + states + open steps) to collect. A check counts bits twice for each need.
+
 Limits: only for objects whose actions each need one state, or any, and lead to one (`Steps.moves`).
 """
 
@@ -35,6 +37,9 @@ Need = tuple[int, int]
 """
 Needs = list[tuple[int, int, int, list[Need]]]
 """For each scarce state: (state, bits of the open steps that enter it, indeterminate steps that enter it, its needs).
+
+For example, (5, 0b001, 0, [(0, 0b110)]): two open steps leave state 5, and only one open step enters it. If the state
+is not 5 now, and none of the three is placed, the search is lost.
 """
 
 
@@ -48,18 +53,26 @@ class Visits:
 
     def __init__(self, steps: Steps, at: Limits, indeterminate: Indeterminate) -> None:
         assert steps.moves is not None
-        self.action, self.invoke, self.at, self.indeterminate = steps.action, steps.invoke, at, indeterminate
-        moves = list(zip(steps.moves, steps.observes, strict=True))
-        self.begins = [-1 if observes or needs == leaves else leaves for (needs, leaves), observes in moves]
-        self.ends = [-1 if observes or needs == leaves else needs for (needs, leaves), observes in moves]
-        self.sees = [needs if observes else -1 for (needs, _), observes in moves]
+        self.action = steps.action
+        self.invoke = steps.invoke
+        self.at = at
+        self.indeterminate = indeterminate
+        self.begins: list[int] = []
+        self.ends: list[int] = []
+        self.sees: list[int] = []
+        for (needs, leaves), observes in zip(steps.moves, steps.observes, strict=True):
+            changes_state = not observes and needs != leaves
+            self.begins.append(leaves if changes_state else -1)
+            self.ends.append(needs if changes_state else -1)
+            self.sees.append(needs if observes else -1)
         self.states = max([steps.initial, *self.begins, *self.ends, *self.sees]) + 2
-        late = sorted(
-            (moment, self.begins[kind])
-            for (_, kind, _), moments in zip(indeterminate.actions, indeterminate.moments, strict=True)
-            for moment in moments
-        )
-        self._moments, self._begun = [moment for moment, _ in late], [state for _, state in late]
+        # The invocation of each indeterminate step, in order, and the state in which it begins a stay.
+        late = []
+        for (_, kind, _), moments in zip(indeterminate.actions, indeterminate.moments, strict=True):
+            late += [(moment, self.begins[kind]) for moment in moments]
+        late.sort()
+        self._moments = [moment for moment, _ in late]
+        self._begun = [state for _, state in late]
         self._used: dict[int, list[int]] = {}
         self._needs: dict[int, tuple[int, Needs]] = {}
 
@@ -77,9 +90,12 @@ class Visits:
         if cached is None or cached[0] != until:
             if len(self._needs) > REMEMBERED:
                 self._needs.clear()
-            cached = self._needs[number] = until, self._compute_needs(number, min(until + 1, number + HORIZON))
-        indeterminate, unplaced = self._used_by_state(used), ~mask
+            cached = (until, self._compute_needs(number, min(until + 1, number + HORIZON)))
+            self._needs[number] = cached
+        indeterminate = self._used_by_state(used)
+        unplaced = ~mask
         for scarce, begins, invoked, needs in cached[1]:
+            # The stays that can begin now: by unused indeterminate steps, by unplaced open ones, and the current stay.
             supply = invoked - indeterminate[scarce] + (begins & unplaced).bit_count() + (scarce == state)
             for later, ends in needs:
                 if supply + later < (ends & unplaced).bit_count():
@@ -88,13 +104,23 @@ class Visits:
 
     def _compute_needs(self, number: int, until: int) -> Needs:
         """Compute the needs between two limits, in a form that holds for any set of placed open steps."""
-        at, action, invoke, begins, ends, sees = self.at, self.action, self.invoke, self.begins, self.ends, self.sees
+        at = self.at
+        action = self.action
+        invoke = self.invoke
+        begins = self.begins
+        ends = self.ends
+        sees = self.sees
         opened = at.limits[number]
-        begun, ended = [0] * self.states, [0] * self.states  # by steps that come later
+        # Each of these lists has one item for each state.
+        begun = [0] * self.states  # stays begun by steps that come later
+        ended = [0] * self.states  # stays ended by steps that come later
         bits = [0] * self.states  # of open steps that end a stay
         past: list[list[tuple[int, int, int]]] = [[] for _ in begun]  # (limit, ended, bits) at each end
         least: list[dict[int, int]] = [{} for _ in begun]  # bits → the smallest surplus of later begins
-        cursor, next_late = at.arrived[number], bisect_left(self._moments, opened)
+        cursor = at.arrived[number]
+        next_late = bisect_left(self._moments, opened)
+        # Invariant: `begun` counts the later steps that were invoked before this limit; `ended` and `bits` cover the
+        # steps that were due before it. Each round adds the need of the step that is due.
         for limit in range(number, until):
             moment = at.limits[limit]
             for step in at.definite[cursor : at.arrived[limit]]:
@@ -118,16 +144,25 @@ class Visits:
                 if is_open:
                     _tighten(least[state], at.bits[limit], begun[state])
                 else:
+                    # The stays that had ended before this read began cannot serve it, so it needs one more.
                     before = bisect_left(past[state], (invoke[step],))
-                    _, gone, open_then = past[state][before - 1] if before else (0, 0, 0)
+                    gone = 0
+                    open_then = 0
+                    if before:
+                        _, gone, open_then = past[state][before - 1]
                     _tighten(least[state], open_then, begun[state] - gone - 1)
         beginning = self._count_begins(number)
-        needs = [(state, *beginning[state], _strictest(bounds)) for state, bounds in enumerate(least)]
-        return [need for need in needs if need[3]]
+        scarce: Needs = []
+        for state, bounds in enumerate(least):
+            if bounds:
+                entering, invoked = beginning[state]
+                scarce.append((state, entering, invoked, _strictest(bounds)))
+        return scarce
 
     def _count_begins(self, number: int) -> list[tuple[int, int]]:
         """Find what begins a stay in each state: the open steps, as bits, and the number of indeterminate ones."""
-        opened, invoked = [0] * self.states, [0] * self.states
+        opened = [0] * self.states
+        invoked = [0] * self.states
         for _, bit, kind, _ in self.at.movers[number]:
             opened[self.begins[kind]] |= bit
         for (_, kind, _), moments in zip(self.indeterminate.actions, self.indeterminate.moments, strict=True):
@@ -140,7 +175,8 @@ class Visits:
         if known is None:
             if len(self._used) > REMEMBERED:
                 self._used.clear()
-            known = self._used[used] = [0] * self.states
+            known = [0] * self.states
+            self._used[used] = known
             for shift, kind, _ in self.indeterminate.actions:
                 known[self.begins[kind]] += used >> shift & Indeterminate.ONES
         return known

@@ -8,7 +8,10 @@ even so there is no legal order, there is none at all. Conceding more can only m
 - then steps are removed as long as it holds. One pass leaves a set from which no step can be removed.
 
 Some proofs are long by nature: whether a mutex is held can only be counted from the start. Then the proof shows the
-steps that were open together with the failing one, and `Proof.states` are the states that were possible before them.
+steps that were open together with the failing one, and the states that were possible before them.
+
+Cost: each attempt is one run of `frontier` on the window. Removing steps in halves, quarters and so on is the idea of
+delta debugging (Zeller and Hildebrandt, IEEE TSE 2002), and takes O(n) attempts for a window of n steps.
 
 Limits: EFFORT pauses of the frontier per attempt, ATTEMPTS attempts, windows of WIDEST steps, and SHORTENING_S in all,
 because a user waits. What is left by then is a valid proof, but perhaps not the smallest. A single attempt can still
@@ -24,7 +27,7 @@ from itertools import accumulate
 from typing import Final
 
 from splitbrain.checkers.linearizability.depth_first import Dead
-from splitbrain.checkers.linearizability.frontier import Window, frontier, states_reached
+from splitbrain.checkers.linearizability.frontier import StepWindow, frontier, states_reached
 from splitbrain.checkers.linearizability.steps import Steps
 from splitbrain.harness.base import clock
 from splitbrain.harness.history.operations import NEVER
@@ -42,7 +45,7 @@ Beginning = Callable[[int], tuple[int, tuple[int, ...]]]
 
 
 @dataclass(frozen=True)
-class Proof:
+class WindowProof:
     """These steps have no legal order between two events, whatever else happened.
 
     Attributes:
@@ -61,50 +64,60 @@ class Proof:
     shown: tuple[int, ...] = ()
 
 
-def smallest_proof(steps: Steps, step: int, spent: Callable[[], bool], beginning: Beginning) -> Proof:
-    """Find a small proof that no legal order gets past the response of a step.
-
-    Args:
-        steps: The steps of the object.
-        step: The step at which every order fails.
-        spent: Says whether the budget is spent.
-        beginning: Finds where a window can start; see `Beginning`.
-    """
-    search = _Witness(steps, step, spent, beginning)
+def smallest_proof(steps: Steps, step: int, spent: Callable[[], bool], beginning: Beginning) -> WindowProof:
+    """Find a small proof that no legal order gets past the response of `step`, until the budget is `spent`."""
+    search = _ProofSearch(steps, step, spent, beginning)
     since = search.latest_start()
-    must = search.minimize(since, [], search.must(since))
+    must = search.minimize(since, fixed=[], must=search.must(since))
+    # With fewer steps, the window may be able to start later.
     later = min(steps.invoke[kept] for kept in must)
     if later > since and search.holds(later, must):
         since = later
     if len(must) > SHOWN:
         return search.long_proof()
     since, states = beginning(since)
-    return Proof(tuple(must), must[-1], since, search.until, states)
+    return WindowProof(steps=tuple(must), culprit=must[-1], since=since, until=search.until, states=states)
 
 
-def whole_proof(steps: Steps, step: int) -> Proof:
+def whole_proof(steps: Steps, step: int) -> WindowProof:
     """Build the trivial proof: all steps that completed by the response of the failing one."""
     until = steps.response[step]
     happened = [number for number, end in enumerate(steps.response) if end <= until]
-    return Proof(tuple(happened), step, 0, until, (), (step,))
+    return WindowProof(steps=tuple(happened), culprit=step, since=0, until=until, states=(), shown=(step,))
 
 
-class _Witness:
+class _ProofSearch:
+    """The search for a small proof.
+
+    Attributes:
+        until: The response of the failing step, at which every window ends.
+        end: The number of steps that were invoked before it. Later steps do not matter.
+        latest_end: For each step, the latest definite response of the steps up to it.
+        scope, states: What `_set_scope` found for the event `scope_since`.
+    """
+
     def __init__(self, steps: Steps, step: int, spent: Callable[[], bool], beginning: Beginning) -> None:
-        self.steps, self.step, self.spent, self.beginning = steps, step, spent, beginning
+        self.steps = steps
+        self.step = step
+        self.spent = spent
+        self.beginning = beginning
         self.until = steps.response[step]
-        self.attempts, self.deadline_s = 0, clock.processor_ns() / 1e9 + SHORTENING_S
+        self.attempts = 0
+        self.deadline_s = clock.processor_ns() / 1e9 + SHORTENING_S
         self.end = bisect_left(steps.invoke, self.until)
         self.indeterminate = [number for number in range(self.end) if steps.response[number] == NEVER]
         definite_ends = (end if end != NEVER else -1 for end in steps.response[: self.end])
         self.latest_end = list(accumulate(definite_ends, max))
-        self.scope_since, self.scope, self.states = -1, list[int](), tuple[int, ...]()
+        self.scope_since = -1
+        self.scope: list[int] = []
+        self.states: tuple[int, ...] = ()
 
     def must(self, since: int) -> list[int]:
         """The steps that certainly happened between two events, by response."""
         response = self.steps.response
         first = bisect_left(self.steps.invoke, since)
-        return sorted((n for n in range(first, self.end) if response[n] <= self.until), key=response.__getitem__)
+        certain = [number for number in range(first, self.end) if response[number] <= self.until]
+        return sorted(certain, key=response.__getitem__)
 
     def _set_scope(self, since: int) -> None:
         """Find the steps that may matter from an event on, and the states possible before it."""
@@ -116,6 +129,7 @@ class _Witness:
         first = bisect_left(self.steps.invoke, start)
         open_before = []
         number = first - 1
+        # Go back for as long as this step or an earlier one was still open at the start.
         while number >= 0 and self.latest_end[number] >= start:
             if start <= response[number] < NEVER:
                 open_before.append(number)
@@ -124,15 +138,17 @@ class _Witness:
         self.scope = [*indeterminate, *reversed(open_before), *range(first, self.end)]
 
     def holds(self, since: int, must: Sequence[int]) -> bool:
-        """Whether these steps alone have no legal order, whatever else happened."""
+        """Whether these steps alone have no legal order, whatever else happened. False if that is too hard to tell."""
         self._set_scope(since)
         if len(self.scope) > WIDEST:
             return False
         self.attempts += 1
-        action, observes, certain = self.steps.action, self.steps.observes, frozenset(must)
+        action = self.steps.action
+        observes = self.steps.observes
+        certain = frozenset(must)
         optional = [number for number in self.scope if number not in certain and not observes[action[number]]]
         steps = sorted([*must, *self.steps.rows.needed(action, optional, must)])
-        attempt = frontier(self.steps, Window(self.states, steps, certain, self.until))
+        attempt = frontier(self.steps, StepWindow(states=self.states, steps=steps, must=certain, until=self.until))
         try:
             for _ in range(EFFORT):
                 next(attempt)
@@ -142,12 +158,15 @@ class _Witness:
 
     def latest_start(self) -> int:
         """Where a short window starts in which the proof holds; 0 if none was found."""
-        distance, fails = self.until - self.steps.invoke[self.step], self.until
+        distance = self.until - self.steps.invoke[self.step]
+        fails = self.until
+        # Invariant: the proof does not hold from `fails`. The window doubles in each round.
         while distance < self.until and not self._is_exhausted():
             since = self.until - distance
             if self.holds(since, self.must(since)):
                 return self._bisect_start(since, fails)
-            fails, distance = since, distance * 2
+            fails = since
+            distance = distance * 2
         return 0
 
     def _bisect_start(self, holds: int, fails: int) -> int:
@@ -164,6 +183,7 @@ class _Witness:
     def minimize(self, since: int, fixed: list[int], must: list[int]) -> list[int]:
         """Remove steps from `must` in halves, quarters and so on, as long as the proof holds. `fixed` steps stay."""
         size = len(must) // 2
+        # Invariant: `must` only ever shrinks to steps for which the proof holds, so the search can stop at any time.
         while size and not self._is_exhausted():
             index = 0
             while index < len(must) and not self._is_exhausted():
@@ -175,21 +195,30 @@ class _Witness:
             size //= 2
         return must
 
-    def long_proof(self) -> Proof:
+    def long_proof(self) -> WindowProof:
         """Build a proof from the start of the history that shows only steps concurrent with the failing one."""
-        steps, step = self.steps, self.step
+        steps = self.steps
+        step = self.step
         began = steps.invoke[step]
         everything = self.must(0)
         before = [number for number in everything if steps.response[number] < began]
-        concurrent = self.minimize(0, before, [number for number in everything if steps.response[number] > began])
+        beside = [number for number in everything if steps.response[number] > began]
+        concurrent = self.minimize(since=0, fixed=before, must=beside)
         shown = tuple(sorted({*concurrent, step}))
-        proof = tuple(sorted({*before, *shown}))
-        return Proof(proof, step, 0, self.until, self._states_before(steps.invoke[shown[0]]), shown)
+        return WindowProof(
+            steps=tuple(sorted({*before, *shown})),
+            culprit=step,
+            since=0,
+            until=self.until,
+            states=self._states_before(steps.invoke[shown[0]]),
+            shown=shown,
+        )
 
     def _states_before(self, moment: int) -> tuple[int, ...]:
         """The exact set of possible states just before an event."""
         certain = frozenset(number for number in range(self.end) if self.steps.response[number] < moment)
-        return states_reached(self.steps, Window((self.steps.initial,), range(self.end), certain, moment - 1))
+        window = StepWindow(states=(self.steps.initial,), steps=range(self.end), must=certain, until=moment - 1)
+        return states_reached(self.steps, window)
 
     def _is_exhausted(self) -> bool:
         return self.attempts >= ATTEMPTS or clock.processor_ns() / 1e9 > self.deadline_s or self.spent()

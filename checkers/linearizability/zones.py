@@ -7,11 +7,13 @@ value. A successful compare-and-set joins its new value to its old one: a chain.
     starting   the latest invocation: the register will certainly hold one after that
 
 The register is linearizable exactly if every chain is in order, and no two chains each begin before the other ends
-(Gibbons and Korach, SIAM J. Comput. 1997). So at most four operations, and the writes of their values, show a
-violation. `quick` applies the same rules to all registers of a history at once, and leaves it to this module to explain
-conflicts.
+(Gibbons and Korach, "Testing Shared Memories", SIAM J. Comput. 1997). So at most four operations, and the writes of
+their values, show a violation. `zone_arrays` applies the same rules to all registers of a history at once, and leaves
+it to this module to explain conflicts.
 
     decide(register)   list[int]: the steps in a legal order; a Refutation; or None if a value was written twice
+
+Cost: O(n log n) for n steps, to sort the chains.
 
 Limits: returns None if a compare-and-set was refused without returning the state.
 """
@@ -25,7 +27,7 @@ from itertools import pairwise
 from operator import attrgetter
 
 from splitbrain.checkers.linearizability.refutation import Refutation
-from splitbrain.checkers.linearizability.register import NO_VALUE, NOT, READ, WRITE, Register
+from splitbrain.checkers.linearizability.register import NO_VALUE, NOT, READ, WRITE, RegisterHistory
 from splitbrain.harness.history.operations import NEVER
 
 VIRTUAL = -1
@@ -33,7 +35,7 @@ VIRTUAL = -1
 
 
 @dataclass(slots=True)
-class Chain:
+class ValueChain:
     """The operations on values that are linked by compare-and-sets.
 
     Attributes:
@@ -48,8 +50,13 @@ class Chain:
     starting: int
     starting_by: int
 
+    @property
+    def is_forward(self) -> bool:
+        """Whether one step ended before another began. The register then stays in this chain for the time between."""
+        return self.finished < self.starting
 
-def decide(register: Register) -> list[int] | Refutation | None:
+
+def decide(register: RegisterHistory) -> list[int] | Refutation | None:
     """Return a legal order of the steps, a refutation, or None if the rules do not apply."""
     owner = _owners(register)
     if owner is None or NOT in register.kind:
@@ -57,7 +64,7 @@ def decide(register: Register) -> list[int] | Refutation | None:
     return _Zones(register, owner).decide()
 
 
-def _owners(register: Register) -> dict[int, int] | None:
+def _owners(register: RegisterHistory) -> dict[int, int] | None:
     """Value → the step that writes it; None when some value has two, or is the initial one."""
     owner: dict[int, int] = {register.initial: VIRTUAL}
     for step, value in enumerate(register.produced):
@@ -67,27 +74,46 @@ def _owners(register: Register) -> dict[int, int] | None:
 
 
 class _Zones:
-    def __init__(self, register: Register, owner: dict[int, int]) -> None:
-        self.register, self.owner = register, owner
-        self.readers: defaultdict[int, list[int]] = defaultdict(list)
+    """Applies the rules to one register, and collects what breaks them."""
+
+    def __init__(self, register: RegisterHistory, owner: dict[int, int]) -> None:
+        self.register = register
+        self.owner = owner
+        self.readers: defaultdict[int, list[int]] = defaultdict(list)  # value → its reads, by invocation
         self.successor: dict[int, int] = {}  # value → the compare-and-set that replaced it
         self.refutations: list[Refutation] = []
 
     def decide(self) -> list[int] | Refutation:
+        """Apply the rules in three rounds. Each round relies on those before it having found nothing."""
         happened = self._happened()
         self._link_values(happened)
-        chains = [] if self.refutations else self._chains(happened)
-        covering = {} if self.refutations else self._check_overlaps(chains)
-        return min(self.refutations, key=attrgetter("until")) if self.refutations else _linearization(chains, covering)
+        if self.refutations:
+            return self._earliest_refutation()
+        chains = self._chains(happened)
+        if self.refutations:
+            return self._earliest_refutation()
+        covering = self._check_overlaps(chains)
+        if self.refutations:
+            return self._earliest_refutation()
+        return _linearization(chains, covering)
+
+    def _refute(self, rule: str, steps: tuple[int, ...], culprit: int) -> None:
+        self.refutations.append(Refutation(rule=rule, steps=steps, culprit=culprit, register=self.register))
+
+    def _earliest_refutation(self) -> Refutation:
+        return min(self.refutations, key=attrgetter("until"))
 
     def _happened(self) -> list[bool]:
         """Mark the definite steps, and the indeterminate ones whose value a marked step saw."""
-        expected, response, owner = self.register.expected, self.register.response, self.owner
+        expected = self.register.expected
+        response = self.register.response
+        owner = self.owner
         happened = [end != NEVER for end in response]
         indeterminate = [step for step, end in enumerate(response) if end == NEVER]
         if indeterminate:
             seen = {value for value, sure in zip(expected, happened, strict=True) if sure}
             todo = [step for step in indeterminate if self.register.produced[step] in seen]
+            # Invariant: every step in `todo` happened. If it is a compare-and-set, so did the write that it replaced.
             while todo:
                 step = todo.pop()
                 happened[step] = True
@@ -103,15 +129,18 @@ class _Zones:
             if kind == WRITE or not happened[step]:
                 continue
             if value not in self.owner:
-                self.refutations.append(Refutation("unwritten-value", (step,), step, register))
+                self._refute("unwritten-value", steps=(step,), culprit=step)
             elif kind == READ:
                 self.readers[value].append(step)
-            elif (other := self.successor.setdefault(value, step)) != step:
-                self.refutations.append(Refutation("double-cas", (other, step), step, register))
+            elif value in self.successor:
+                self._refute("double-cas", steps=(self.successor[value], step), culprit=step)
+            else:
+                self.successor[value] = step
 
     # ── chains ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _chains(self, happened: list[bool]) -> list[Chain]:
+    def _chains(self, happened: list[bool]) -> list[ValueChain]:
+        """Build the chain of each write that happened. A compare-and-set that none of them reaches shows a cycle."""
         kind = self.register.kind
         roots = [step for step, sure in enumerate(happened) if sure and kind[step] == WRITE]
         chains = [self._chain(root) for root in (VIRTUAL, *roots)]
@@ -120,39 +149,50 @@ class _Zones:
             unreached = [step for step in self.successor.values() if step not in placed]
             if unreached:
                 cycle = self._cycle(unreached[0])
-                self.refutations.append(Refutation("cas-cycle", cycle, max(cycle), self.register))
+                self._refute("cas-cycle", steps=cycle, culprit=max(cycle))
         return chains
 
-    def _chain(self, root: int) -> Chain:
+    def _chain(self, root: int) -> ValueChain:
         """Collect the chain that begins with a write, checking the order inside it on the way."""
         register = self.register
-        invoke, response = register.invoke, register.response
-        value = register.initial if root == VIRTUAL else register.produced[root]
-        first, last = (-2, -1) if root == VIRTUAL else (invoke[root], response[root])
-        chain = Chain([] if root == VIRTUAL else [root], last, root, first, root)
-        link: int | None = root
-        while link is not None:
-            if link != root:
-                self._append(chain, [link])
-                value = register.produced[link]
+        if root == VIRTUAL:
+            value = register.initial
+            chain = ValueChain(order=[], finished=-1, finished_by=root, starting=-2, starting_by=root)
+        else:
+            value = register.produced[root]
+            chain = ValueChain(
+                order=[root],
+                finished=register.response[root],
+                finished_by=root,
+                starting=register.invoke[root],
+                starting_by=root,
+            )
+        # Invariant: the chain ends with the step that wrote `value`. No value is written twice, so none comes back.
+        while True:
             readers = self.readers.get(value)
             if readers:
                 self._append(chain, readers)
             link = self.successor.get(value)
-        return chain
+            if link is None:
+                return chain
+            self._append(chain, [link])
+            value = register.produced[link]
 
-    def _append(self, chain: Chain, steps: list[int]) -> None:
+    def _append(self, chain: ValueChain, steps: list[int]) -> None:
         """Append steps to a chain, and report one that ended before an earlier step of the chain began."""
-        invoke, response = self.register.invoke, self.register.response
+        invoke = self.register.invoke
+        response = self.register.response
         soonest = min(steps, key=response.__getitem__)
         if response[soonest] < chain.starting:
             pair = (chain.starting_by, soonest)
-            self.refutations.append(Refutation("chain-order", pair, self._culprit(*pair), self.register))
+            self._refute("chain-order", steps=pair, culprit=self._culprit(*pair))
         if response[soonest] < chain.finished:
-            chain.finished, chain.finished_by = response[soonest], soonest
+            chain.finished = response[soonest]
+            chain.finished_by = soonest
         latest = steps[-1]  # steps are ordered by invocation
         if invoke[latest] > chain.starting:
-            chain.starting, chain.starting_by = invoke[latest], latest
+            chain.starting = invoke[latest]
+            chain.starting_by = latest
         chain.order += steps
 
     def _culprit(self, first: int, then: int) -> int:
@@ -169,40 +209,43 @@ class _Zones:
 
     # ── chains against each other ────────────────────────────────────────────────────────────────────────────────────
 
-    def _check_overlaps(self, chains: list[Chain]) -> dict[int, Chain]:
+    def _check_overlaps(self, chains: list[ValueChain]) -> dict[int, ValueChain]:
         """Report conflicting zones. Returns id(backward chain) → the forward chain in whose zone it starts."""
-        forward = sorted((chain for chain in chains if chain.finished < chain.starting), key=attrgetter("finished"))
+        forward = sorted((chain for chain in chains if chain.is_forward), key=attrgetter("finished"))
+        # Sorted by their start, forward zones overlap somewhere exactly if two neighbors do.
         for first, other in pairwise(forward):
             if other.finished < first.starting:
                 self._report_conflict(first, other)
         begins = [chain.finished for chain in forward]
-        covering: dict[int, Chain] = {}
+        covering: dict[int, ValueChain] = {}
         for chain in chains:
-            if chain.finished < chain.starting:
+            if chain.is_forward:
                 continue
-            index = bisect_right(begins, chain.starting) - 1
+            index = bisect_right(begins, chain.starting) - 1  # the last forward zone to start before this one
             if index >= 0 and forward[index].starting > chain.starting:
                 covering[id(chain)] = forward[index]
                 if chain.finished < forward[index].starting:
                     self._report_conflict(forward[index], chain)
         return covering
 
-    def _report_conflict(self, first: Chain, other: Chain) -> None:
+    def _report_conflict(self, first: ValueChain, other: ValueChain) -> None:
         """Report two chains that each ended a step before the other began one."""
         # The culprit is the step that still saw the older value, and not a later one that saw the newer value.
-        if first.finished_by != VIRTUAL and (other.finished_by == VIRTUAL or other.finished < first.finished):
-            first, other = other, first
-        steps = (first.finished_by, other.starting_by, other.finished_by, first.starting_by)
-        self.refutations.append(Refutation("blocks", steps, first.starting_by, self.register))
+        # Nothing is older than the initial value, whose chain has finished at -1.
+        older, newer = sorted((first, other), key=attrgetter("finished"))
+        steps = (older.finished_by, newer.starting_by, newer.finished_by, older.starting_by)
+        self._refute("blocks", steps=steps, culprit=older.starting_by)
 
 
-def _linearization(chains: list[Chain], covering: dict[int, Chain]) -> list[int]:
+def _linearization(chains: list[ValueChain], covering: dict[int, ValueChain]) -> list[int]:
     """Order the chains by the start of their zones. A covered backward chain follows the chain that covers it."""
 
-    def sort_key(chain: Chain) -> tuple[int, int, int]:
-        if chain.finished < chain.starting:
+    def sort_key(chain: ValueChain) -> tuple[int, int, int]:
+        if chain.is_forward:
             return (chain.finished, 0, 0)
         cover = covering.get(id(chain))
-        return (chain.starting, 0, 0) if cover is None else (cover.finished, 1, chain.starting)
+        if cover is None:
+            return (chain.starting, 0, 0)
+        return (cover.finished, 1, chain.starting)
 
     return [step for chain in sorted(chains, key=sort_key) for step in chain.order]

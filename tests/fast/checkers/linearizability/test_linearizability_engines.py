@@ -8,10 +8,10 @@ import pytest
 
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.by_register import decide_register, smallest_witness
-from splitbrain.checkers.linearizability.depth_first import Dead, _Search, depth_first
-from splitbrain.checkers.linearizability.frontier import Window, frontier
+from splitbrain.checkers.linearizability.depth_first import Dead, _DepthFirst, depth_first
+from splitbrain.checkers.linearizability.frontier import StepWindow, frontier
 from splitbrain.checkers.linearizability.refutation import Refutation
-from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, NOT, READ, Register, after
+from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, NOT, READ, RegisterHistory, after
 from splitbrain.checkers.linearizability.search import search
 from splitbrain.checkers.linearizability.stale import first_stale, possible_states
 from splitbrain.checkers.linearizability.steps import Undecided
@@ -27,7 +27,7 @@ from tests.support.register_cases import cases, registers, run_to_end
 REFUSALS = ("drop", "returned", "mismatch")
 
 
-def is_legal(register: Register, order: list[int]) -> bool:
+def is_legal(register: RegisterHistory, order: list[int]) -> bool:
     """Whether an order replays, respects real time, and contains every completed operation."""
     state = register.initial
     for place, step in enumerate(order):
@@ -39,7 +39,7 @@ def is_legal(register: Register, order: list[int]) -> bool:
     return definite <= set(order) and len(set(order)) == len(order)
 
 
-def agree(register: Register, expected: bool, answer: Any) -> bool:
+def agree(register: RegisterHistory, expected: bool, answer: Any) -> bool:
     if isinstance(answer, list):
         return expected and is_legal(register, answer)
     return not expected and isinstance(answer, Dead | Refutation)
@@ -100,14 +100,14 @@ def test_a_search_that_counts_visits_agrees_with_the_frontier_on_longer_historie
 
 def test_a_search_that_restarts_at_once_fails_where_the_frontier_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     restarts = []
-    restart = _Search._restart
+    restart = _DepthFirst._restart
 
-    def count_and_restart(search: _Search) -> tuple[int, int, int, int]:
+    def count_and_restart(search: _DepthFirst) -> tuple[int, int, int, int]:
         restarts.append(search.furthest)
         return restart(search)
 
     monkeypatch.setattr("splitbrain.checkers.linearizability.depth_first.RESTART", 1)
-    monkeypatch.setattr(_Search, "_restart", count_and_restart)
+    monkeypatch.setattr(_DepthFirst, "_restart", count_and_restart)
     broken = 0
     for seed in range(8_000, 8_150):
         random = Random(seed)
@@ -193,7 +193,7 @@ def still_broken(refutation: Refutation, steps: tuple[int, ...]) -> bool:
     ]
     states = possible_states(register, refutation.since)
     return isinstance(
-        run_to_end(frontier(register.steps, Window(states, scope, frozenset(steps), refutation.until))), Dead
+        run_to_end(frontier(register.steps, StepWindow(states, scope, frozenset(steps), refutation.until))), Dead
     )
 
 
@@ -211,7 +211,7 @@ def test_a_witness_found_by_search_is_minimal() -> None:
     assert proofs > 100
 
 
-def long_history(timeout_rate: float) -> Register:
+def long_history(timeout_rate: float) -> RegisterHistory:
     """A valid history of 300 operations by 8 clients on three values."""
     random = Random(3)
     shape = random_shape(random, True, "drop")

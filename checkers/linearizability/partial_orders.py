@@ -1,0 +1,327 @@
+"""Computes a linearization of an object for reports, and marks the answers that fit no linearization.
+
+    step 812 of k8    p5 write 1543    1541 → 1543
+    step 813 of k8    p5 read nothing  impossible: k8 could only be 1543
+
+This is just-in-time linearization (Lowe, "Testing for Linearizability", CCPE 2017): an operation takes effect only when
+an answer needs it, and all configurations are kept. An answer that no configuration allows is impossible. `frontier`
+stops there. This search continues, both without the answer and from an earlier state that allows it, so one lost write
+does not make all later answers impossible. No verdict depends on it.
+
+At an impossible answer, a longest partial linearization is kept for each operation up to there that has one, as
+Porcupine does. The next begins after that answer.
+
+Cost: linear in the number of calls, times the configurations at each answer, which are at most WAYS_MAX.
+
+Limits: the search for partial linearizations visits `Linearizer.tries` configurations, and goes back at most
+ANSWERS_MAX answers.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Set as AbstractSet
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from splitbrain.checkers.linearizability.objects import ModelObject
+from splitbrain.checkers.linearizability.steps import NOWHERE, TooManyStatesError
+from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.harness.history.operations import NEVER
+
+WAYS_MAX: Final = 400
+PARTIAL_WAYS_MAX: Final = 10 * WAYS_MAX
+"""The most configurations at one answer: in the search for the order, and in that for partial linearizations."""
+ANSWERS_MAX: Final = 64
+NAMED_MAX: Final = 4
+"""How many of the possible states are listed."""
+_EARLIER: Final = -1
+"""Stands for all steps that were answered before the remembered answers."""
+
+
+class PlacedCall(NamedTuple):
+    """One operation in the order of its object.
+
+    Attributes:
+        invoke: The index of its invocation.
+        state: The object's state after it, as text.
+        possible: For an impossible answer, the states that the object could have had; else "".
+    """
+
+    invoke: int
+    state: str
+    possible: str = ""
+
+
+class PartialOrder(NamedTuple):
+    """A longest partial linearization of an object that contains some operation.
+
+    Attributes:
+        first, fork: It begins with this part of the object's order, `fork` excluded. Where `first` is an impossible
+            answer, it continues from there.
+        rest: The operations after those.
+        next: The position in the object's order of the answer that does not fit after it.
+    """
+
+    first: int
+    fork: int
+    rest: list[PlacedCall]
+    next: int
+
+    def begins_behind(self, placed: Sequence[PlacedCall], begin: int = 0) -> bool:
+        """Whether its first step is an impossible answer. The object's order begins at `begin` of `placed`."""
+        steps = placed[begin + self.first : begin + self.fork] or self.rest
+        return bool(steps and steps[0].possible)
+
+
+class ObjectOrder(NamedTuple):
+    """The operations on an object in their order, and its longest partial linearizations."""
+
+    placed: list[PlacedCall]
+    partials: list[PartialOrder]
+
+
+@dataclass(slots=True, eq=False)
+class _PathNode:
+    """The last step of a path, with the state after it. Paths share their beginnings, so nodes compare by identity."""
+
+    previous: _PathNode | None
+    step: int
+    state: int
+    possible: str = ""
+
+
+_Configuration = tuple[int, frozenset[int]]
+"""A state, and which of the open steps have taken effect."""
+_Way = tuple[_Configuration, _PathNode | None]
+"""A configuration, and a path that leads to it."""
+_Ways = dict[_Configuration, _PathNode | None]
+
+
+class _AnsweredStep(NamedTuple):
+    """A step, with the configurations and the open steps just before its answer."""
+
+    step: int
+    ways: _Ways
+    opened: frozenset[int]
+
+
+class _PartialPath(NamedTuple):
+    """A partial linearization, with the steps that it contains and the step whose answer does not fit after it."""
+
+    path: _PathNode | None
+    length: int
+    contained: frozenset[int]
+    misfit: int
+
+
+class Linearizer:
+    """Tracks every configuration in which the operations of an object so far can have taken effect.
+
+    Attributes:
+        tries: How many configurations the search for partial linearizations may still visit.
+        shorten: Turns the model's description of a state into the text to show.
+    """
+
+    def __init__(self, target: ModelObject, tries: int, shorten: Callable[[str], str]) -> None:
+        self.target = target
+        self.tries = tries
+        self.shorten = shorten
+        self._open: set[int] = set()
+        self._ways: _Ways = {}
+        self._seen: dict[int, None] = {}  # the states that the object had, in order
+        self._answers: deque[_AnsweredStep] = deque(maxlen=ANSWERS_MAX)  # those since the last impossible one
+        self._longest: list[_PartialPath] = []
+
+    def order(self) -> ObjectOrder:
+        """Return the path of the first surviving configuration. Steps that never took effect on it are omitted.
+
+        Raises:
+            TooManyStatesError: There were more than WAYS_MAX configurations at one answer.
+        """
+        steps = self.target.steps
+        self._ways = {(steps.initial, frozenset()): None}
+        self._seen = {steps.initial: None}
+        # Invariant: there is at least one configuration, and the path of each holds every step answered so far.
+        for _, step, is_answer in sorted(self._events()):
+            checkpoint()
+            if is_answer:
+                self._answer(step)
+            else:
+                self._invoke(step)
+        first_path = next(iter(self._ways.values()))
+        nodes = list(_walk_back(first_path))[::-1]
+        position_of_node = {node: position for position, node in enumerate(nodes)}
+        position_of_step = {node.step: position for position, node in enumerate(nodes)}
+        partials = []
+        for longest in self._longest:
+            misfit = position_of_step[longest.misfit]
+            partials.append(self._split_partial(longest.path, misfit, nodes, position_of_node))
+        return ObjectOrder(placed=self._describe_path(nodes), partials=partials)
+
+    def _events(self) -> Iterator[tuple[int, int, bool]]:
+        """Yield (event, step, whether the event is its answer)."""
+        steps = self.target.steps
+        for step, (invoke, response) in enumerate(zip(steps.invoke, steps.response, strict=True)):
+            yield invoke, step, False
+            if response != NEVER:
+                yield response, step, True
+
+    def _invoke(self, step: int) -> None:
+        steps = self.target.steps
+        self._open.add(step)
+        if steps.observes[steps.action[step]]:
+            self._ways = dict(self._apply_open_reads(way, self._open) for way in self._ways.items())
+
+    def _answer(self, step: int) -> None:
+        """Keep the configurations in which this step has taken effect, after any open steps that it needs."""
+        self._answers.append(_AnsweredStep(step=step, ways=self._ways, opened=frozenset(self._open)))
+        survivors: _Ways = {}
+        for (state, done), path in self._explore(self._ways, self._open, WAYS_MAX, last=step):
+            if step in done:
+                survivors.setdefault((state, done - {step}), path)
+        if not survivors:
+            self._keep_longest()
+            self._answers.clear()
+            survivors = self._recover_from(step)
+        self._ways = survivors
+        self._open.discard(step)
+        for state, _ in survivors:
+            self._seen.setdefault(state)
+
+    def _apply_open_reads(self, way: _Way, opened: AbstractSet[int]) -> _Way:
+        """Linearize every open read that matches the state. Reads change nothing, so delaying them gains nothing."""
+        (state, done), path = way
+        steps = self.target.steps
+        row = steps.rows[state]
+        for step in sorted(opened - done):
+            action = steps.action[step]
+            if steps.observes[action] and row[action] != NOWHERE:
+                done = done | {step}
+                path = _PathNode(path, step, state)
+        return (state, done), path
+
+    def _explore(self, ways: _Ways, opened: AbstractSet[int], limit: int, last: int | None = None) -> Iterator[_Way]:
+        """Yield all configurations that open steps lead to, stopping each path after the step `last`."""
+        steps = self.target.steps
+        stack = list(ways.items())
+        visited = set(ways)
+        while stack:
+            (state, done), path = stack.pop()
+            yield (state, done), path
+            if last in done:
+                continue
+            row = steps.rows[state]
+            for step in opened - done:
+                after = row[steps.action[step]]
+                if after == NOWHERE:
+                    continue
+                moved = ((after, done | {step}), _PathNode(path, step, after))
+                configuration, longer = self._apply_open_reads(moved, opened)
+                if configuration not in visited:
+                    visited.add(configuration)
+                    stack.append((configuration, longer))
+            if len(visited) > limit:
+                raise TooManyStatesError
+
+    def _keep_longest(self) -> None:
+        """Keep a longest partial linearization for each operation up to an impossible answer that has one."""
+        try:
+            candidates = self._partial_paths()
+        except TooManyStatesError:
+            self.tries = max(0, self.tries - PARTIAL_WAYS_MAX)
+            return
+        covered: set[int] = set()
+        for candidate in sorted(candidates, key=lambda candidate: -candidate.length):
+            if not candidate.contained <= covered:
+                covered |= candidate.contained
+                self._longest.append(candidate)
+
+    def _partial_paths(self) -> list[_PartialPath]:
+        """Find the partial linearizations that were the longest for some step when they were found.
+
+        A linearization that omits an answered operation contains nothing invoked after that answer. So we find all of
+        them by going back answer by answer, and extending the configurations before each with open operations. Lengths
+        are relative: two answers back with three open steps linearized gives 3 - 2 = 1.
+        """
+        candidates = []
+        best_length: dict[int, int] = {}
+        answered = frozenset({_EARLIER, *(answer.step for answer in self._answers)})
+        # Invariant: `best_length` has, for each step, the length of the longest candidate that contains it.
+        for back, answer in enumerate(reversed(self._answers)):
+            answered -= {answer.step}
+            at_most = len(answer.opened) - back
+            if all(best_length.get(step, -ANSWERS_MAX) >= at_most for step in answered | answer.opened):
+                continue  # even all open steps would not make it longer
+            reached = list(self._explore(answer.ways, answer.opened, min(self.tries, PARTIAL_WAYS_MAX)))
+            self.tries -= len(reached)
+            for (_, done), path in sorted(reached, key=_count_done, reverse=True):
+                length = len(done) - back
+                contained = answered | done
+                better = [step for step in contained if step not in best_length or length > best_length[step]]
+                if better:
+                    best_length.update(dict.fromkeys(better, length))
+                    candidates.append(_PartialPath(path=path, length=length, contained=contained, misfit=answer.step))
+        return candidates
+
+    def _recover_from(self, step: int) -> _Ways:
+        """Continue after an impossible answer, both from the latest state that allows it and as if it never came."""
+        steps = self.target.steps
+        texts = list(dict.fromkeys(self._describe_state(state) for state, _ in self._ways))
+        possible = " or ".join(texts[:NAMED_MAX])
+        if len(texts) > NAMED_MAX:
+            possible += f" or {len(texts) - NAMED_MAX} more"
+        onwards: _Ways = {}
+        (_, first_done), first_path = next(iter(self._ways.items()))
+        for earlier in reversed(self._seen):
+            after = steps.rows[earlier][steps.action[step]]
+            if after != NOWHERE:
+                onwards[after, first_done] = _PathNode(first_path, step, after, possible)
+                break
+        for (state, done), path in self._ways.items():
+            onwards[state, done] = _PathNode(path, step, state, possible)
+        return onwards
+
+    def _split_partial(
+        self, path: _PathNode | None, misfit: int, nodes: Sequence[_PathNode], positions: Mapping[_PathNode, int]
+    ) -> PartialOrder:
+        """Split a partial linearization into the part that it shares with the object's order, and the rest."""
+        first = 0
+        fork = 0
+        rest = []
+        for node in _walk_back(path):
+            if node in positions:
+                fork = positions[node] + 1
+                # The shared part goes back to the last impossible answer.
+                first = fork - 1
+                while first > 0 and not nodes[first].possible:
+                    first -= 1
+                break
+            rest.append(node)
+            if node.possible:
+                break
+        return PartialOrder(first=first, fork=fork, rest=self._describe_path(rest[::-1]), next=misfit)
+
+    def _describe_path(self, nodes: Sequence[_PathNode]) -> list[PlacedCall]:
+        placed = []
+        for node in nodes:
+            invoke = self.target.calls[node.step].invoke
+            placed.append(PlacedCall(invoke=invoke, state=self._describe_state(node.state), possible=node.possible))
+        return placed
+
+    def _describe_state(self, state: int) -> str:
+        return self.shorten(self.target.model.describe_state(self.target.state(state)))
+
+
+def _count_done(way: _Way) -> int:
+    """How many of the open steps have taken effect."""
+    (_, done), _ = way
+    return len(done)
+
+
+def _walk_back(node: _PathNode | None) -> Iterator[_PathNode]:
+    """The steps of a path, last first."""
+    while node is not None:
+        yield node
+        node = node.previous
