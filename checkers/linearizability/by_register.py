@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from splitbrain.checkers.linearizability.depth_first import Dead
-from splitbrain.checkers.linearizability.refutation import Refutation
+from splitbrain.checkers.linearizability.refutation import RegisterRefutation
 from splitbrain.checkers.linearizability.register import RegisterHistory
 from splitbrain.checkers.linearizability.search import search
 from splitbrain.checkers.linearizability.stale import Stale, first_stale, possible_states
@@ -19,7 +19,7 @@ from splitbrain.checkers.linearizability.witness import WindowProof, smallest_pr
 
 def decide_register(
     register: RegisterHistory, spent: Callable[[], bool]
-) -> Iterator[list[int] | Refutation | Undecided]:
+) -> Iterator[list[int] | RegisterRefutation | Undecided]:
     """Yield a legal order, a refutation, or how far the search got. A smaller refutation may follow the first."""
     stale = first_stale(register)
     if stale is not None:
@@ -33,14 +33,14 @@ def decide_register(
         yield result
 
 
-def stale_witness(register: RegisterHistory, stale: Stale) -> Refutation:
+def stale_witness(register: RegisterHistory, stale: Stale) -> RegisterRefutation:
     """Build the refutation for a stale step: the step, and the write that overwrote its value."""
     step = stale.step
     if stale.overwrite is None:
         rule = "search" if register.expected[step] in register.produced else "unwritten-value"
-        return Refutation(rule=rule, steps=(step,), culprit=step, register=register, states=(register.initial,))
+        return RegisterRefutation(rule=rule, steps=(step,), culprit=step, register=register, states=(register.initial,))
     since = register.invoke[stale.overwrite]
-    return Refutation(
+    return RegisterRefutation(
         rule="search",
         steps=(stale.overwrite, step),
         culprit=step,
@@ -51,7 +51,7 @@ def stale_witness(register: RegisterHistory, stale: Stale) -> Refutation:
     )
 
 
-def smallest_witness(register: RegisterHistory, step: int, spent: Callable[[], bool]) -> Refutation:
+def smallest_witness(register: RegisterHistory, step: int, spent: Callable[[], bool]) -> RegisterRefutation:
     """Find a small proof that no legal order gets past the response of `step`, until the budget is `spent`."""
 
     def beginning(since: int) -> tuple[int, tuple[int, ...]]:
@@ -61,8 +61,8 @@ def smallest_witness(register: RegisterHistory, step: int, spent: Callable[[], b
     return _refutation(register, smallest_proof(register.steps, step, spent, beginning))
 
 
-def _refutation(register: RegisterHistory, proof: WindowProof) -> Refutation:
-    return Refutation(
+def _refutation(register: RegisterHistory, proof: WindowProof) -> RegisterRefutation:
+    return RegisterRefutation(
         rule="search",
         steps=proof.steps,
         culprit=proof.culprit,

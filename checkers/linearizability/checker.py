@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import msgspec
 import numpy as np
 
-from splitbrain.checkers.linearizability.refutation import Refutation
+from splitbrain.checkers.linearizability.refutation import RegisterRefutation
 from splitbrain.checkers.linearizability.register import MODELS, RegisterColumns, RegisterHistory, columns_of
 from splitbrain.checkers.linearizability.stale import possible_in_columns
 from splitbrain.checkers.linearizability.steps import Undecided
@@ -251,16 +251,16 @@ def _explain_conflict(history: History, columns: RegisterColumns, number: int, r
         return None
     failed_writes = columns.failures_behind(rows, own=columns.rows(number))
     refutation = decide(columns.register(np.union1d(rows, failed_writes)))
-    if not isinstance(refutation, Refutation):
+    if not isinstance(refutation, RegisterRefutation):
         return None
     states_at = partial(possible_in_columns, columns, number)
     return describe_anomaly(history, replace(refutation, states_at=states_at))
 
 
 def _to_result(
-    history: History, register: RegisterHistory, decision: list[int] | Refutation | Undecided
+    history: History, register: RegisterHistory, decision: list[int] | RegisterRefutation | Undecided
 ) -> ObjectResult:
-    if isinstance(decision, Refutation):
+    if isinstance(decision, RegisterRefutation):
         return describe_anomaly(history, decision)
     if isinstance(decision, Undecided):
         return decision

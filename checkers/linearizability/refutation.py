@@ -17,7 +17,7 @@ from splitbrain.checkers.linearizability.register import RegisterHistory
 
 
 @dataclass(frozen=True)
-class Refutation:
+class RegisterRefutation:
     """A broken rule and its steps.
 
     Attributes:

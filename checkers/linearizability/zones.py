@@ -11,7 +11,7 @@ The register is linearizable exactly if every chain is in order, and no two chai
 their values, show a violation. `zone_arrays` applies the same rules to all registers of a history at once, and leaves
 it to this module to explain conflicts.
 
-    decide(register)   list[int]: the steps in a legal order; a Refutation; or None if a value was written twice
+    decide(register)   list[int]: the steps in a legal order; a refutation; or None if a value was written twice
 
 Cost: O(n log n) for n steps, to sort the chains.
 
@@ -26,7 +26,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from operator import attrgetter
 
-from splitbrain.checkers.linearizability.refutation import Refutation
+from splitbrain.checkers.linearizability.refutation import RegisterRefutation
 from splitbrain.checkers.linearizability.register import NO_VALUE, NOT, READ, WRITE, RegisterHistory
 from splitbrain.harness.history.operations import NEVER
 
@@ -56,7 +56,7 @@ class ValueChain:
         return self.finished < self.starting
 
 
-def decide(register: RegisterHistory) -> list[int] | Refutation | None:
+def decide(register: RegisterHistory) -> list[int] | RegisterRefutation | None:
     """Return a legal order of the steps, a refutation, or None if the rules do not apply."""
     owner = _owners(register)
     if owner is None or NOT in register.kind:
@@ -81,9 +81,9 @@ class _Zones:
         self.owner = owner
         self.readers: defaultdict[int, list[int]] = defaultdict(list)  # value → its reads, by invocation
         self.successor: dict[int, int] = {}  # value → the compare-and-set that replaced it
-        self.refutations: list[Refutation] = []
+        self.refutations: list[RegisterRefutation] = []
 
-    def decide(self) -> list[int] | Refutation:
+    def decide(self) -> list[int] | RegisterRefutation:
         """Apply the rules in three rounds. Each round relies on those before it having found nothing."""
         happened = self._happened()
         self._link_values(happened)
@@ -98,9 +98,9 @@ class _Zones:
         return _linearization(chains, covering)
 
     def _refute(self, rule: str, steps: tuple[int, ...], culprit: int) -> None:
-        self.refutations.append(Refutation(rule=rule, steps=steps, culprit=culprit, register=self.register))
+        self.refutations.append(RegisterRefutation(rule=rule, steps=steps, culprit=culprit, register=self.register))
 
-    def _earliest_refutation(self) -> Refutation:
+    def _earliest_refutation(self) -> RegisterRefutation:
         return min(self.refutations, key=attrgetter("until"))
 
     def _happened(self) -> list[bool]:

@@ -10,7 +10,7 @@ from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.by_register import decide_register, smallest_witness
 from splitbrain.checkers.linearizability.depth_first import Dead, _DepthFirst, depth_first
 from splitbrain.checkers.linearizability.frontier import StepWindow, frontier
-from splitbrain.checkers.linearizability.refutation import Refutation
+from splitbrain.checkers.linearizability.refutation import RegisterRefutation
 from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, NOT, READ, RegisterHistory, after
 from splitbrain.checkers.linearizability.search import search
 from splitbrain.checkers.linearizability.stale import first_stale, possible_states
@@ -42,7 +42,7 @@ def is_legal(register: RegisterHistory, order: list[int]) -> bool:
 def agree(register: RegisterHistory, expected: bool, answer: Any) -> bool:
     if isinstance(answer, list):
         return expected and is_legal(register, answer)
-    return not expected and isinstance(answer, Dead | Refutation)
+    return not expected and isinstance(answer, Dead | RegisterRefutation)
 
 
 @pytest.mark.parametrize("refusals", REFUSALS)
@@ -181,7 +181,7 @@ def test_all_together_agree_with_brute_force() -> None:
     )
 
 
-def still_broken(refutation: Refutation, steps: tuple[int, ...]) -> bool:
+def still_broken(refutation: RegisterRefutation, steps: tuple[int, ...]) -> bool:
     """Whether these steps still prove a violation when all others are optional."""
     register = refutation.register
     scope = [
