@@ -458,7 +458,9 @@ class _DepthFirst:
                         reachable.append(to)
             if len(reachable) > STATES:
                 possible = sum(self.successors[state].values()) & actions  # the sets are disjoint: a sum is a union
-                return True, (possible,) if possible else ()
+                if not possible:
+                    return True, ()
+                return True, (possible,)
         # Walk backwards from the states that enable `due`, one distance at a time. Visited states leave `sources`.
         first = self.successors[state]
         ways = []

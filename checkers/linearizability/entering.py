@@ -188,6 +188,7 @@ def _interpret_mutex(call: Call, _: Header) -> Call | None:
 
 def _step_mutex(held: bool, call: Call) -> Any:
     if call.status == FAIL:
+        # An acquire is refused only while the mutex is held, and the refusal leaves it so.
         return held if held else IMPOSSIBLE
     return MUTEX.step(held, call)
 

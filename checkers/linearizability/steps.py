@@ -145,9 +145,14 @@ class Steps:
         """For each action, a representative action that is possible in the same states."""
         if self.moves is None:
             return range(len(self.observes))
-        first: dict[int, int] = {}
-        needs = [needed for needed, _ in self.moves]
-        return [action if need < 0 else first.setdefault(need, action) for action, need in enumerate(needs)]
+        first: dict[int, int] = {}  # state → the first action that needs it
+        representatives = []
+        for action, (needed, _) in enumerate(self.moves):
+            if needed < 0:
+                representatives.append(action)
+            else:
+                representatives.append(first.setdefault(needed, action))
+        return representatives
 
 
 def order_of(steps: Steps, placed: Sequence[tuple[int, int]]) -> list[int]:
