@@ -125,7 +125,8 @@ def canonical(steps: Steps) -> list[int] | None:
     def twice_the_midpoint(step: int) -> int:
         return invoke[step] + response[step]
 
-    for key in (invoke.__getitem__, twice_the_midpoint, response.__getitem__):
+    keys: list[Callable[[int], int]] = [invoke.__getitem__, twice_the_midpoint, response.__getitem__]
+    for key in keys:
         order = sorted(definite, key=key)
         if end_of(steps, order) != NOWHERE:
             return order
