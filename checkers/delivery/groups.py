@@ -57,7 +57,7 @@ class Skip(NamedTuple):
 
 
 @dataclass
-class Share:
+class GroupLog:
     """What one group did with one log.
 
     Attributes:
@@ -146,7 +146,7 @@ class ConsumerGroups:
     """Sorts the calls of consumers, which come with their completions and answered steps, by group and log."""
 
     def __init__(self, consumers: Iterable[tuple[Call, int, Any]]) -> None:
-        self.shares: dict[tuple[Token, str], Share] = {}
+        self.shares: dict[tuple[Token, str], GroupLog] = {}
         subscriptions: dict[Any, Call] = {}
         for call, end, steps in with_checkpoints(consumers):
             if call.status == FAIL:
@@ -159,9 +159,9 @@ class ConsumerGroups:
             elif call.f in ("poll", "txn", "commit"):
                 self._note_call(call, end, steps, subscriptions.get(call.process))
 
-    def _find_share(self, name: Any, key: str) -> Share:
+    def _find_share(self, name: Any, key: str) -> GroupLog:
         if (token_of(name), key) not in self.shares:
-            self.shares[token_of(name), key] = Share(name, key)
+            self.shares[token_of(name), key] = GroupLog(name, key)
         return self.shares[token_of(name), key]
 
     def _note_subscription(self, call: Call) -> None:

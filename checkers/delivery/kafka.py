@@ -25,7 +25,7 @@ import msgspec
 
 from splitbrain.checkers.certificates.logs import verify_log
 from splitbrain.checkers.datatypes.calls import Call, calls_of
-from splitbrain.checkers.delivery.groups import ConsumerGroups, Share, Skip
+from splitbrain.checkers.delivery.groups import ConsumerGroups, GroupLog, Skip
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
@@ -570,7 +570,7 @@ class _Analysis:
                 )
                 self._report("processed-twice", [first, second], sentence, message, offset=offset)
 
-    def _report_skip(self, share: Share, skip: Skip) -> None:
+    def _report_skip(self, share: GroupLog, skip: Skip) -> None:
         message = self.logs[share.key].slots[skip.first]
         group = "its consumer group" if share.name is None else f"its consumer group {format_plain(share.name)}"
         sentence = (

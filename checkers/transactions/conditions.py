@@ -25,7 +25,7 @@ Statement = tuple[str, int, int]
 OWN_SEARCH_STEPS: Final = 10_000_000
 """After this many steps of our own search on one part, clingo takes over if it is installed."""
 STEPS_PER_CONDITION: Final = 50
-"""What it counts to write a condition down, and again to sort it into a part."""
+"""The cost of adding a condition, in steps. Sorting it into a part costs as much again."""
 STEPS_PER_CLINGO_CONFLICT: Final = 500
 
 

@@ -33,7 +33,9 @@ def apply_folder(history: History, folder: Folder, path: Path) -> list[History]:
     elif header.model in TRANSACTIONS and not header.level and folder.levels:
         levels = [*folder.choose_levels()]
     if not levels:
-        raise UsageError(f"{path / LOG} asks for {', '.join(folder.levels)}, which is no level of ours: give --level.")
+        raise UsageError(
+            f"{path / LOG} asks for {', '.join(folder.levels)}, which splitbrain cannot check: give --level."
+        )
     return [dataclasses.replace(history, header=msgspec.structs.replace(header, level=level)) for level in levels]
 
 

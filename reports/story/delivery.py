@@ -77,7 +77,7 @@ def describe_step(step: list[Any]) -> str:
         case ["poll"]:
             return "polls"
         case ["commit", offsets]:
-            return f"commits that its group goes on at {_positions(offsets)}"
+            return f"commits {_positions(offsets)}"
         case ["commit"]:
             return "commits what it read"
         case ["put", key, value]:

@@ -41,7 +41,7 @@ OPTIONS: Final = (
         ("queue", "netem"),
     ),
     Option("port", "", "docker: name of the port that the fault port cuts; empty: peer if it exists, else client"),
-    Option("image", "", "docker: the image to test, or only the product's official one, or only our recipe"),
+    Option("image", "", "docker: an image's name, `official` or `recipe`"),
     Option("upgrade_image", "", "docker: the image that replaces node after node during the run"),
     Option("capture", False, "docker: write each node's packets to nodes/<node>/packets.pcap"),
 )

@@ -77,7 +77,7 @@ def check_programs(plan: Plan, system: System) -> None:
 def _check_program(target: str, kinds: Collection[str], system: System, on: str) -> None:
     nodes, program = split_target(target)
     if LEASE_HOLDER in nodes.split(",") and not system.has_lease:
-        raise PlanError(f"Target {target!r}: {system.name} has no lease besides its leader's; aim at leader.")
+        raise PlanError(f"Target {target!r}: {system.name} has no lease holder; aim at leader.")
     if nodes in system.programs and nodes not in NAMED:
         raise PlanError(f"Target {target!r}: say on which nodes, as in leader:{nodes} or random:{nodes}.")
     if ":" not in target:
