@@ -1,14 +1,25 @@
 """A small SAT solver that also keeps a graph acyclic.
 
-A condition is a clause: a list of literals, each the number of a variable or its negative. Some variables are arcs,
-"a precedes b". The arcs that are true must not form a cycle with the known ones.
+It decides whether variables can be given values such that every clause has a true literal, and the arcs that are true
+form no cycle with the known ones. A literal is the number of a variable, or its negative for "not". Some variables
+stand for an arc, "a precedes b".
 
-The solver uses conflict-driven clause learning (Marques-Silva and Sakallah, 1999), with two watched literals and
-variable activities (Chaff, DAC 2001). A cycle is a conflict like any other: one of its arcs must be false. A variable
-first gets the value that it has in the current order, which is nearly right.
+    clauses [1, 2] and [-2], where 1 is the arc (a, b)      solved by {1}; no solution if (b, a) is known
 
-The solver counts its work in steps: each literal, clause and arc that it visits is one. Unlike time, the count is the
-same in every run.
+Method: conflict-driven clause learning.
+
+    decide       give an open variable a value; this opens a new decision level
+    propagate    if all literals of a clause but one are false, make that one true
+    learn        if all are false, derive a clause that forbids the cause, and undo the levels that it does not need
+
+A cycle is a conflict like any other: one of its arcs must be false. A variable first gets the value that the caller
+thinks likely, which is nearly always right.
+
+Cost: exponential at worst, and one graph search for each arc that becomes true. The solver counts its work in steps:
+each literal, clause and arc that it visits is one. Unlike time, the count is the same in every run.
+
+Sources: Marques-Silva and Sakallah (GRASP, 1999) for learning; Moskewicz et al. (Chaff, DAC 2001) for watched literals
+and activities; Gebser, Janhunen and Rintanen (JELIA 2014) for acyclicity.
 """
 
 from __future__ import annotations
@@ -22,23 +33,31 @@ from typing import Final
 from splitbrain.harness.base.deadline import checkpoint
 
 Arc = tuple[int, int]
-DECAY: Final = 1.05
+ACTIVITY_GROWTH: Final = 1.05
+"""Each conflict counts this much more than the one before, so that the search stays with recent conflicts."""
+KNOWN: Final = 0
+"""Takes the place of the variable for an arc that is always true. Variables are numbered from 1."""
 CONFLICTS_PER_RESTART: Final = 100
 STEPS_PER_CLOCK_CHECK: Final = 10_000
 
 
 @dataclass(frozen=True)
 class Formula:
-    """An independent set of conditions.
+    """Clauses and arcs that can be solved independently of all others.
 
     Attributes:
+        conditions: The clauses. For example, [3, -5] says that variable 3 is true or variable 5 is false.
         arcs: The arc (a, b) of each variable that stands for one.
-        known: Arcs that are always true.
+        known: Arcs that are always true. They form no cycle.
     """
 
     conditions: Sequence[Sequence[int]]
     arcs: Mapping[int, Arc]
     known: Sequence[Arc]
+
+    def variables(self) -> list[int]:
+        """List the variables that occur in a clause, in ascending order."""
+        return sorted({abs(literal) for clause in self.conditions for literal in clause})
 
 
 class OutOfTimeError(Exception):
@@ -50,37 +69,47 @@ class OutOfStepsError(Exception):
 
 
 class ClauseSearch:
-    """Solves one part.
-
-    Args:
-        part: The conditions and arcs.
-        likely: The value to try first for each variable.
+    """The search for a solution of one formula. `likely` returns the value to try first for a variable.
 
     Attributes:
         steps: The work done so far.
     """
 
-    def __init__(self, part: Formula, likely: Callable[[int], bool]) -> None:
+    def __init__(self, formula: Formula, likely: Callable[[int], bool]) -> None:
         self.steps = 0
         self._next_clock_check = STEPS_PER_CLOCK_CHECK
-        self._arcs = part.arcs
-        variables = sorted({abs(literal) for condition in part.conditions for literal in condition})
-        self._phase = {variable: likely(variable) for variable in variables}
+        variables = formula.variables()
+
+        # The assignment, by variable. A reason is the clause that forced the value; a decision has an empty one.
         self._value: dict[int, bool] = {}
         self._level: dict[int, int] = {}
         self._reason: dict[int, Sequence[int]] = {}
-        self._activity = dict.fromkeys(variables, 0.0)
-        self._waiting = [(0.0, variable) for variable in variables]
+
+        # The true literals in the order of their assignment. With the trail [4, -2, 7, 5] and the level starts [1, 3],
+        # 4 holds without any decision, -2 was decided and forced 7, and 5 was decided.
         self._trail: list[int] = []
-        self._levels: list[int] = []
-        self._next, self._step = 0, 1.0
-        self._watched: dict[int, list[list[int]]] = {}
-        self._after: dict[int, list[tuple[int, int]]] = {}
-        for source, target in part.known:
-            self._after.setdefault(source, []).append((target, 0))
+        self._level_starts: list[int] = []
+        self._propagated = 0  # how many literals of the trail have had their consequences drawn
+
+        # What to decide next: the open variable that was most active in conflicts, with the value that it last had.
+        self._preferred = {variable: likely(variable) for variable in variables}
+        self._activity = dict.fromkeys(variables, 0.0)
+        self._activity_per_conflict = 1.0
+        self._candidates = [(0.0, variable) for variable in variables]  # a heap of (-activity, variable)
+
+        # The graph of the known arcs and the propagated ones: node → [(target, variable)], the newest last.
+        self._arcs = formula.arcs
+        self._outgoing: dict[int, list[tuple[int, int]]] = {}
+        for source, target in formula.known:
+            self._outgoing.setdefault(source, []).append((target, KNOWN))
+
+        # A clause watches its first two literals. It can force nothing until one of these becomes false.
+        self._watchers: dict[int, list[list[int]]] = {}
         self._satisfiable = True
-        for condition in part.conditions:
-            self._satisfiable &= self._add_clause(list(dict.fromkeys(condition)))
+        for clause in formula.conditions:
+            without_repeats = list(dict.fromkeys(clause))
+            if not self._add_clause(without_repeats):
+                self._satisfiable = False
 
     def solve(self, seconds_left: Callable[[], float], steps_max: float = math.inf) -> set[int] | None:
         """Return the true variables of a solution, or None if there is no solution.
@@ -90,34 +119,41 @@ class ClauseSearch:
             OutOfStepsError: `steps` has passed `steps_max`. Another call resumes the search.
         """
         conflicts = 0
+        # Invariant: each learned clause follows from the formula, and each literal on the trail is a decision or
+        # follows from those before it. So a conflict without any decision refutes the formula.
         while self._satisfiable:
             conflict = self._propagate(seconds_left, steps_max)
             if conflict is None:
                 if not self._decide():
                     return {variable for variable, value in self._value.items() if value}
                 continue
-            if not self._levels:
+            if not self._level_starts:
                 return None
             conflicts += 1
             learned, level = self._learn(conflict)
-            self._backtrack(0 if conflicts % CONFLICTS_PER_RESTART == 0 else level)
-            self._step *= DECAY
+            if conflicts % CONFLICTS_PER_RESTART == 0:
+                level = 0  # start afresh, in case the early decisions were bad; what was learned stays
+            self._backtrack(level)
+            self._activity_per_conflict *= ACTIVITY_GROWTH
             self._satisfiable = self._add_clause(learned)
         return None
 
-    def _add_clause(self, condition: list[int]) -> bool:
+    def _add_clause(self, clause: list[int]) -> bool:
         """Add a clause, and assign its literal if only one is open. Return False if it cannot be satisfied."""
-        if len(condition) > 1:
-            for literal in condition[:2]:
-                self._watched.setdefault(literal, []).append(condition)
-            still_open = [literal for literal in condition if abs(literal) not in self._value]
-            if len(still_open) == 1 and not any(map(self._is_true, condition)):
-                self._assign(still_open[0], condition)
-            return True
-        if not condition or self._is_false(condition[0]):
+        if not clause:
             return False
-        if not self._is_true(condition[0]):
-            self._assign(condition[0], condition)
+        if len(clause) == 1:
+            literal = clause[0]
+            if self._is_false(literal):
+                return False
+            if not self._is_true(literal):
+                self._assign(literal, reason=clause)
+            return True
+        for literal in clause[:2]:
+            self._watchers.setdefault(literal, []).append(clause)
+        still_open = [literal for literal in clause if abs(literal) not in self._value]
+        if len(still_open) == 1 and not any(map(self._is_true, clause)):
+            self._assign(still_open[0], reason=clause)
         return True
 
     def _is_true(self, literal: int) -> bool:
@@ -128,52 +164,71 @@ class ClauseSearch:
 
     def _assign(self, literal: int, reason: Sequence[int]) -> None:
         variable = abs(literal)
-        self._value[variable], self._level[variable], self._reason[variable] = literal > 0, len(self._levels), reason
+        self._value[variable] = literal > 0
+        self._level[variable] = len(self._level_starts)
+        self._reason[variable] = reason
         self._trail.append(literal)
 
     def _decide(self) -> bool:
         """Assign the most active open variable. Return False if all are assigned."""
-        while self._waiting:
-            variable = heapq.heappop(self._waiting)[1]
+        # Invariant: every open variable is in the heap. Assigned ones may be there too, and are dropped here.
+        while self._candidates:
+            _, variable = heapq.heappop(self._candidates)
             if variable not in self._value:
-                self._levels.append(len(self._trail))
-                self._assign(variable if self._phase[variable] else -variable, ())
+                self._level_starts.append(len(self._trail))
+                literal = variable if self._preferred[variable] else -variable
+                self._assign(literal, reason=())
                 return True
         return False
 
     def _propagate(self, seconds_left: Callable[[], float], steps_max: float) -> Sequence[int] | None:
-        """Run unit propagation. Return the conflicting clause, if there is one."""
-        while self._next < len(self._trail):
+        """Draw the consequences of the new literals on the trail. Return a clause that is false, if one turns up."""
+        # Invariant: the graph has the arcs of trail[:propagated] and no cycle. Limits are checked only between two
+        # literals, so that the search can be resumed.
+        while self._propagated < len(self._trail):
             self._check_limits(seconds_left, steps_max)
-            literal = self._trail[self._next]
-            self._next += 1
+            literal = self._trail[self._propagated]
+            self._propagated += 1
             if literal in self._arcs:
                 cycle = self._find_cycle(literal)
                 if cycle is not None:
                     return cycle
                 source, target = self._arcs[literal]
-                self._after.setdefault(source, []).append((target, literal))
-            watching = self._watched.get(-literal, [])
-            self.steps += 1 + len(watching)
-            kept: list[list[int]] = []
-            self._watched[-literal] = kept
-            for number, condition in enumerate(watching):
-                if condition[0] == -literal:
-                    condition[0], condition[1] = condition[1], condition[0]
-                if self._is_true(condition[0]):
-                    kept.append(condition)
-                    continue
-                for index in range(2, len(condition)):
-                    if not self._is_false(condition[index]):
-                        condition[1], condition[index] = condition[index], condition[1]
-                        self._watched.setdefault(condition[1], []).append(condition)
-                        break
-                else:
-                    kept.append(condition)
-                    if self._is_false(condition[0]):
-                        kept += watching[number + 1 :]
-                        return condition
-                    self._assign(condition[0], condition)
+                self._outgoing.setdefault(source, []).append((target, literal))
+            conflict = self._visit_watchers(-literal)
+            if conflict is not None:
+                return conflict
+        return None
+
+    def _visit_watchers(self, false_literal: int) -> list[int] | None:
+        """Update the clauses that watch a literal that has become false. Return the first that is false as a whole."""
+        watchers = self._watchers.get(false_literal, [])
+        self.steps += 1 + len(watchers)
+        kept: list[list[int]] = []
+        self._watchers[false_literal] = kept
+        # Invariant: each clause visited so far watches another literal instead, or is in `kept` and is true.
+        for number, clause in enumerate(watchers):
+            if clause[0] == false_literal:
+                clause[0] = clause[1]
+                clause[1] = false_literal
+            other_watched = clause[0]
+            if self._is_true(other_watched):
+                kept.append(clause)
+                continue
+            for index in range(2, len(clause)):
+                replacement = clause[index]
+                if not self._is_false(replacement):
+                    clause[1] = replacement
+                    clause[index] = false_literal
+                    self._watchers.setdefault(replacement, []).append(clause)
+                    break
+            else:
+                # Only the other watched literal can still make the clause true.
+                kept.append(clause)
+                if self._is_false(other_watched):
+                    kept += watchers[number + 1 :]
+                    return clause
+                self._assign(other_watched, reason=clause)
         return None
 
     def _check_limits(self, seconds_left: Callable[[], float], steps_max: float) -> None:
@@ -185,65 +240,85 @@ class ClauseSearch:
                 raise OutOfTimeError
 
     def _find_cycle(self, closing: int) -> list[int] | None:
-        """If an arc closes a cycle, return the clause that forbids this cycle."""
-        goal, start = self._arcs[closing]
-        parents: dict[int, tuple[int, int]] = {start: (start, 0)}
+        """If the arc of a variable would close a cycle, return the clause that forbids this cycle.
+
+        This is not `checkers.graphs.find_shortest_path`: any path will do, and the steps have to be counted.
+        """
+        goal, start = self._arcs[closing]  # a cycle leads from the arc's target back to its source
+        reached_by = {start: (start, KNOWN)}  # node → the node before it, and the variable of the arc between them
         stack = [start]
+        # Invariant: each reached node is on the stack, or all its successors are reached.
         while stack:
             node = stack.pop()
             if node == goal:
-                cycle = [-closing]
+                clause = [-closing]
                 while node != start:
-                    node, arc = parents[node]
-                    if arc:
-                        cycle.append(-arc)
-                return cycle
-            outgoing = self._after.get(node, ())
+                    node, variable = reached_by[node]
+                    if variable != KNOWN:
+                        clause.append(-variable)
+                return clause
+            outgoing = self._outgoing.get(node, ())
             self.steps += 1 + len(outgoing)
-            for target, arc in outgoing:
-                if target not in parents:
-                    parents[target] = node, arc
+            for target, variable in outgoing:
+                if target not in reached_by:
+                    reached_by[target] = (node, variable)
                     stack.append(target)
         return None
 
     def _learn(self, conflict: Sequence[int]) -> tuple[list[int], int]:
-        """Return the clause at the first unique implication point, and the level to backtrack to."""
-        level, seen, lower, waiting = len(self._levels), set[int](), list[int](), 0
-        at, reason = len(self._trail), conflict
+        """Derive a clause from a conflict, and return it with the level to backtrack to.
+
+        Literals of the current level are replaced by their reasons, the latest first, until only one is left: the
+        first unique implication point. After backtracking, the clause forces the opposite value on that one.
+        """
+        current_level = len(self._level_starts)
+        seen: set[int] = set()
+        earlier: list[int] = []
+        unresolved = 0
+        position = len(self._trail)
+        new_literals = conflict
+        # Invariant: the clause so far follows from the formula, and its literals are false. They are `new_literals`,
+        # those of lower levels in `earlier`, and `unresolved` seen ones of the current level in trail[:position].
         while True:
             checkpoint()
-            for literal in reason:
+            for literal in new_literals:
                 variable = abs(literal)
-                if variable not in seen and self._level[variable]:
-                    seen.add(variable)
-                    self._activity[variable] += self._step
-                    if self._level[variable] == level:
-                        waiting += 1
-                    else:
-                        lower.append(literal)
-            while True:
-                at -= 1
-                if abs(self._trail[at]) in seen:
-                    break
-            literal = self._trail[at]
-            waiting -= 1
-            if not waiting:
+                if variable in seen or self._level[variable] == 0:  # level 0 is never undone, so it needs no mention
+                    continue
+                seen.add(variable)
+                self._activity[variable] += self._activity_per_conflict
+                if self._level[variable] == current_level:
+                    unresolved += 1
+                else:
+                    earlier.append(literal)
+            position -= 1
+            while abs(self._trail[position]) not in seen:
+                position -= 1
+            latest = self._trail[position]
+            unresolved -= 1
+            if not unresolved:
                 break
-            reason = [other for other in self._reason[abs(literal)] if other != literal]
-        lower.sort(key=lambda literal: -self._level[abs(literal)])
-        return [-literal, *lower], self._level[abs(lower[0])] if lower else 0
+            new_literals = [other for other in self._reason[abs(latest)] if other != latest]
+        if not earlier:
+            return [-latest], 0
+        # The clause must watch the two literals that backtracking opens first, so the highest level goes in front.
+        earlier.sort(key=lambda literal: -self._level[abs(literal)])
+        return [-latest, *earlier], self._level[abs(earlier[0])]
 
     def _backtrack(self, level: int) -> None:
         """Undo all assignments above a decision level."""
-        start = self._levels[level]
-        for index in range(len(self._trail) - 1, start - 1, -1):
+        start = self._level_starts[level]
+        # Arcs are removed in the reverse order of their addition, so each is the last one of its source.
+        for index in reversed(range(start, len(self._trail))):
             literal = self._trail[index]
             variable = abs(literal)
-            if literal in self._arcs and index < self._next:
-                row = self._after.get(self._arcs[literal][0])
-                if row and row[-1][1] == literal:
-                    row.pop()
-            self._phase[variable] = self._value.pop(variable)
-            heapq.heappush(self._waiting, (-self._activity[variable], variable))
-        del self._trail[start:], self._levels[level:]
-        self._next = start
+            if literal in self._arcs and index < self._propagated:
+                source, target = self._arcs[literal]
+                outgoing = self._outgoing.get(source)
+                if outgoing and outgoing[-1] == (target, literal):  # an arc that closed a cycle was never added
+                    outgoing.pop()
+            self._preferred[variable] = self._value.pop(variable)
+            heapq.heappush(self._candidates, (-self._activity[variable], variable))
+        del self._trail[start:]
+        del self._level_starts[level:]
+        self._propagated = start

@@ -1,6 +1,11 @@
-"""The optional solver: clingo, whose search refuses cycles among arcs by itself (https://potassco.org/clingo).
+"""The optional solver: clingo (https://potassco.org/clingo). It needs the extra `clingo`.
 
-It is imported only where a part of a history is too hard for our own search. It needs the extra `clingo`.
+It decides the same question as `checkers.transactions.clause_learning`, and is imported only for a formula that is too
+hard for that search. Each variable becomes an atom that may be chosen freely, each clause a constraint, and each arc an
+edge of the graph that clingo keeps acyclic.
+
+Cost: the translation is linear, and the search exponential at worst.
+Source: Bomanson, Gebser, Janhunen, Kaufmann and Schaub, "Answer set programming modulo acyclicity" (LPNMR 2015).
 """
 
 from __future__ import annotations
@@ -23,10 +28,10 @@ def is_installed() -> bool:
     return find_spec("clingo") is not None
 
 
-def solve_with_clingo(part: Formula, seconds: float, conflicts_max: float = math.inf) -> set[int] | None:
+def solve_with_clingo(formula: Formula, seconds: float, conflicts_max: float = math.inf) -> set[int] | None:
     """Return the true variables of a solution, or None if there is no solution.
 
-    Each part gets a new solver. A solver that is given more edges between calls can wrongly answer "unsatisfiable".
+    Each formula gets a new solver. A solver that is given more edges between calls can wrongly answer "unsatisfiable".
 
     Raises:
         OutOfTimeError: It found no answer within `seconds`, or within `conflicts_max` conflicts.
@@ -38,16 +43,7 @@ def solve_with_clingo(part: Formula, seconds: float, conflicts_max: float = math
         options.append(f"--solve-limit={math.ceil(conflicts_max)}")
     control = clingo.Control(options)
     with control.backend() as backend:
-        names = sorted({abs(literal) for condition in part.conditions for literal in condition})
-        atoms = {name: backend.add_atom() for name in names}
-        backend.add_rule(list(atoms.values()), [], choice=True)
-        for condition in part.conditions:
-            # "One of these is true" is written as "not all of them are false".
-            backend.add_rule([], [-atoms[lit] if lit > 0 else atoms[-lit] for lit in condition])
-        for name in atoms.keys() & part.arcs.keys():
-            backend.add_acyc_edge(*part.arcs[name], [atoms[name]])
-        for source, target in part.known:
-            backend.add_acyc_edge(source, target, [])
+        atoms = _translate(formula, backend)
     with control.solve(yield_=True, async_=True) as handle:
         while not handle.wait(WAIT_S):
             seconds -= WAIT_S
@@ -56,7 +52,27 @@ def solve_with_clingo(part: Formula, seconds: float, conflicts_max: float = math
                 raise OutOfTimeError
         model = handle.model()
         if model is not None:
-            return {name for name, atom in atoms.items() if model.is_true(atom)}
+            return {variable for variable, atom in atoms.items() if model.is_true(atom)}
         if handle.get().unsatisfiable:
             return None
-        raise OutOfTimeError
+        raise OutOfTimeError  # it stopped at `conflicts_max`
+
+
+def _translate(formula: Formula, backend: Any) -> dict[int, int]:
+    """Give a formula to clingo, and return the atom of each variable."""
+    atoms = {variable: backend.add_atom() for variable in formula.variables()}
+    backend.add_rule(list(atoms.values()), [], choice=True)
+
+    def opposite(literal: int) -> int:
+        atom: int = atoms[abs(literal)]
+        return -atom if literal > 0 else atom
+
+    for clause in formula.conditions:
+        # A rule without a head forbids its body. So "one of these is true" is written as "not all of them are false".
+        backend.add_rule([], [opposite(literal) for literal in clause])
+    for variable in atoms.keys() & formula.arcs.keys():
+        source, target = formula.arcs[variable]
+        backend.add_acyc_edge(source, target, [atoms[variable]])
+    for source, target in formula.known:
+        backend.add_acyc_edge(source, target, [])
+    return atoms

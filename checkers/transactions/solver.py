@@ -9,30 +9,36 @@ Serializability forbids all cycles. Snapshot isolation forbids those without two
 graph in which a transaction is two nodes: rw leads from a start to a commit, and all other edges from a commit to a
 start. Parallel snapshot isolation forbids cycles with at most one rw.
 
-Limits: the problem is NP-complete, so the search gives up after TRIES_MAX branches.
+Cost: a round of forced decisions computes what each node reaches, which takes one union of bit sets per edge, and
+nodes² bits of memory. The problem is NP-complete, so the search gives up after TRIES_MAX branches.
 """
 
 from __future__ import annotations
 
-import heapq
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+from splitbrain.checkers.graphs import find_shortest_path, walk_topologically
 from splitbrain.checkers.transactions.cycles import Cycle, Link
 from splitbrain.checkers.transactions.dependencies import RW, WW
 from splitbrain.harness.base.deadline import checkpoint, overtime
 from splitbrain.harness.history.levels import PARALLEL, SNAPSHOT
 
 TRIES_MAX: Final = 3_000
+"""How many pairs the search tries both ways."""
 DIVES_MAX: Final = 300
+"""How many batches of pairs the greedy attempt tries."""
 DEPTH_MAX: Final = 200
+"""How deeply case splits may be nested."""
 CYCLES_MAX: Final = 100
+"""How many cycles are compared to find a short one. More could only shorten the explanation."""
+NO_LINK: Final = -1
+"""Takes the place of the link's number in the arc from the start of a transaction to its commit."""
 
 
 class WriterPair(NamedTuple):
-    """Two writers of a key: rows, and the steps that wrote."""
+    """Two writers of a key, in this order: row `one` wrote in step `first`, and row `other` in step `then`."""
 
     one: int
     other: int
@@ -41,12 +47,15 @@ class WriterPair(NamedTuple):
 
     def swapped(self) -> WriterPair:
         """Return the pair in the opposite order."""
-        return WriterPair(self.other, self.one, self.then, self.first)
+        return WriterPair(one=self.other, other=self.one, first=self.then, then=self.first)
 
 
 @dataclass(frozen=True)
 class Decision:
-    """An ordered pair: either assumed, or forced because the opposite order would close a cycle."""
+    """An ordered pair: either assumed, or forced because the opposite order would close a cycle.
+
+    The links of that cycle were all added before `round`.
+    """
 
     pair: WriterPair
     round: int
@@ -54,18 +63,20 @@ class Decision:
 
 
 @dataclass(frozen=True)
-class Refutation:
+class NoOrderProof:
     """A proof that no order exists: forced decisions, followed by a cycle or by a case split.
 
     Attributes:
         decisions: Each pair, with the cycle that its opposite would close. The closing link comes first.
-        split, both: A pair, and a proof for each of its two orders.
+        cycle: The forbidden cycle that the decisions lead to; None if there is a case split.
+        split: The pair of the case split.
+        both: A proof for each of its two orders.
     """
 
     decisions: tuple[tuple[WriterPair, Cycle], ...]
     cycle: Cycle | None = None
     split: WriterPair | None = None
-    both: tuple[Refutation, ...] = ()
+    both: tuple[NoOrderProof, ...] = ()
 
     def cycles(self) -> Iterator[Cycle]:
         """Yield all cycles in the proof."""
@@ -86,6 +97,7 @@ class Polygraph:
 
     Attributes:
         rows: The number of transactions.
+        strength: The isolation level, which says what cycles are forbidden.
         links: The known edges.
         pairs: The pairs to order.
         readers: For each writing step, the row and step of its readers.
@@ -103,72 +115,94 @@ class Polygraph:
     ranks: Sequence[int] = ()
     spent: Callable[[], bool] = bool
 
-    def solve(self) -> list[WriterPair] | Refutation | str:
+    def solve(self) -> list[WriterPair] | NoOrderProof | str:
         """Return the ordered pairs, a proof that no order exists, or the reason for giving up."""
-        return _Search(self).run(_State(list(self.pairs)))
+        return _PolygraphSearch(self).run(_SearchNode(open=list(self.pairs)))
 
     def schedule(self, pairs: list[WriterPair]) -> list[tuple[int, bool]]:
         """Return (row, is_commit) in topological order. Only snapshot isolation has separate starts."""
-        search = _Search(self)
+        search = _PolygraphSearch(self)
         for pair in pairs:
             for link in search.new_links(pair):
                 search.add(link, None)
         order = search.order()
         assert order is not None
-        if not search.split:
+        if not search.has_starts:
             return [(node, True) for node in order if node < self.rows]
-        return [(node // 2, bool(node % 2)) for node in order if node < 2 * self.rows]
+        return [(node // 2, node % 2 == 1) for node in order if node < 2 * self.rows]
 
 
 @dataclass
-class _State:
-    """A node of the search tree."""
+class _SearchNode:
+    """A node of the search tree: the pairs that are still open, and all decisions on the way here."""
 
     open: list[WriterPair]
     decisions: list[Decision] = field(default_factory=list)
     depth: int = 0
 
 
-class _Search:
-    """A backtracking search on a graph whose most recent links can be removed."""
+class _PolygraphSearch:
+    """A backtracking search on a graph whose most recent links can be removed.
+
+    A link joins two rows; an arc joins the two nodes that stand for them. Row r is node r, except under snapshot
+    isolation, where it starts at node 2r and commits at node 2r + 1. The barrier nodes come last.
+    """
 
     def __init__(self, problem: Polygraph) -> None:
         self.problem = problem
-        self.split = problem.strength == SNAPSHOT  # whether a transaction is two nodes: start and commit
+        self.has_starts = problem.strength == SNAPSHOT
         self.is_parallel = problem.strength == PARALLEL
-        self.nodes = problem.rows * (2 if self.split else 1) + problem.extra
+        self.round = 0
+        self.tries = 0
+
+        nodes_per_row = 2 if self.has_starts else 1
+        self.node_count = problem.rows * nodes_per_row + problem.extra
+        row_ranks = problem.ranks or [0] * problem.rows
+        self.ranks = [rank for rank in row_ranks for _ in range(nodes_per_row)]
+        self.ranks += [0] * problem.extra
+
+        # By the number of a link: the link, the round and the decision that added it, and whether it has an arc.
         self.links: list[Link] = []
         self.rounds: list[int] = []
         self.made_by: list[Decision | None] = []
-        self.drawn: list[bool] = []
-        self.arcs: list[list[tuple[int, int]]] = [[] for _ in range(self.nodes)]
-        self.round, self.tries = 0, 0
+        self.has_arc: list[bool] = []
+
+        # By node: the targets of its arcs, and the number of the link behind each. The newest arc is last.
+        self.successors: list[list[int]] = [[] for _ in range(self.node_count)]
+        self.link_numbers: list[list[int]] = [[] for _ in range(self.node_count)]
+
+        # Sets of nodes are integers: reach[0] = 0b101 says that node 0 reaches itself and node 2. `reach` may lack
+        # what the newest arcs add, but never says too much, since removing arcs empties it.
         self.reach: list[int] = []
-        self.masks: dict[int, int] = {}
-        ranks = problem.ranks or [0] * problem.rows
-        self.ranks = ([rank for rank in ranks for _ in range(2)] if self.split else list(ranks)) + [0] * problem.extra
-        if self.split:
+        self.readers_of_step: dict[int, int] = {}
+
+        if self.has_starts:
             for row in range(problem.rows):
-                self.arcs[2 * row].append((2 * row + 1, -1))
+                self.successors[self._start(row)].append(self._commit(row))
+                self.link_numbers[self._start(row)].append(NO_LINK)
         for link in problem.links:
             self.add(link, None)
 
     # ── the graph ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _begin(self, row: int) -> int:
-        if not self.split:
+    def _start(self, row: int) -> int:
+        if not self.has_starts:
             return row
-        return 2 * row if row < self.problem.rows else row + self.problem.rows
+        if row >= self.problem.rows:  # a barrier
+            return row + self.problem.rows
+        return 2 * row
 
-    def _end(self, row: int) -> int:
-        if not self.split:
+    def _commit(self, row: int) -> int:
+        if not self.has_starts:
             return row
-        return 2 * row + 1 if row < self.problem.rows else row + self.problem.rows
+        if row >= self.problem.rows:  # a barrier
+            return row + self.problem.rows
+        return 2 * row + 1
 
     def _ends(self, link: Link) -> tuple[int, int]:
         if link.kind == RW:
-            return self._begin(link.source), self._end(link.target)
-        return self._end(link.source), self._begin(link.target)
+            return self._start(link.source), self._commit(link.target)
+        return self._commit(link.source), self._start(link.target)
 
     def add(self, link: Link, decision: Decision | None) -> None:
         """Add a link, and remember the decision that caused it."""
@@ -177,11 +211,15 @@ class _Search:
         self.rounds.append(self.round)
         self.made_by.append(decision)
         source, target = self._ends(link)
-        # Skip arcs that follow from others.
-        drawn = not (self.is_parallel and link.kind == RW) and not (self.reach and self.reach[source] >> target & 1)
-        self.drawn.append(drawn)
-        if drawn:
-            self.arcs[source].append((target, number))
+        if self.is_parallel and link.kind == RW:
+            has_arc = False  # a cycle with two rw is allowed, so `_closes_cycle` tests these links one at a time
+        else:
+            is_implied = self.reach and self.reach[source] >> target & 1
+            has_arc = not is_implied
+        self.has_arc.append(has_arc)
+        if has_arc:
+            self.successors[source].append(target)
+            self.link_numbers[source].append(number)
 
     def _truncate(self, count: int) -> None:
         """Remove all links but the first `count`."""
@@ -189,35 +227,26 @@ class _Search:
             link = self.links.pop()
             self.rounds.pop()
             self.made_by.pop()
-            if self.drawn.pop():
-                self.arcs[self._ends(link)[0]].pop()
+            if self.has_arc.pop():
+                source, _ = self._ends(link)
+                self.successors[source].pop()
+                self.link_numbers[source].pop()
         self.reach = []
 
     def order(self) -> list[int] | None:
         """Sort the nodes topologically, breaking ties by rank. Return None if there is a cycle."""
-        in_degree = [0] * self.nodes
-        for arcs in self.arcs:
-            for target, _ in arcs:
-                in_degree[target] += 1
-        ranks = self.ranks
-        ready = [(ranks[node], node) for node in range(self.nodes) if not in_degree[node]]
-        heapq.heapify(ready)
-        ordered = []
-        while ready:
-            node = heapq.heappop(ready)[1]
-            ordered.append(node)
-            for target, _ in self.arcs[node]:
-                in_degree[target] -= 1
-                if not in_degree[target]:
-                    heapq.heappush(ready, (ranks[target], target))
-        return ordered if len(ordered) == self.nodes else None
+        order = list(walk_topologically(self.successors, self.ranks))
+        if len(order) < self.node_count:
+            return None
+        return order
 
     def _compute_reach(self, order: list[int]) -> None:
         """Compute the nodes that each node reaches, as bit sets."""
-        reach = [0] * self.nodes
+        reach = [0] * self.node_count
+        # Invariant: `reach` is complete for all nodes later in the order, and so for all successors of this one.
         for node in reversed(order):
             bits = 1 << node
-            for target, _ in self.arcs[node]:
+            for target in self.successors[node]:
                 if not bits >> target & 1:
                     bits |= reach[target]
             reach[node] = bits
@@ -225,58 +254,61 @@ class _Search:
 
     def _center(self, order: list[int]) -> list[int]:
         """Sort by ancestors minus descendants, which puts each node near the middle of its possible positions."""
-        back = [0] * self.nodes
+        ancestors = [0] * self.node_count
         for node in order:
-            bits = back[node] | 1 << node
-            for target, _ in self.arcs[node]:
-                back[target] |= bits
-        heights = [b.bit_count() - r.bit_count() for b, r in zip(back, self.reach, strict=True)]
-        return sorted(order, key=heights.__getitem__)
+            bits = ancestors[node] | 1 << node
+            for target in self.successors[node]:
+                ancestors[target] |= bits
+        # Along an arc, ancestors are gained and descendants are lost. So the result is a topological order, too.
+        return sorted(order, key=lambda node: ancestors[node].bit_count() - self.reach[node].bit_count())
 
     def _get_readers(self, step: int) -> int:
         """Return the readers of a version as a bit set of nodes."""
-        mask = self.masks.get(step)
+        mask = self.readers_of_step.get(step)
         if mask is None:
             mask = 0
             for row, _ in self.problem.readers.get(step, ()):
-                mask |= 1 << self._begin(row)
-            self.masks[step] = mask
+                mask |= 1 << self._start(row)
+            self.readers_of_step[step] = mask
         return mask
 
     def _is_impossible(self, pair: WriterPair) -> bool:
         """Whether a pair in this order would close a forbidden cycle."""
-        if self.reach[self._begin(pair.other)] >> self._end(pair.one) & 1:
+        later_start = self._start(pair.other)
+        # The ww link closes a cycle if the later writer already reaches the earlier one.
+        if self.reach[later_start] >> self._commit(pair.one) & 1:
             return True
-        mask = self._get_readers(pair.first)
-        if not mask:
+        readers = self._get_readers(pair.first)
+        if not readers:
             return False
-        return bool(self.reach[self._end(pair.other)] & mask & ~(1 << self._begin(pair.other)))
+        # An rw link closes one if the later writer reaches a reader of the earlier version, other than itself.
+        other_readers = readers & ~(1 << later_start)
+        return bool(self.reach[self._commit(pair.other)] & other_readers)
 
     def new_links(self, pair: WriterPair) -> Iterator[Link]:
         """Yield the links that a pair in this order implies."""
-        yield Link(pair.one, pair.other, WW, pair.first, pair.then)
+        yield Link(source=pair.one, target=pair.other, kind=WW, first=pair.first, then=pair.then)
         for row, step in self.problem.readers.get(pair.first, ()):
             if row not in (pair.other, pair.one):
-                yield Link(row, pair.other, RW, step, pair.then)
+                yield Link(source=row, target=pair.other, kind=RW, first=step, then=pair.then)
 
-    def _decide(self, state: _State, pair: WriterPair, assumed: bool = False) -> None:
-        decision = Decision(pair, self.round, assumed)
+    def _decide(self, state: _SearchNode, pair: WriterPair, assumed: bool = False) -> None:
+        decision = Decision(pair=pair, round=self.round, assumed=assumed)
         state.decisions.append(decision)
         for link in self.new_links(pair):
             self.add(link, decision)
 
     # ── the search ───────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def run(self, state: _State) -> list[WriterPair] | Refutation | str:
-        """Search the subtree below a state."""
+    def run(self, state: _SearchNode) -> list[WriterPair] | NoOrderProof | str:
+        """Search the subtree below a state. Returns what `Polygraph.solve` returns."""
         first_decision = len(state.decisions)
         order = self._saturate(state)
         if order is None:
             return self._build_proof(state, first_decision)
         if self._fits(state, order):
-            position = {node: number for number, node in enumerate(order)}
-            return [decision.pair for decision in state.decisions] + [self._orient(p, position) for p in state.open]
-        if not state.depth:
+            return self._solution(state, order)
+        if state.depth == 0:
             solution = self._dive(state)
             if solution is not None:
                 return solution
@@ -285,69 +317,92 @@ class _Search:
             return f"{len(state.open):,} pairs of versions are left whose order was not found"
         return self._branch(state, first_decision, order)
 
-    def _dive(self, state: _State) -> list[WriterPair] | None:
-        """Orient the pairs greedily in batches, with smaller batches after a failure. Return None at a dead end."""
-        before = len(self.links)
-        dive = _State(state.open[:], state.decisions[:])
-        batch, tries = max(1, len(dive.open) // 2), 0
-        order = self._saturate(dive)
+    def _solution(self, state: _SearchNode, order: list[int]) -> list[WriterPair]:
+        decided = [decision.pair for decision in state.decisions]
+        return decided + self._orient(state.open, _positions(order))
+
+    def _dive(self, root: _SearchNode) -> list[WriterPair] | None:
+        """Orient the pairs greedily in batches, with smaller batches after a failure.
+
+        Returns None at a dead end, which proves nothing. Either way, the graph is left as it was.
+        """
+        links_at_root = len(self.links)
+        state = _SearchNode(open=root.open.copy(), decisions=root.decisions.copy())
+        batch_size = max(1, len(state.open) // 2)
+        tries = 0
+        order = self._saturate(state)
+        # Invariant: the graph has the links of the decisions of `state`, and `order` is a topological order of it.
         while order is not None and tries < DIVES_MAX and not self.problem.spent():
             order = self._center(order)
-            if self._fits(dive, order):
-                position = {node: number for number, node in enumerate(order)}
-                solution = [d.pair for d in dive.decisions] + [self._orient(pair, position) for pair in dive.open]
-                self._truncate(before)
-                return solution
+            if self._fits(state, order):
+                self._truncate(links_at_root)
+                return self._solution(state, order)
             tries += 1
-            position = {node: number for number, node in enumerate(order)}
-            chosen = sorted(
-                (self._orient(pair, position) for pair in dive.open), key=lambda p: position[self._end(p.other)]
-            )
-            links, reach, child = len(self.links), self.reach, _State(chosen[batch:], dive.decisions[:])
+            position = _positions(order)
+            guesses = self._orient(state.open, position)
+            guesses.sort(key=lambda pair: position[self._commit(pair.other)])
+            links_before = len(self.links)
+            reach_before = self.reach
             self.round += 1
-            for pair in chosen[:batch]:
-                self._decide(child, pair, assumed=True)
-            after = self._saturate(child)
-            if after is None:
-                self._truncate(links)
-                self.reach = reach
-                if batch > 1:
-                    batch = max(1, batch // 4)
+            child = self._assume(state, guesses[:batch_size], still_open=guesses[batch_size:])
+            child_order = self._saturate(child)
+            if child_order is None:
+                self._truncate(links_before)
+                self.reach = reach_before
+                if batch_size > 1:
+                    batch_size = max(1, batch_size // 4)
                     continue
-                child = _State(chosen[1:], dive.decisions[:])
-                self._decide(child, chosen[0].swapped(), assumed=True)
-                after = self._saturate(child)
-            batch *= 2
-            dive, order = child, after
-        self._truncate(before)
+                # A single guess has failed, so only its opposite is left.
+                child = self._assume(state, [guesses[0].swapped()], still_open=guesses[1:])
+                child_order = self._saturate(child)
+            batch_size *= 2
+            state = child
+            order = child_order
+        self._truncate(links_at_root)
         return None
 
-    def _branch(self, state: _State, first_decision: int, order: list[int]) -> list[WriterPair] | Refutation | str:
-        position = {node: number for number, node in enumerate(order)}
-        pair = self._orient(state.open[len(state.open) // 2], position)
-        failed: list[Refutation] = []
-        for choice in (pair, pair.swapped()):
-            links = len(self.links)
+    def _assume(self, state: _SearchNode, pairs: list[WriterPair], still_open: list[WriterPair]) -> _SearchNode:
+        """Add the links of some pairs to the graph, and return the child of `state` in which they hold."""
+        child = _SearchNode(open=still_open, decisions=state.decisions.copy(), depth=state.depth + 1)
+        for pair in pairs:
+            self._decide(child, pair, assumed=True)
+        return child
+
+    def _branch(
+        self, state: _SearchNode, first_decision: int, order: list[int]
+    ) -> list[WriterPair] | NoOrderProof | str:
+        """Try the middle one of the open pairs both ways, first along `order`."""
+        middle = state.open[len(state.open) // 2]
+        [pair] = self._orient([middle], _positions(order))
+        choices = (pair, pair.swapped())
+        cases: list[NoOrderProof] = []
+        for choice in choices:
+            links_before = len(self.links)
             self.round += 1
-            rest = [other for other in state.open if other not in (pair, pair.swapped())]
-            child = _State(rest, state.decisions[:], state.depth + 1)
-            self._decide(child, choice, assumed=True)
-            result = self.run(child)
-            if not isinstance(result, Refutation):
+            rest = [other for other in state.open if other not in choices]
+            result = self.run(self._assume(state, [choice], still_open=rest))
+            if not isinstance(result, NoOrderProof):
                 return result
-            failed.append(result)
-            self._truncate(links)
-        needed = self._collect_premises(
-            d for proof in failed for cycle in proof.cycles() for d in self._find_causes(cycle)
-        )
-        own = {id(decision) for decision in state.decisions[first_decision:]}
-        return Refutation(tuple(self._justify(d) for d in needed if id(d) in own), None, pair, tuple(failed))
+            cases.append(result)
+            self._truncate(links_before)
+        causes: list[Decision] = []
+        for case in cases:
+            for cycle in case.cycles():
+                causes += self._find_causes(cycle)
+        decisions = self._justify_premises(causes, own=state.decisions[first_decision:])
+        return NoOrderProof(decisions=decisions, split=pair, both=tuple(cases))
 
-    def _orient(self, pair: WriterPair, position: dict[int, int]) -> WriterPair:
-        return pair if position[self._end(pair.one)] < position[self._end(pair.other)] else pair.swapped()
+    def _orient(self, pairs: list[WriterPair], position: dict[int, int]) -> list[WriterPair]:
+        """Turn each pair so that the writer whose commit has the lower position comes first."""
+        oriented = []
+        for pair in pairs:
+            is_in_order = position[self._commit(pair.one)] < position[self._commit(pair.other)]
+            oriented.append(pair if is_in_order else pair.swapped())
+        return oriented
 
-    def _saturate(self, state: _State) -> list[int] | None:
+    def _saturate(self, state: _SearchNode) -> list[int] | None:
         """Make all forced decisions. Return a topological order, or None if there is a forbidden cycle."""
+        # Invariant: every solution below `state` agrees with the decisions made here.
         while True:
             checkpoint()
             order = self.order()
@@ -372,30 +427,35 @@ class _Search:
     def _closes_cycle(self, link: Link) -> bool:
         return link.kind == RW and bool(self.reach[link.target] >> link.source & 1)
 
-    def _fits(self, state: _State, order: list[int]) -> bool:
+    def _fits(self, state: _SearchNode, order: list[int]) -> bool:
         """Whether all open pairs can be oriented along an order."""
-        position = {node: number for number, node in enumerate(order)}
-        links, reach = len(self.links), self.reach
-        for pair in state.open:
-            for link in self.new_links(self._orient(pair, position)):
+        links_before = len(self.links)
+        reach_before = self.reach
+        for pair in self._orient(state.open, _positions(order)):
+            for link in self.new_links(pair):
                 self.add(link, None)
         new_order = self.order()
         fits = new_order is not None
         if new_order is not None and self.is_parallel:
             self._compute_reach(new_order)
             fits = not any(self._closes_cycle(link) for link in self.links)
-        self._truncate(links)
-        self.reach = reach
+        self._truncate(links_before)
+        self.reach = reach_before
         return fits
 
     # ── proofs ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
     @overtime()
-    def _build_proof(self, state: _State, first_decision: int) -> Refutation:
+    def _build_proof(self, state: _SearchNode, first_decision: int) -> NoOrderProof:
         cycle = self._find_cycle()
-        own = {id(decision) for decision in state.decisions[first_decision:]}
-        needed = self._collect_premises(self._find_causes(cycle))
-        return Refutation(tuple(self._justify(decision) for decision in needed if id(decision) in own), cycle)
+        decisions = self._justify_premises(self._find_causes(cycle), own=state.decisions[first_decision:])
+        return NoOrderProof(decisions=decisions, cycle=cycle)
+
+    def _justify_premises(self, causes: list[Decision], own: list[Decision]) -> tuple[tuple[WriterPair, Cycle], ...]:
+        """Justify those of a state's own decisions that the causes rest on. Its ancestors justify the others."""
+        own_ids = {id(decision) for decision in own}
+        premises = self._collect_premises(causes)
+        return tuple(self._justify(decision) for decision in premises if id(decision) in own_ids)
 
     def _find_causes(self, cycle: Cycle) -> list[Decision]:
         """Return the decisions that added the links of a cycle."""
@@ -416,8 +476,10 @@ class _Search:
             if id(decision) not in needed:
                 needed[id(decision)] = decision
                 if not decision.assumed:
-                    waiting += self._find_causes(self._justify(decision)[1])
-        return sorted((d for d in needed.values() if not d.assumed), key=lambda d: d.round)
+                    _, cycle = self._justify(decision)
+                    waiting += self._find_causes(cycle)
+        forced = [decision for decision in needed.values() if not decision.assumed]
+        return sorted(forced, key=lambda decision: decision.round)
 
     def _justify(self, decision: Decision) -> tuple[WriterPair, Cycle]:
         """Return the pair of a decision, and the cycle that its opposite would close."""
@@ -430,39 +492,45 @@ class _Search:
 
     def _find_path(self, source: int, target: int, before_round: int) -> tuple[Link, ...] | None:
         """Find a shortest path along the links that existed before a round."""
-        parents: dict[int, tuple[int, int]] = {}
-        queue = deque([source])
-        while queue:
-            checkpoint()
-            node = queue.popleft()
-            if node == target:
-                links = []
-                while node != source:
-                    node, number = parents[node]
-                    if number >= 0:
-                        links.append(self.links[number])
-                return tuple(links[::-1])
-            for other, number in self.arcs[node]:
-                if other not in parents and other != source and (number < 0 or self.rounds[number] < before_round):
-                    parents[other] = (node, number)
-                    queue.append(other)
-        return None
+        if source == target:
+            return ()
+
+        def arcs_from(node: int) -> Iterable[tuple[int, int]]:
+            arcs = zip(self.successors[node], self.link_numbers[node], strict=True)
+            if before_round > self.round:
+                return arcs
+            return [
+                (other, number) for other, number in arcs if number == NO_LINK or self.rounds[number] < before_round
+            ]
+
+        numbers = find_shortest_path(source, arcs_from, is_goal=lambda node: node == target)
+        if not numbers:
+            return None
+        return tuple(self.links[number] for number in numbers if number != NO_LINK)
 
     def _find_cycle(self) -> Cycle:
-        """Return the shortest of up to CYCLES_MAX forbidden cycles."""
-        best: Cycle | None = None
-        order, count = self.order(), 0
-        for link in self.links:
-            if order is not None and link.kind != RW:
-                continue
+        """Return the shortest of the first forbidden cycles that are found; see CYCLES_MAX."""
+        if self.order() is not None:
+            # The arcs have no cycle, so it is closed by an rw link, which has no arc.
+            candidates = [link for link in self.links if link.kind == RW]
+        elif self.is_parallel:
+            candidates = [link for link in self.links if link.kind != RW]
+        else:
+            candidates = self.links
+        cycles: list[Cycle] = []
+        shortest: Cycle | None = None
+        for link in candidates:
             source, target = self._ends(link)
-            if order is None and self.is_parallel and link.kind == RW:
-                continue
             path = self._find_path(target, source, self.round + 1)
-            count += path is not None
-            if path is not None and (best is None or len(path) + 1 < len(best.links)):
-                best = Cycle((link, *path))
-            if best is not None and (len(best.links) == 2 or count > CYCLES_MAX):
+            if path is None:
+                continue
+            cycles.append(Cycle((link, *path)))
+            shortest = min(cycles, key=lambda cycle: len(cycle.links))
+            if len(shortest.links) == 2 or len(cycles) > CYCLES_MAX:
                 break
-        assert best is not None
-        return best
+        assert shortest is not None
+        return shortest
+
+
+def _positions(order: list[int]) -> dict[int, int]:
+    return {node: position for position, node in enumerate(order)}

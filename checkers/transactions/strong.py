@@ -19,7 +19,7 @@ from splitbrain.checkers.transactions.dependencies import RW, THROUGH, Edges, de
 from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.graph import barriers
-from splitbrain.checkers.transactions.solver import Polygraph, Refutation, WriterPair
+from splitbrain.checkers.transactions.solver import NoOrderProof, Polygraph, WriterPair
 from splitbrain.checkers.transactions.table import Ints
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.levels import REAL_TIME, SERIAL, SESSION, SNAPSHOT, Level
@@ -38,7 +38,7 @@ class Outcome:
     schedule: list[tuple[int, bool]] = field(default_factory=list)
     pairs: list[WriterPair] | None = None
     cycles: list[Cycle] = field(default_factory=list)
-    proof: Refutation | None = None
+    proof: NoOrderProof | None = None
     why_not: str = ""
 
 
@@ -177,7 +177,7 @@ class Strong(DependencyGraph):
         result = problem.solve()
         if isinstance(result, str):
             return Outcome(why_not=result)
-        if isinstance(result, Refutation):
+        if isinstance(result, NoOrderProof):
             return Outcome(proof=self._translate_proof(result))
         rows = self.rows
         schedule = [(int(rows[row]), commits) for row, commits in problem.schedule(result)]
@@ -186,7 +186,7 @@ class Strong(DependencyGraph):
             return Outcome(serial=np.array([row for row, _ in schedule], np.int64))
         return Outcome(schedule=schedule, pairs=pairs)
 
-    def _translate_proof(self, proof: Refutation) -> Refutation:
+    def _translate_proof(self, proof: NoOrderProof) -> NoOrderProof:
         """Translate a proof from the solver's nodes to rows of the table, without barriers."""
         rows = self.rows.tolist()
 
@@ -196,7 +196,7 @@ class Strong(DependencyGraph):
         def cycle(original: Cycle) -> Cycle:
             return remove_barriers(original.links, rows)
 
-        return Refutation(
+        return NoOrderProof(
             tuple((pair(decided), cycle(why)) for decided, why in proof.decisions),
             None if proof.cycle is None else cycle(proof.cycle),
             None if proof.split is None else pair(proof.split),

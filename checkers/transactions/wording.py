@@ -18,7 +18,7 @@ from splitbrain.checkers.transactions.cycles import RT, SO, WORDS, Cycle, Link
 from splitbrain.checkers.transactions.dependencies import RW, WR, WW
 from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
 from splitbrain.checkers.transactions.scans import get_initial
-from splitbrain.checkers.transactions.solver import Refutation
+from splitbrain.checkers.transactions.solver import NoOrderProof
 from splitbrain.checkers.transactions.table import APPEND, READ
 from splitbrain.checkers.transactions.weak import CM
 from splitbrain.checkers.wording import maybe_retried
@@ -285,7 +285,7 @@ class Words:
             return WEAK_NAMES[ATOMIC]
         return WEAK_NAMES[level.strength]
 
-    def proof(self, proof: Refutation, level: str) -> Anomaly:
+    def proof(self, proof: NoOrderProof, level: str) -> Anomaly:
         """Build the anomaly for a proof that no order of versions exists."""
         cycle = proof.last_cycle()
         certificate = {"level": level, "proof": self._certify(proof)}
@@ -295,7 +295,7 @@ class Words:
         cases = " It is one of several cases, all of which end in a cycle." if proof.split is not None else ""
         return msgspec.structs.replace(anomaly, sentence=f"{anomaly.sentence}{more}{cases}")
 
-    def _certify(self, proof: Refutation) -> dict[str, Any]:
+    def _certify(self, proof: NoOrderProof) -> dict[str, Any]:
         certificate: dict[str, Any] = {
             "decisions": [
                 {
