@@ -1,8 +1,21 @@
 """Session guarantees, causal and sequential consistency.
 
-`checker` judges the session guarantees, PRAM and causal consistency, which `definition` defines. `trace` finds the
-write that each read returned. `exact` decides, with `arrange`; `quick` is the fast path for most histories; `stream`
-judges event by event. `paths` and `explain` describe violations. `sequential` looks for one order of all operations.
+The session guarantees, PRAM and causal consistency:
+
+    definition                 what the guarantees mean
+    checker                    the checkers and their verdicts
+    trace                      which write each read returned
+    likely_order               the fast path, which decides most histories
+    exact, arrange             the exact decision: what each read has to see, and an order of writes that allows it
+    paths, explain, kinds      violations, in words and as certificates
+    stream, stream_by_time     judging event by event, with and without versions
+
+Sequential consistency:
+
+    sequential                 the checker, and the search for one order of all operations
+    moves                      the value that each operation finds and leaves
+    guesses, saturation        what is tried before the search
+
 `token` checks the session tokens of the system.
 """
 

@@ -6,20 +6,22 @@
 
 The search starts with a likely order and changes it only where conditions are broken. There, it takes the writes one by
 one. Each waits for the last write in its lists that is not placed yet, and is looked at again when that one is. This is
-Kahn's topological sort (1962), but a condition on n writes costs one entry instead of n edges.
+Kahn's topological sort (1962), but a condition on n writes costs one entry instead of n edges. That is why it does not
+use `checkers.graphs.walk_topologically`.
+
+Cost: O(n log n) in NumPy if the likely order holds. Otherwise, a write waits at most once for each write in its lists.
 """
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 import numpy as np
 
+from splitbrain.checkers.graphs import find_shortest_path
 from splitbrain.checkers.sessions.trace import Column
-from splitbrain.harness.base.deadline import checkpoint
 
 STARTS_MAX: Final = 64
 """How many start writes the search for a short cycle tries. More could only shorten the explanation."""
@@ -29,7 +31,8 @@ WRITES_PER_BUDGET_CHECK: Final = 10_000
 class Lists(NamedTuple):
     """Lists of writes, concatenated in `items`. `ends` holds the sort key of each item: group * span + moment.
 
-    With span 100, ends = [3, 8, 105] means that group 0 has writes at moments 3 and 8, and group 1 has one at moment 5.
+    Both are int64 arrays of the shape (items,). With span 100, items = [4, 9, 6] and ends = [3, 8, 105] mean that
+    group 0 has write 4 at moment 3 and write 9 at moment 8, and that group 1 has write 6 at moment 5.
     """
 
     items: Column
@@ -38,31 +41,28 @@ class Lists(NamedTuple):
 
     @classmethod
     def of(cls, items: Column, group: Column, moment: Column) -> Lists:
-        """Build one list for each group.
-
-        Args:
-            items: The writes.
-            group: The group of each.
-            moment: By what to sort them within their group.
-        """
+        """Build one list for each group, sorted by moment. The three arrays have one entry for each write."""
         span = int(moment.max(initial=0)) + 2
         ends = group * span + moment
         order: Column = np.argsort(ends, kind="stable")
-        return cls(items[order], ends[order], span)
+        return cls(items=items[order], ends=ends[order], span=span)
 
     def until(self, group: Column, moment: Column) -> tuple[Column, Column]:
         """Where the list of a group begins in `items`, and where its part before a moment ends."""
         start = np.searchsorted(self.ends, group * self.span)
-        return start, np.searchsorted(self.ends, group * self.span + np.minimum(moment, self.span - 1))
+        stop = np.searchsorted(self.ends, group * self.span + np.minimum(moment, self.span - 1))
+        return start, stop
 
     def running_max(self, score: Column) -> Column:
         """For each position in `items`, the maximum score (indexed by write) from the start of its list up to there."""
-        scores = score[self.items] + 1
+        scores = score[self.items] + 1  # so that none is negative
         height = int(scores.max(initial=0)) + 1
+        begins_list = np.zeros(len(self.items), np.bool_)
+        begins_list[1:] = np.diff(self.ends // self.span) > 0
         # Raising each list above the previous one makes a single accumulate restart at every list.
-        lists = np.cumsum(np.append(0, np.diff(self.ends // self.span) > 0)[: len(self.items)]) * height
-        most: Column = np.maximum.accumulate(lists + scores) - lists - 1
-        return most
+        floor = np.cumsum(begins_list) * height
+        maximum: Column = np.maximum.accumulate(floor + scores) - floor - 1
+        return maximum
 
 
 class Wait(NamedTuple):
@@ -76,7 +76,11 @@ class Wait(NamedTuple):
 
 @dataclass(frozen=True)
 class Conditions:
-    """Conditions of one kind: the write `after` comes after all others of lists.items[start:stop]."""
+    """Conditions of one kind: the write `after` comes after all others of lists.items[start:stop].
+
+    The arrays are int64, of the shape (conditions,). The row after=7, start=0, stop=2, read=9 says that write 7 follows
+    the first two items, because of read 9. `read` is None if the rule is not about reads.
+    """
 
     rule: str
     lists: Lists
@@ -85,18 +89,29 @@ class Conditions:
     stop: Column
     read: Column | None = None
 
+    @classmethod
+    def after_prefix(cls, rule: str, lists: Lists, writes: Column, group: Column, moment: Column) -> Conditions:
+        """Each write comes after what the list of its group has before its moment."""
+        start, stop = lists.until(group, moment)
+        return cls(rule=rule, lists=lists, after=writes, start=start, stop=stop)
+
     def only(self, selection: Column) -> Conditions:
         """Select conditions by mask or by index."""
-        read = None if self.read is None else self.read[selection]
-        return Conditions(
-            self.rule, self.lists, self.after[selection], self.start[selection], self.stop[selection], read
+        return replace(
+            self,
+            after=self.after[selection],
+            start=self.start[selection],
+            stop=self.stop[selection],
+            read=None if self.read is None else self.read[selection],
         )
 
     def unmet(self, rank: Column) -> tuple[Column, Column]:
         """For each violated condition, the rank of its write and the rank of the last write that must precede it."""
         nonempty = np.flatnonzero(self.stop > self.start)
-        first, last = rank[self.after[nonempty]], self.lists.running_max(rank)[self.stop[nonempty] - 1]
-        return first[last > first], last[last > first]
+        own_rank = rank[self.after[nonempty]]
+        last_rank = self.lists.running_max(rank)[self.stop[nonempty] - 1]
+        is_violated = last_rank > own_rank
+        return own_rank[is_violated], last_rank[is_violated]
 
 
 def arrange(
@@ -105,7 +120,6 @@ def arrange(
     """Put the writes into an order that meets all conditions.
 
     Args:
-        conditions: The conditions, in batches.
         writes: The numbers of the writes.
         rank: For each write, its position in a likely order, from 0.
         spent: Says whether the budget is spent.
@@ -114,6 +128,7 @@ def arrange(
         The order; or writes that have to wait for one another in a cycle; or None when the time was spent.
     """
     order = writes[np.argsort(rank[writes])]
+    # A violated condition spans a range of ranks. For each rank, count the ranges that begin there less those that end.
     opened = np.zeros(len(order) + 1, np.int64)
     for batch in conditions:
         first, last = batch.unmet(rank)
@@ -145,14 +160,16 @@ class _Arrangement:
         self.placed: list[bool] = (~free).tolist()
         # All items between skip[p] and p are placed. A missing entry means skip[p] = p.
         self.skip: dict[int, int] = {}
+        # Write → its conditions as (start, stop, index of the rule, read or -1). There can be millions, hence tuples.
         self.conditions: dict[int, list[tuple[int, int, int, int]]] = {write: [] for write in self.writes}
         self.rules = [batch.rule for batch in conditions]
-        for kind, (batch, offset) in enumerate(zip(conditions, offsets, strict=False)):
-            batch = batch.only(np.flatnonzero(free[batch.after] & (batch.stop > batch.start)))
-            read = np.full(len(batch.after), -1) if batch.read is None else batch.read
-            columns = (batch.after, batch.start + offset, batch.stop + offset, read)
-            for after, start, stop, by in zip(*(column.tolist() for column in columns), strict=True):
-                self.conditions[after].append((start, stop, kind, by))
+        for rule, whole_batch in enumerate(conditions):
+            batch = whole_batch.only(np.flatnonzero(free[whole_batch.after] & (whole_batch.stop > whole_batch.start)))
+            starts = (batch.start + offsets[rule]).tolist()
+            stops = (batch.stop + offsets[rule]).tolist()
+            reads = [-1] * len(starts) if batch.read is None else batch.read.tolist()
+            for after, start, stop, read in zip(batch.after.tolist(), starts, stops, reads, strict=True):
+                self.conditions[after].append((start, stop, rule, read))
 
     def run(self, spent: Callable[[], bool]) -> Column | list[Wait] | None:
         """Place the writes one by one; returns what `arrange` returns."""
@@ -160,9 +177,11 @@ class _Arrangement:
         met = dict.fromkeys(self.writes, 0)  # how many of its conditions are known to be met
         waiting: dict[int, list[int]] = {}
         ready = self.writes[::-1]
+        # Invariant: each unplaced write is ready, or waits for an unplaced write that must precede it. So if none is
+        # ready and some are left, they wait in a cycle.
         while ready:
             write = ready.pop()
-            if not len(order) % WRITES_PER_BUDGET_CHECK and spent():
+            if len(order) % WRITES_PER_BUDGET_CHECK == 0 and spent():
                 return None
             conditions = self.conditions[write]
             while met[write] < len(conditions):
@@ -176,7 +195,9 @@ class _Arrangement:
                 self.placed[write] = True
                 order.append(write)
                 ready += waiting.pop(write, ())
-        return np.array(order, np.int64) if len(order) == len(self.writes) else self._find_cycle()
+        if len(order) < len(self.writes):
+            return self._find_cycle()
+        return np.array(order, np.int64)
 
     def _find_blocker(self, start: int, stop: int, write: int) -> int:
         """The last unplaced write in items[start:stop] other than `write`, or -1."""
@@ -187,52 +208,48 @@ class _Arrangement:
 
     def _skip_placed(self, stop: int) -> int:
         """The largest position up to `stop` that directly follows an unplaced item, or 0."""
-        items, placed, skip = self.items, self.placed, self.skip
+        items = self.items
+        placed = self.placed
+        skip = self.skip
         position = skip.get(stop, stop)
         while position and placed[items[position - 1]]:
             position = skip.get(position - 1, position - 1)
-        while stop > position:  # path compression
-            skip[stop], stop = position, min(skip.get(stop, stop), stop - 1)
+        # Point every position on the way straight to the result, so that it is not walked again.
+        while stop > position:
+            next_stop = min(skip.get(stop, stop), stop - 1)
+            skip[stop] = position
+            stop = next_stop
         return position
 
     # ── why there is no order ────────────────────────────────────────────────────────────────────────────────────────
 
     def _find_cycle(self) -> list[Wait]:
         """Find any cycle, then return the shortest cycle through one of its writes."""
-        write, path = next(write for write in self.writes if not self.placed[write]), list[int]()
+        write = next(write for write in self.writes if not self.placed[write])
+        path: list[int] = []
         seen: set[int] = set()
         while write not in seen:  # following what each write waits for leads into a cycle
             seen.add(write)
             path.append(write)
             write = next(self._waits(write)).before
-        best: list[Wait] = []
-        for start in path[path.index(write) :][:STARTS_MAX]:
-            cycle = self._cycle_through(start)
-            best = cycle if not best or len(cycle) < len(best) else best
-        return best
+        on_cycle = path[path.index(write) :]
+        return min((self._cycle_through(start) for start in on_cycle[:STARTS_MAX]), key=len)
 
     def _cycle_through(self, write: int) -> list[Wait]:
-        """Find the shortest cycle through a write, breadth first."""
-        parent: dict[int, Wait] = {}
-        queue = deque([write])
-        while queue:
-            checkpoint()
-            after = queue.popleft()
-            for wait in self._waits(after):
-                if wait.before == write:
-                    cycle = [wait]
-                    while cycle[-1].after != write:
-                        cycle.append(parent[cycle[-1].after])
-                    return cycle
-                if wait.before not in parent:
-                    parent[wait.before] = wait
-                    queue.append(wait.before)
-        return []
+        """Find the shortest cycle through a write. The `after` of each wait is the `before` of the next."""
+
+        def blockers(after: int) -> Iterator[tuple[int, Wait]]:
+            return ((wait.before, wait) for wait in self._waits(after))
+
+        backwards = find_shortest_path(write, blockers, is_goal=lambda other: other == write)
+        return backwards[::-1]
 
     def _waits(self, write: int) -> Iterator[Wait]:
-        for start, stop, kind, by in self.conditions[write]:
+        """Yield a wait for each unplaced write that must precede this one."""
+        for start, stop, rule, read in self.conditions[write]:
             position = self._skip_placed(stop)
             while position > start:
-                if self.items[position - 1] != write:
-                    yield Wait(self.items[position - 1], write, self.rules[kind], by)
+                before = self.items[position - 1]
+                if before != write:
+                    yield Wait(before=before, after=write, rule=self.rules[rule], read=read)
                 position = self._skip_placed(position - 1)

@@ -11,6 +11,7 @@ Any order with these properties explains the history, and one exists unless they
                        (`checkers.linearizability.zones` explains this); correct for every linearizable history
     by_what_follows    as the known edges require, and otherwise in order of completion
 
+Cost: O(n log n) for each guess.
 Source: orders tried before a search, as in Ozkan, Majumdar and Niksic (PPoPP 2019).
 Limits: all written values must be different. A wrong guess proves nothing.
 """
@@ -18,12 +19,13 @@ Limits: all written values must be different. A wrong guess proves nothing.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from heapq import heapify, heappop, heappush
 from itertools import pairwise
 
+from splitbrain.checkers.graphs import walk_topologically
 from splitbrain.checkers.sessions.saturation import Saturation
 from splitbrain.checkers.sessions.steps import NOTHING, Moves
-from splitbrain.harness.base.deadline import checkpoint
+from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
+from splitbrain.harness.history.operations import NEVER
 
 Versions = Mapping[int, Sequence[int]]
 """Key → its writes, in order."""
@@ -32,61 +34,61 @@ Versions = Mapping[int, Sequence[int]]
 def guess_order(moves: Moves, known: Saturation) -> list[int] | None:
     """Try both guesses. Returns an order of all moves that respects the known edges, or None."""
     order = by_time(moves, known)
-    return by_what_follows(moves, known) if order is None else order
+    if order is not None:
+        return order
+    return by_what_follows(moves, known)
 
 
 def by_time(moves: Moves, known: Saturation) -> list[int] | None:
     """Guess that the writes of each key are ordered as in a linearizable store; None if that fails."""
     chains: dict[int, list[_Chain]] = {}
     for chain in _find_chains(moves, known.source):
-        chains.setdefault(moves.moves[chain.writes[0]].key, []).append(chain)
-    return _complete_order(moves, known, {key: _sort_by_zones(of_key) for key, of_key in chains.items()})
+        key = moves.moves[chain.writes[0]].key
+        chains.setdefault(key, []).append(chain)
+    versions = {key: _sort_by_zones(of_key) for key, of_key in chains.items()}
+    return _complete_order(moves, known, versions)
 
 
 def by_what_follows(moves: Moves, known: Saturation) -> list[int] | None:
     """Guess that the writes follow the known edges, and otherwise their completions; None if that fails."""
     versions: dict[int, list[int]] = {}
-    for number in _sort_topologically(known.followers(), [move.response for move in moves.moves]) or ():
-        if moves.moves[number].leaves is not NOTHING:
-            versions.setdefault(moves.moves[number].key, []).append(number)
+    order = _sort_topologically(known.followers(), [move.response for move in moves.moves])
+    if order is None:
+        return None
+    for number in order:
+        move = moves.moves[number]
+        if move.leaves is not NOTHING:
+            versions.setdefault(move.key, []).append(number)
     return _complete_order(moves, known, versions)
 
 
 def _complete_order(moves: Moves, known: Saturation, versions: Versions) -> list[int] | None:
-    if sum(map(len, versions.values())) < sum(move.leaves is not NOTHING for move in moves.moves):
+    """Order all moves, given the order of the writes of each key; None if that leads to a cycle."""
+    ordered_count = sum(len(writes) for writes in versions.values())
+    write_count = sum(move.leaves is not NOTHING for move in moves.moves)
+    if ordered_count < write_count:
         return None  # two compare-and-sets replace the same value
     followers = known.followers()
-    after: dict[int, int] = {}
+    next_write: dict[int, int] = {}
     for writes in versions.values():
         for earlier, later in pairwise(writes):
-            after[earlier] = later
+            next_write[earlier] = later
             followers[earlier].append(later)
     for reader, source in enumerate(known.source):
         if source == reader:
             return None  # a compare-and-set that read its own write
-        if source >= 0 and (overwritten := after.get(source, reader)) != reader:
-            followers[reader].append(overwritten)
+        overwriter = next_write.get(source)
+        if overwriter is not None and overwriter != reader:
+            followers[reader].append(overwriter)
     return _sort_topologically(followers, [move.invoke for move in moves.moves])
 
 
 def _sort_topologically(followers: Sequence[Sequence[int]], rank: Sequence[int]) -> list[int] | None:
     """Sort the nodes of a graph, breaking ties by rank; None if it has a cycle."""
-    in_degree = [0] * len(followers)
-    for numbers in followers:
-        for number in numbers:
-            in_degree[number] += 1
-    ready = [(rank[number], number) for number, count in enumerate(in_degree) if not count]
-    heapify(ready)
-    order = []
-    while ready:
-        checkpoint()
-        number = heappop(ready)[1]
-        order.append(number)
-        for follower in followers[number]:
-            in_degree[follower] -= 1
-            if not in_degree[follower]:
-                heappush(ready, (rank[follower], follower))
-    return order if len(order) == len(followers) else None
+    order = list(with_checkpoints(walk_topologically(followers, rank)))
+    if len(order) < len(followers):
+        return None
+    return order
 
 
 class _Chain:
@@ -98,16 +100,22 @@ class _Chain:
 
     def __init__(self) -> None:
         self.writes: list[int] = []
-        self.first_end, self.last_start = -1, -1
+        self.first_end = NEVER
+        self.last_start = -1
+
+    def has_forward_zone(self) -> bool:
+        """Whether a value of this chain was certainly the current one all the way from `first_end` to `last_start`."""
+        return self.first_end < self.last_start
 
     def include(self, invoke: int, response: int) -> None:
         """Account for an operation that wrote or read a value of this chain."""
-        self.first_end = response if self.first_end < 0 else min(self.first_end, response)
+        self.first_end = min(self.first_end, response)
         self.last_start = max(self.last_start, invoke)
 
 
 def _find_chains(moves: Moves, source: Sequence[int]) -> Iterator[_Chain]:
-    successor: dict[int, int] = {}
+    """Yield a chain for each write that does not depend on another one."""
+    successor: dict[int, int] = {}  # write → the compare-and-set that replaced its value
     readers: dict[int, list[int]] = {}
     roots = []
     for number, move in enumerate(moves.moves):
@@ -119,30 +127,34 @@ def _find_chains(moves: Moves, source: Sequence[int]) -> Iterator[_Chain]:
             readers.setdefault(source[number], []).append(number)
     for root in roots:
         checkpoint()
-        chain, link = _Chain(), root
-        while link >= 0:
-            chain.writes.append(link)
-            for number in (link, *readers.get(link, ())):
+        chain = _Chain()
+        write: int | None = root
+        while write is not None:
+            chain.writes.append(write)
+            for number in (write, *readers.get(write, ())):
                 chain.include(moves.moves[number].invoke, moves.moves[number].response)
-            link = successor.get(link, -1)
+            write = successor.get(write)
         yield chain
 
 
 def _sort_by_zones(chains: Sequence[_Chain]) -> list[int]:
     """Order the chains with a forward zone by its start, and put the others between those zones."""
-    forward_zones = sorted(
-        (chain.first_end, chain.last_start) for chain in chains if chain.first_end < chain.last_start
-    )
+    zones = sorted((chain for chain in chains if chain.has_forward_zone()), key=lambda chain: chain.first_end)
+    sort_key: dict[_Chain, tuple[int, int]] = {}
     position = 0
-    placed: list[tuple[int, int, int, _Chain]] = []
+    # Invariant: the zones before `position` have ended when the last operation of this chain, or a later one, begins.
     for chain in sorted(chains, key=lambda chain: chain.last_start):
-        if chain.first_end < chain.last_start:
-            placed.append((chain.first_end, 0, 0, chain))
+        if chain.has_forward_zone():
+            sort_key[chain] = (chain.first_end, -1)
             continue
-        while position < len(forward_zones) and forward_zones[position][1] <= chain.last_start:
+        while position < len(zones) and zones[position].last_start <= chain.last_start:
             position += 1
-        covered = position < len(forward_zones) and forward_zones[position][0] < chain.last_start
-        moment = (forward_zones[position][0], 1, chain.last_start) if covered else (chain.last_start, 0, 0)
-        placed.append((*moment, chain))
-    placed.sort(key=lambda entry: entry[:3])
-    return [number for *_, chain in placed for number in chain.writes]
+        begins_inside_zone = position < len(zones) and zones[position].first_end < chain.last_start
+        if begins_inside_zone:
+            sort_key[chain] = (zones[position].first_end, chain.last_start)  # directly after that zone
+        else:
+            sort_key[chain] = (chain.last_start, -1)
+    writes: list[int] = []
+    for chain in sorted(sort_key, key=lambda chain: sort_key[chain]):
+        writes += chain.writes
+    return writes

@@ -13,7 +13,11 @@ If guarantees do not hold together, the verdict names the smallest sets of them 
 one is broken by itself, else pairs, and so on. `parts` then has a verdict for each such set and for each guarantee,
 which is broken if it is in one of the sets.
 
-`quick` is the fast path: it tries a likely order of the writes. `exact` decides everything else.
+`likely_order` is the fast path: it tries one order of the writes in O(n log n). `exact` decides everything else in
+O(n s), for n operations and s sessions.
+
+Sources: Terry et al. (PDIS 1994) for the guarantees; Brzeziński, Sobaniec and Wawrzyniak (PDP 2004) for PRAM;
+Bouajjani, Enea, Guerraoui and Hamza (POPL 2017) for CC and CCv.
 """
 
 from __future__ import annotations
@@ -232,11 +236,13 @@ class _Judge:
         self.spent = spent
         self.trace = trace.each_key_apart() if rules.definition.per_key else trace
         self.counts = {"reads": int(trace.reads.sum()), "writes": len(trace.writes), "keys": len(trace.keys)}
-        self.part_names = [guarantee for guarantee in GUARANTEES if guarantee in rules and len(rules.guarantees) > 1]
+        self.part_names: list[str] = []
+        if len(rules.guarantees) > 1:
+            self.part_names = [guarantee for guarantee in GUARANTEES if guarantee in rules]
 
     def verdict(self) -> Verdict:
         """Invalid if anything is wrong; unknown if something was left out; else valid."""
-        trace, counts = self.trace, self.counts
+        trace = self.trace
         if not len(trace):
             reason = "no operation is a read, a write or a cas."
             return self._verdict("unknown", "Nothing was read or written.", reason=reason)
@@ -245,13 +251,16 @@ class _Judge:
         except TimeIsUp:
             if not trace.impossible:
                 raise
-            findings, certificate = Findings(), {}
-        counts["obliged_reads"] = findings.obliged
+            # An impossible read is a violation, however little else was judged.
+            findings = Findings()
+            certificate = {}
+        self.counts["obliged_reads"] = findings.obliged
         if findings or trace.impossible:
             with overtime():
                 return self._invalid_verdict(findings)
         if findings.undecided or len(trace.ambiguous):
-            reason = f"judged by {self.rules.definition}, {findings.undecided or _describe_ambiguous_reads(trace)}"
+            why = findings.undecided or _describe_ambiguous_reads(trace)
+            reason = f"judged by {self.rules.definition}, {why}"
             return self._verdict("unknown", "Not every read could be judged.", reason=reason)
         return self._verdict("valid", self._describe_valid(findings.obliged), certificate=certificate)
 
@@ -262,8 +271,10 @@ class _Judge:
         order = str(self.rules.definition)
         return f"{order[0].upper()}{order[1:]} explains all {obliged:,} reads that had to see an earlier write."
 
-    def _verdict(self, answer: Answer, summary: str, reason: str = "", **more: Any) -> Verdict:
-        parts = more.pop("parts", None)
+    def _verdict(
+        self, answer: Answer, summary: str, reason: str = "", parts: tuple[Verdict, ...] | None = None, **more: Any
+    ) -> Verdict:
+        """Build the verdict. Unless `parts` is given, every guarantee gets the same answer."""
         if parts is None:
             parts = tuple(part_verdict(name, answer, summary=summary, reason=reason) for name in self.part_names)
         of_parts = answers_by_guarantee(parts)
@@ -281,7 +292,8 @@ class _Judge:
 
     def _invalid_verdict(self, findings: Findings) -> Verdict:
         """Report the smallest violated sets of guarantees, and for each guarantee whether it is in one."""
-        trace, counts = self.trace, dict[str, int]()
+        trace = self.trace
+        counts: dict[str, int] = {}
         by_guarantee: dict[str, list[Anomaly]] = {}
         if trace.impossible:
             counts[INTEGRITY] = len(trace.impossible)
@@ -291,9 +303,10 @@ class _Judge:
             with overtime():  # that search may have used up the time
                 explain = Explainer(trace, rules)
                 anomalies = [record_proven(explain.stale(read)) for read in violated.stale[:ANOMALIES_MAX]]
-                anomalies += [explain.cycle(violated.cycle)] if violated.cycle else []
+                if violated.cycle:
+                    anomalies.append(explain.cycle(violated.cycle))
             by_guarantee[explain.guarantee] = anomalies
-            counts[explain.guarantee] = len(violated.stale) or 1
+            counts[explain.guarantee] = len(violated.stale) or 1  # a cycle counts as one
         self.counts["anomalies"] = sum(counts.values())
         violations = [
             f"{format_count(number, 'violation')} of {name.replace('+', ' together with ')}"
@@ -311,15 +324,14 @@ class _Judge:
     def _parts(self, by_guarantee: Mapping[str, Sequence[Anomaly]], counts: Mapping[str, int]) -> Iterator[Verdict]:
         """One verdict for each guarantee, and one for whatever else is broken."""
         for name in self.part_names:
-            if name not in by_guarantee:
-                others = [
-                    other for other in by_guarantee if other in (INTEGRITY, WRITE_ORDER) or name in other.split("+")
-                ]
-                held = f"It held; judged by {self.rules.definition}."
-                if others:
-                    yield part_verdict(name, "invalid", summary=f"See {', '.join(others)}.")
-                else:
-                    yield part_verdict(name, "valid", summary=held)
+            if name in by_guarantee:
+                continue
+            # Every guarantee presupposes INTEGRITY and WRITE_ORDER, so it falls with them.
+            broken = [other for other in by_guarantee if other in (INTEGRITY, WRITE_ORDER) or name in other.split("+")]
+            if broken:
+                yield part_verdict(name, "invalid", summary=f"See {', '.join(broken)}.")
+            else:
+                yield part_verdict(name, "valid", summary=f"It held; judged by {self.rules.definition}.")
         for name, anomalies in by_guarantee.items():
             summary = f"{format_count(counts[name], 'violation')}."
             yield part_verdict(
@@ -330,6 +342,7 @@ class _Judge:
         """The findings for each of the smallest violated sets of guarantees."""
         if not findings:
             return {}
+        # Invariant: all smaller sets hold. The empty set is broken if versions contradict real time.
         for size in range(len(self.rules.guarantees)):
             broken: dict[Rules, Findings] = {}
             for subset in combinations([name for name in GUARANTEES if name in self.rules], size):
@@ -337,7 +350,7 @@ class _Judge:
                 if self.spent():
                     return {self.rules: findings}
                 try:
-                    wrong = judge(self.trace, rules, self.spent)[0]
+                    wrong, _ = judge(self.trace, rules, self.spent)
                 except TimeIsUp:
                     return {self.rules: findings}
                 if wrong:
@@ -365,11 +378,11 @@ class _Causal(_Judge):
         return f"None of {self.counts['reads']:,} reads returned a value that its session knew to be overwritten."
 
     def _invalid_verdict(self, findings: Findings) -> Verdict:
-        trace, explain = self.trace, Explainer(self.trace, self.rules, "causal")
+        trace = self.trace
+        explain = Explainer(trace, self.rules, guarantee="causal")
         anomalies = [explain.impossible(read) for read in trace.impossible[:ANOMALIES_MAX]]
-        anomalies += [
-            record_proven(explain.stale(read, findings.newer[read])) for read in findings.stale[:ANOMALIES_MAX]
-        ]
+        for read in findings.stale[:ANOMALIES_MAX]:
+            anomalies.append(record_proven(explain.stale(read, findings.newer[read])))
         self.counts["anomalies"] = len(trace.impossible) + len(findings.stale)
         stale = f"{len(findings.stale):,} of {format_count(self.counts['reads'], 'read')}"
         summary = f"{stale} returned what their session knew to be overwritten."
@@ -383,26 +396,23 @@ def judge(trace: Trace, rules: Rules, spent: Spent) -> tuple[Findings, dict[str,
     The fast path tries one likely order, and looks for reads that are stale by what their own session did. On 50,000
     operations it takes 0.1 to 0.4 s; `exact` alone takes 1 to 6 s.
 
-    Args:
-        trace: The reads and writes of the history.
-        rules: The guarantees, and what the order must respect.
-        spent: Says whether the budget is spent.
-
     Returns:
         What was found, and the certificate if there is an order.
     """
     certificate: dict[str, Any] = {"asked": rules.asked()}
     has_versions = bool(trace.believed[trace.keys].all())
     rank = trace.version if has_versions else quick.by_time(trace)
-    if (obliged := quick.serves(trace, rules, rank)) is not None:
-        if has_versions:
-            return Findings(obliged=obliged), certificate | {"by": "versions"}
+    obliged = quick.serves(trace, rules, rank)
+    if obliged is None:
+        stale = quick.stale(trace, rules)
+        if len(stale):
+            return Findings(stale=stale.tolist()), certificate
+        findings = exact.judge(trace, rules, spent)
+    elif has_versions:
+        return Findings(obliged=obliged), certificate | {"by": "versions"}
+    else:
         writes = trace.writes[rank[trace.writes] > NOTHING]
         findings = Findings(order=writes[np.argsort(rank[writes])], obliged=obliged)
-    elif len(stale := quick.stale(trace, rules)):
-        return Findings(stale.tolist()), certificate
-    else:
-        findings = exact.judge(trace, rules, spent)
     if findings.order is not None:
         certificate |= {"by": "order", "order": trace.invoke[findings.order].tolist()}
     elif findings.orders:
@@ -414,10 +424,11 @@ def judge(trace: Trace, rules: Rules, spent: Spent) -> tuple[Findings, dict[str,
 
 def _describe_ambiguous_reads(trace: Trace) -> str:
     """Why reads could not be traced to their writes."""
-    o, read_of_key = trace.history.operations, dict[int, int]()
+    keys = trace.history.operations.keys
+    read_of_key: dict[int, int] = {}
     for read in trace.ambiguous.tolist():
         read_of_key.setdefault(int(trace.key[read]), read)
-    examples = [f"{format_plain(trace.value(read))} at {format_key(o.keys[key])}" for key, read in read_of_key.items()]
+    examples = [f"{format_plain(trace.value(read))} at {format_key(keys[key])}" for key, read in read_of_key.items()]
     more = f" and {len(examples) - KEYS_NAMED_MAX} more" if len(examples) > KEYS_NAMED_MAX else ""
     return (
         f"{format_count(len(trace.ambiguous), 'read')} can be explained by several writes of one value:"

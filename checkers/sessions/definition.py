@@ -23,7 +23,10 @@ import msgspec
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.verdict import Answer, Verdict
 
-RYW, MR, MW, WFR = "read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads"
+RYW: Final = "read-your-writes"
+MR: Final = "monotonic-reads"
+MW: Final = "monotonic-writes"
+WFR: Final = "writes-follow-reads"
 GUARANTEES: Final = (RYW, MR, MW, WFR)
 ORDERS: Final = {
     "real-time": "one order of writes that respects real time",
@@ -48,19 +51,23 @@ class Definition:
 
     def known_by(self, header: Header) -> Definition:
         """Drop the real-time requirement if the header says that only sessions are ordered."""
-        return replace(self, order="convergent") if header.order == "session" and self.order == "real-time" else self
+        if header.order == "session" and self.order == "real-time":
+            return replace(self, order="convergent")
+        return self
 
     def named_in(self, verdict: Verdict) -> Verdict:
         """Return a verdict that says that it was reached by this definition."""
         return msgspec.structs.replace(verdict, definition=str(self), shared_order=self.order != "weak")
 
     def __str__(self) -> str:
-        return ORDERS[self.order] + (", each key by itself" if self.per_key else "")
+        if self.per_key:
+            return f"{ORDERS[self.order]}, each key by itself"
+        return ORDERS[self.order]
 
 
 REAL_TIME: Final = Definition()
-CONVERGENT: Final = Definition("convergent")
-WEAK: Final = Definition("weak")
+CONVERGENT: Final = Definition(order="convergent")
+WEAK: Final = Definition(order="weak")
 
 
 def part_verdict(guarantee: str, answer: Answer, **fields: Any) -> Verdict:
@@ -78,12 +85,15 @@ class Rules:
     @classmethod
     def of(cls, guarantees: Collection[str], definition: Definition) -> Rules:
         """The rules for some guarantees."""
-        return cls(frozenset(guarantees), definition)
+        return cls(guarantees=frozenset(guarantees), definition=definition)
 
     def __contains__(self, guarantee: str) -> bool:
         return guarantee in self.guarantees
 
     def asked(self) -> dict[str, Any]:
         """Describe the rules for a certificate."""
-        order, per_key = self.definition.order, self.definition.per_key
-        return {"guarantees": sorted(self.guarantees), "order": order, "per_key": per_key}
+        return {
+            "guarantees": sorted(self.guarantees),
+            "order": self.definition.order,
+            "per_key": self.definition.per_key,
+        }

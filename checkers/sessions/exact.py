@@ -11,7 +11,8 @@ order of the writes meets all conditions, which `checkers.sessions.arrange` find
 
 Sources: Viotti and Vukolić (ACM Computing Surveys 2016) for the sets; vector clocks with binary search as in AWDIT
 (Møldrup and Pavlogiannis, PLDI 2025).
-Limits: time and memory grow with operations × timelines.
+Cost: time and memory grow with operations × timelines. With an order for each session, the last step may be repeated
+for each session.
 """
 
 from __future__ import annotations
@@ -19,7 +20,8 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from itertools import permutations
+from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -32,6 +34,7 @@ from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.operations import NEVER
 
 Clock = NDArray[np.int32]
+"""Shape (width,), or (reads, width) for a block of reads. `_Clocks` says what the columns mean."""
 NUMBERS_AT_ONCE: Final = 1 << 21
 """The maximum number of clock entries in one block of reads."""
 TIME_OVER: Final = "the time ran out before every read was looked at."
@@ -73,31 +76,44 @@ class _Clocks:
     writes, a read reveals only a single write of another session. Then column `timelines + t` is n if the writes that
     the first n operations of timeline t read are visible.
 
+    For example, with two timelines and without monotonic writes, [3, 0, 0, 1] stands for the writes among the first
+    three operations of timeline 0, and the write that the first operation of timeline 1 read.
+
     Attributes:
         implied: For each write, the clock that a reader of it must also see.
         keep: Whether to keep `implied` for writes that have no readers left.
+        events: Invocations and responses as (number of the operation, whether it is the response).
+        complete: Whether `views` has reached the last read.
     """
 
     def __init__(self, trace: Trace, rules: Rules) -> None:
         self.trace = trace
-        self.ryw, self.mr, self.mw, self.wfr = (name in rules for name in (RYW, MR, MW, WFR))
-        self.width = len(trace.timelines) * (1 if self.mw else 2)
+        self.rules = rules
+        self.width = len(trace.timelines)
+        if MW not in rules:
+            self.width *= 2
         self.zero = np.zeros(self.width, np.int32)
         self.implied: dict[int, Clock] = {}
         self.keep = False
         self.complete = False
-        self.events = self._events_in_time_order() if trace.real_time else self._events_in_causal_order()
+        self.events = self._events_in_time_order()
+        if not trace.real_time:
+            self.events = self._events_in_causal_order()
+            if self.keep:
+                self._iterate_to_fixpoint()
 
     def views(self, spent: Callable[[], bool]) -> Iterator[tuple[Column, Clock]]:
         """Yield blocks of (reads, their clocks). Stops without setting `complete` if the budget is spent."""
         block_size = max(1, NUMBERS_AT_ONCE // self.width)
-        reads, views = list[int](), list[Clock]()
+        reads: list[int] = []
+        views: list[Clock] = []
         for read, view in self._run():
             reads.append(read)
             views.append(view)
             if len(reads) == block_size:
                 yield np.array(reads), np.stack(views)
-                reads, views = [], []
+                reads = []
+                views = []
                 if spent():
                     return
         if reads:
@@ -106,47 +122,80 @@ class _Clocks:
 
     def _run(self) -> Iterator[tuple[int, Clock]]:
         """Yield each read whose source is known, with its clock."""
-        trace, zero, implied, maximum = self.trace, self.zero, self.implied, np.maximum
-        session, timeline, position = trace.session.tolist(), trace.timeline.tolist(), (trace.place + 1).tolist()
-        source, reads = trace.source.tolist(), trace.reads.tolist()
-        readers, events_left = Counter(source), Counter(session[number] for number, _ in self.events)
-        # What each session knows from its finished writes and reads. Clocks are shared, so never modify an old one.
-        wrote, read = dict.fromkeys(session, zero), dict.fromkeys(session, zero)
-        required: dict[int, Clock] = {}
+        zero = self.zero
+        implied = self.implied
+        read_your_writes = RYW in self.rules
+        monotonic_reads = MR in self.rules
+        monotonic_writes = MW in self.rules
+        writes_follow_reads = WFR in self.rules
+        # Lists are faster than arrays for one entry at a time.
+        session_of = self.trace.session.tolist()
+        timeline = self.trace.timeline.tolist()
+        length = (self.trace.place + 1).tolist()  # of the timeline, up to and including the operation
+        source = self.trace.source.tolist()
+        is_read = self.trace.reads.tolist()
+        timeline_count = len(self.trace.timelines)
+
+        has_written = dict.fromkeys(session_of, zero)
+        has_read = dict.fromkeys(session_of, zero)
+        required: dict[int, Clock] = {}  # what each running read must see because of its own session
+        # These three serve only to drop clocks that nothing needs any more.
+        readers_left = Counter(source)
+        events_left = Counter(session_of[number] for number, _ in self.events)
         finished: set[int] = set()
-        for number, ends in self.events:
-            owner, write = session[number], number
-            if not ends and reads[number]:
-                required[number] = self._join(wrote[owner] if self.ryw else zero, read[owner] if self.mr else zero)
-            elif not ends:
-                implied[number] = self._join(wrote[owner] if self.mw else zero, read[owner] if self.wfr else zero)
-            elif not reads[number]:
-                wrote[owner] = clock = maximum(wrote[owner], implied[number])
-                clock[timeline[number]] = position[number]
-                finished.add(number)
+
+        # Invariant: `has_written` and `has_read` cover the writes that a session has finished and read so far, and all
+        # that these imply. Clocks are shared, so only one that was just made may be changed.
+        for number, is_response in self.events:
+            session = session_of[number]
+            write = number
+            if not is_response and is_read[number]:
+                own_writes = has_written[session] if read_your_writes else zero
+                own_reads = has_read[session] if monotonic_reads else zero
+                required[number] = self._join(own_writes, own_reads)
+            elif not is_response:
+                own_writes = has_written[session] if monotonic_writes else zero
+                own_reads = has_read[session] if writes_follow_reads else zero
+                implied[write] = self._join(own_writes, own_reads)
+            elif not is_read[number]:
+                clock = np.maximum(has_written[session], implied[write])
+                clock[timeline[write]] = length[write]
+                has_written[session] = clock
+                finished.add(write)
             else:
-                write, known = source[number], required.pop(number)
+                write = source[number]
+                known = required.pop(number)
                 if write == INITIAL:
                     yield number, known
                 elif write >= 0:
                     inherited = implied.get(write, zero)
                     yield number, self._join(known, inherited)
-                    read[owner] = clock = maximum(read[owner], inherited)
-                    by, reach = (write, position[write]) if self.mw else (number, position[number])
-                    column = timeline[by] + (0 if self.mw else len(trace.timelines))
-                    clock[column] = max(int(clock[column]), reach)
-                    readers[write] -= 1
-            if ends and write in finished and not readers[write] and not self.keep:
+                    if monotonic_writes:
+                        column = timeline[write]
+                        visible = length[write]
+                    else:
+                        column = timeline_count + timeline[number]
+                        visible = length[number]
+                    clock = np.maximum(has_read[session], inherited)
+                    clock[column] = max(int(clock[column]), visible)
+                    has_read[session] = clock
+                    readers_left[write] -= 1
+
+            if is_response and write in finished and not readers_left[write] and not self.keep:
                 del implied[write]
                 finished.remove(write)
-            events_left[owner] -= 1
-            if not events_left[owner]:
-                wrote[owner] = read[owner] = zero  # histories can have very many sessions
+            events_left[session] -= 1
+            if not events_left[session]:  # histories can have very many sessions
+                has_written[session] = zero
+                has_read[session] = zero
 
     def _join(self, first: Clock, second: Clock) -> Clock:
+        """The clock of all that either has. It may be one of the two, to save a copy."""
         if first is self.zero or first is second:
             return second
-        return first if second is self.zero else np.maximum(first, second)
+        if second is self.zero:
+            return first
+        return np.maximum(first, second)
 
     def _events_in_time_order(self) -> list[tuple[int, bool]]:
         """List all invocations and responses as (operation number, whether it is the response)."""
@@ -155,20 +204,23 @@ class _Clocks:
         moments = np.concatenate([trace.invoke, trace.response[ended]])
         numbers = np.concatenate([np.arange(len(trace)), ended])
         order = np.argsort(moments)
-        return list(zip(numbers[order].tolist(), (order >= len(trace)).tolist(), strict=True))
+        is_response = order >= len(trace)
+        return list(zip(numbers[order].tolist(), is_response.tolist(), strict=True))
 
     def _events_in_causal_order(self) -> list[tuple[int, bool]]:
-        """List the events of a history without real time, so that a write begins before a read of it ends.
+        """Reorder the events of a history without real time, so that a write begins before a read of it ends.
 
-        Sessions can wait for one another in a cycle. Then one proceeds anyway, and the clocks are iterated to a
-        fixpoint.
+        Sessions can wait for one another in a cycle. Then one proceeds anyway, and `keep` is set.
         """
-        trace, events, begun = self.trace, list[tuple[int, bool]](), set[int]()
+        trace = self.trace
         queues: dict[int, deque[tuple[int, bool]]] = {}
-        for event in self._events_in_time_order():
-            queues.setdefault(int(trace.session[event[0]]), deque()).append(event)
-        waiting: dict[int, list[int]] = {}
+        for number, is_response in self.events:
+            queues.setdefault(int(trace.session[number]), deque()).append((number, is_response))
+        events: list[tuple[int, bool]] = []
+        begun: set[int] = set()
+        waiting: dict[int, list[int]] = {}  # write → the sessions whose next event is the end of a read of it
         ready = list(queues)
+        # Invariant: every session with events left is ready, or waits for a write that has not begun.
         while ready or waiting:
             checkpoint()
             if not ready:
@@ -176,73 +228,76 @@ class _Clocks:
                 write = next(iter(waiting))
                 begun.add(write)
                 ready = waiting.pop(write)
-            queue = queues[session := ready.pop()]
+            session = ready.pop()
+            queue = queues[session]
             while queue:
-                number, ends = queue[0]
+                number, is_response = queue[0]
                 source = int(trace.source[number])
-                if ends and source >= 0 and source not in begun:
+                if is_response and source >= 0 and source not in begun:
                     waiting.setdefault(source, []).append(session)
                     break
                 events.append(queue.popleft())
-                if not ends and not trace.reads[number]:
+                if not is_response and not trace.reads[number]:
                     begun.add(number)
                     ready += waiting.pop(number, ())
-        while self.keep:
-            self.events, before = events, {write: clock.tobytes() for write, clock in self.implied.items()}
+        return events
+
+    def _iterate_to_fixpoint(self) -> None:
+        """Pass over the events until `implied` is stable. This ends, because clocks only grow."""
+        while True:
+            before = {write: clock.tobytes() for write, clock in self.implied.items()}
             for _ in self._run():
                 pass
-            if before == {write: clock.tobytes() for write, clock in self.implied.items()}:
-                break
-        return events
+            after = {write: clock.tobytes() for write, clock in self.implied.items()}
+            if before == after:
+                return
 
 
 # ── what that means for the order of writes ──────────────────────────────────────────────────────────────────────────
 
 
 def judge(trace: Trace, rules: Rules, spent: Callable[[], bool]) -> Findings:
-    """Decide whether some order of the writes explains every read.
-
-    Args:
-        trace: The reads and writes of the history.
-        rules: The guarantees, and what the order must respect.
-        spent: Says whether the budget is spent.
-    """
-    findings, clocks = Findings(), _Clocks(trace, rules)
-    reads = _Obligations(trace, rules, clocks.width)
+    """Decide whether some order of the writes explains every read. Gives up when `spent` returns True."""
+    findings = Findings()
+    clocks = _Clocks(trace, rules)
+    obligations = _Obligations(trace, rules, clocks.width)
     conditions: list[Conditions] = []
-    for block, views in clocks.views(spent):
+    for reads, views in clocks.views(spent):
         checkpoint()
-        stale, obliged, batch = reads.conditions(block, views)
-        findings.stale += stale.tolist()
-        findings.obliged += obliged
-        conditions.append(batch)
-    if not findings and clocks.complete:
+        block = obligations.of_block(reads, views)
+        findings.stale += block.stale.tolist()
+        findings.obliged += block.obliged
+        conditions.append(block.conditions)
+    if findings.stale:
+        return findings
+    if clocks.complete:
         _arrange(trace, rules, conditions, findings, spent)
-    elif not findings:
+    else:
         findings.undecided = TIME_OVER
     return findings
 
 
 def overwritten(trace: Trace, rules: Rules, spent: Callable[[], bool]) -> Findings:
-    """Find reads of a write that their session knew to be overwritten.
+    """Find reads of a write that their session knew to be overwritten. Gives up when `spent` returns True.
 
-    Args:
-        trace: The reads and writes of the history.
-        rules: The guarantees, and what the order must respect.
-        spent: Says whether the budget is spent.
+    Such a read had to see another write of its key, which in turn implies the write that the read returned.
     """
-    findings, clocks = Findings(), _Clocks(trace, rules)
+    findings = Findings()
+    clocks = _Clocks(trace, rules)
     clocks.keep = True
-    reads = _Obligations(trace, rules, clocks.width)
-    timeline, position = trace.timeline.tolist(), trace.place.tolist()
-    for block, views in clocks.views(spent):
-        stale, obliged, batch = reads.conditions(block, views)
-        findings.obliged += obliged
-        findings.newer.update(dict.fromkeys(stale.tolist(), -1))
-        last = batch.lists.items[batch.stop - 1]
+    obligations = _Obligations(trace, rules, clocks.width)
+    timeline = trace.timeline.tolist()
+    position = trace.place.tolist()
+    for reads, views in clocks.views(spent):
+        block = obligations.of_block(reads, views)
+        findings.obliged += block.obliged
+        findings.newer.update(dict.fromkeys(block.stale.tolist(), -1))
+        batch = block.conditions
+        last = batch.lists.items[batch.stop - 1]  # the last write of a list implies all that the earlier ones do
         if trace.real_time:  # a write that began earlier cannot have seen the source
             later = np.flatnonzero(trace.invoke[last] > trace.invoke[batch.after])
-            batch, last = batch.only(later), last[later]
+            batch = batch.only(later)
+            last = last[later]
         assert batch.read is not None
         for read, source, write in zip(batch.read.tolist(), batch.after.tolist(), last.tolist(), strict=True):
             if write != source and clocks.implied[write][timeline[source]] > position[source]:
@@ -253,45 +308,78 @@ def overwritten(trace: Trace, rules: Rules, spent: Callable[[], bool]) -> Findin
     return findings
 
 
+class _JudgedReads(NamedTuple):
+    """The reads of a block that are certainly stale, how many had to see a write, and conditions for the others."""
+
+    stale: Column
+    obliged: int
+    conditions: Conditions
+
+
 class _Obligations:
-    """What reads have to see, as conditions on the order of writes."""
+    """What reads have to see, as conditions on the order of writes.
+
+    There is one list of writes for each key and clock column, named key * width + column. The entry of a clock in that
+    column says how much of the list a read of the key has to see.
+    """
 
     def __init__(self, trace: Trace, rules: Rules, width: int) -> None:
-        self.trace, self.width = trace, width
+        self.trace = trace
+        self.width = width
         self.real_time = rules.definition.order == "real-time"
-        timelines, writes = len(trace.timelines), trace.writes
-        read = np.flatnonzero(trace.source >= 0) if width > timelines else writes[:0]
-        items = np.concatenate([writes, trace.source[read]])
-        column = np.concatenate([trace.timeline[writes], trace.timeline[read] + timelines])
-        ops = np.concatenate([writes, read])
-        # One list of writes for each pair of key and clock column.
-        group = trace.key[ops] * width + column
-        self.names = np.unique(group)
-        self.lists = Lists.of(items, group, trace.place[ops])
-        self.newest, self.latest = self.lists.running_max(trace.version), self.lists.running_max(trace.invoke)
-        self.last_response = self.lists.running_max(np.minimum(trace.response, int(trace.invoke.max()) + 1))
+        writes = trace.writes
+        reads = np.empty(0, np.int64)
+        if MW not in rules:  # only then do clocks have columns for what was read
+            reads = np.flatnonzero(trace.source >= 0)
+        shown_by = np.concatenate([writes, reads])
+        items = np.concatenate([writes, trace.source[reads]])
+        column = np.concatenate([trace.timeline[writes], trace.timeline[reads] + len(trace.timelines)])
+        name = trace.key[shown_by] * width + column
+        self.names = np.unique(name)
+        self.lists = Lists.of(items, name, trace.place[shown_by])
 
-    def conditions(self, reads: Column, views: Clock) -> tuple[Column, int, Conditions]:
-        """Return (the certainly stale reads, the number of reads that had to see a write, conditions for the rest)."""
-        trace, width = self.trace, self.width
-        low = np.searchsorted(self.names, trace.key[reads] * width)
-        count = np.searchsorted(self.names, (trace.key[reads] + 1) * width) - low
-        # Pair each read with every list of its key: low = [4, 0], count = [2, 1] gives reads 0, 0, 1 and lists 4, 5, 0.
-        which = np.repeat(np.arange(len(reads)), count)
-        names = self.names[np.arange(len(which)) - np.repeat(np.cumsum(count) - count - low, count)]
-        reach = views[which, names % width]
-        pairs = np.flatnonzero(reach)
-        start, stop = self.lists.until(names[pairs], reach[pairs])
-        pairs, start, stop = pairs[stop > start], start[stop > start], stop[stop > start]
-        read = reads[which[pairs]]
-        source, last = trace.source[read], stop - 1
-        stale = (source == INITIAL) | ((trace.version[source] > NOTHING) & (self.newest[last] > trace.version[source]))
-        needed = ~stale
+        # Shape (items,): the maximum from the start of an item's list up to the item.
+        self.newest_version = self.lists.running_max(trace.version)
+        self.last_invoke = self.lists.running_max(trace.invoke)
+        after_last_invoke = int(trace.invoke.max()) + 1  # as good as NEVER, which would overflow
+        self.last_response = self.lists.running_max(np.minimum(trace.response, after_last_invoke))
+
+    def of_block(self, reads: Column, views: Clock) -> _JudgedReads:
+        """Judge some reads, given a clock for each."""
+        trace = self.trace
+        read, start, stop = self._visible_prefixes(reads, views)
+        source = trace.source[read]
+        last = stop - 1
+        saw_newer_version = (trace.version[source] > NOTHING) & (self.newest_version[last] > trace.version[source])
+        is_stale = (source == INITIAL) | saw_newer_version
+        is_needed = ~is_stale
         if self.real_time:
-            stale |= self.latest[last] > trace.response[source]
-            needed = ~stale & (self.last_response[last] >= trace.invoke[source])  # otherwise real time implies it
-        conditions = Conditions("sees", self.lists, source, start, stop, read).only(needed)
-        return np.unique(read[stale]), len(np.unique(read)), conditions
+            is_stale |= self.last_invoke[last] > trace.response[source]
+            follows_from_real_time = self.last_response[last] < trace.invoke[source]
+            is_needed = ~is_stale & ~follows_from_real_time
+        conditions = Conditions(rule="sees", lists=self.lists, after=source, start=start, stop=stop, read=read)
+        return _JudgedReads(
+            stale=np.unique(read[is_stale]),
+            obliged=len(np.unique(read)),
+            conditions=conditions.only(is_needed),
+        )
+
+    def _visible_prefixes(self, reads: Column, views: Clock) -> tuple[Column, Column, Column]:
+        """Return the columns (read, start, stop): the read has to see lists.items[start:stop], which is not empty."""
+        key = self.trace.key[reads]
+        first_list = np.searchsorted(self.names, key * self.width)
+        list_count = np.searchsorted(self.names, (key + 1) * self.width) - first_list
+        # Pair each read with every list of its key. first_list = [4, 0] and list_count = [2, 1] give the pairs
+        # (read 0, list 4), (read 0, list 5) and (read 1, list 0).
+        read_of_pair = np.repeat(np.arange(len(reads)), list_count)
+        first_pair = np.cumsum(list_count) - list_count
+        list_of_pair = np.arange(len(read_of_pair)) + np.repeat(first_list - first_pair, list_count)
+        names = self.names[list_of_pair]
+        visible = views[read_of_pair, names % self.width]
+        pairs = np.flatnonzero(visible)
+        start, stop = self.lists.until(names[pairs], visible[pairs])
+        has_writes = stop > start
+        return reads[read_of_pair[pairs[has_writes]]], start[has_writes], stop[has_writes]
 
 
 def _arrange(
@@ -327,29 +415,33 @@ def _base_conditions(trace: Trace, rules: Rules, writes: Column) -> Iterator[Con
     scope = trace.key if rules.definition.per_key else np.zeros_like(trace.key)
     versioned = writes[trace.version[writes] > NOTHING]
     versions = Lists.of(versioned, trace.key[versioned], trace.version[versioned])
-    yield Conditions("version", versions, versioned, *versions.until(trace.key[versioned], trace.version[versioned]))
+    yield Conditions.after_prefix("version", versions, versioned, trace.key[versioned], trace.version[versioned])
     if rules.definition.order == "real-time":
-        done = writes[trace.response[writes] != NEVER]
-        ended = Lists.of(done, scope[done], trace.response[done])
-        yield Conditions("real-time", ended, writes, *ended.until(scope[writes], trace.invoke[writes]))
-    number, timeline, length = _session_prefixes(trace, writes)
+        finished = writes[trace.response[writes] != NEVER]
+        by_response = Lists.of(finished, scope[finished], trace.response[finished])
+        yield Conditions.after_prefix("real-time", by_response, writes, scope[writes], trace.invoke[writes])
+    write, timeline, length = _session_prefixes(trace, writes)
     if MW in rules and rules.definition.order != "real-time":  # real time implies session order
-        own = Lists.of(writes, trace.timeline[writes], trace.place[writes])
-        yield Conditions("session", own, number, *own.until(timeline, length))
+        written = Lists.of(writes, trace.timeline[writes], trace.place[writes])
+        yield Conditions.after_prefix("session", written, write, timeline, length)
     if WFR in rules:
-        own = Lists.of(trace.source[reads], trace.timeline[reads], trace.place[reads])
-        yield Conditions("read-before", own, number, *own.until(timeline, length))
+        returned = Lists.of(trace.source[reads], trace.timeline[reads], trace.place[reads])
+        yield Conditions.after_prefix("read-before", returned, write, timeline, length)
 
 
 def _session_prefixes(trace: Trace, numbers: Column) -> tuple[Column, Column, Column]:
-    """Find what had ended in its session when an operation began: (operation, timeline, how much of the timeline)."""
-    parts = [(numbers, trace.timeline[numbers], trace.place[numbers])]
-    for timelines in trace.timelines_of.values():
-        for timeline in timelines if len(timelines) > 1 else ():
-            ended = trace.response[trace.timelines[timeline]]
-            for other in timelines:
-                if other != timeline:
-                    others = np.intersect1d(numbers, trace.timelines[other])
-                    parts.append((others, np.full(len(others), timeline), np.searchsorted(ended, trace.invoke[others])))
-    numbers, of_timeline, length = (np.concatenate(columns) for columns in zip(*parts, strict=True))
-    return numbers, of_timeline, length
+    """Find what had ended in its session when each of some operations began.
+
+    Returns three columns. The row (7, 2, 3) says that operation 7 began after the first 3 operations of timeline 2.
+    """
+    operations = [numbers]
+    timelines = [trace.timeline[numbers]]
+    lengths = [trace.place[numbers]]
+    for of_session in trace.timelines_of.values():
+        for timeline, other in permutations(of_session, 2):
+            responses = trace.response[trace.timelines[timeline]]
+            in_other = np.intersect1d(numbers, trace.timelines[other])
+            operations.append(in_other)
+            timelines.append(np.full(len(in_other), timeline))
+            lengths.append(np.searchsorted(responses, trace.invoke[in_other]))
+    return np.concatenate(operations), np.concatenate(timelines), np.concatenate(lengths)

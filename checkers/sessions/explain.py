@@ -41,17 +41,20 @@ class Explainer:
     """Builds the anomalies of one history under one set of rules."""
 
     def __init__(self, trace: Trace, rules: Rules, guarantee: str = "") -> None:
-        self.trace, self.rules = trace, rules
+        self.trace = trace
+        self.rules = rules
         names = [name for name in GUARANTEES if name in rules]
         self.guarantee = guarantee or "+".join(names) or WRITE_ORDER
         self.several_keys = len(trace.keys) > 1
 
     def impossible(self, problem: Impossible) -> Anomaly:
         """Explain a read that no write can have produced."""
-        read, write = problem.read, problem.write
+        read = problem.read
         sentence = f"{self._client(read)} read {self._format_access(read)}, {IMPOSSIBLE[problem.rule]}."
         certificate = {"read": self._invoke(read)}
-        shown = [read] if write < 0 else [read, write]
+        shown = [read]
+        if problem.write >= 0:
+            shown.append(problem.write)
         return self._anomaly(INTEGRITY, sentence, shown, read, problem.rule, certificate)
 
     def stale(self, read: int, overwriter: int = -1) -> Anomaly:
@@ -61,14 +64,19 @@ class Explainer:
             read: The number of the read.
             overwriter: The later write, if it is later only because its session had seen the first.
         """
-        trace, source = self.trace, int(self.trace.source[read])
+        trace = self.trace
+        source = int(trace.source[read])
 
-        def later(write: int) -> bool:
+        def is_later(write: int) -> bool:
             return bool(trace.key[write] == trace.key[read]) and self._why_later(source, write) != ""
 
-        hops = path(trace, self.rules, read, overwriter if overwriter >= 0 else later)
+        if overwriter >= 0:
+            hops = path(trace, self.rules, read, wanted=overwriter)
+            why = "causal"
+        else:
+            hops = path(trace, self.rules, read, wanted=is_later)
+            why = self._why_later(source, hops[-1].write)
         newer = hops[-1].write
-        why = "causal" if overwriter >= 0 else self._why_later(source, newer)
         old = f"the older {self._format_access(read)}"
         if source == INITIAL:
             old = f"{self._format_access(read)}, as if nothing had been written"
@@ -85,6 +93,7 @@ class Explainer:
                 f"{self._format_value(newer)} began."
             )
             shown += [source, newer]
+        # The certificate is a cycle of two steps: the read puts `newer` before its source, and `why` puts it after.
         before = None if source == INITIAL else self._invoke(source)
         back: dict[str, Any] = {"before": before, "after": self._invoke(newer), "rule": why}
         if why == "causal":
@@ -97,7 +106,10 @@ class Explainer:
 
     def cycle(self, waits: Sequence[Wait]) -> Anomaly:
         """Explain writes that must precede one another in a cycle."""
-        parts, steps, shown, reads = [], [], list[int](), list[int]()
+        parts: list[str] = []
+        steps: list[dict[str, Any]] = []
+        shown: list[int] = []
+        reads: list[int] = []
         last = max(range(len(waits)), key=lambda position: waits[position].read)
         for wait in [*waits[last + 1 :], *waits[: last + 1]]:  # the culprit comes last
             before, after, rule, read = wait
@@ -124,11 +136,16 @@ class Explainer:
     def _anomaly(
         self, guarantee: str, sentence: str, shown: Sequence[int], culprit: int, rule: str, certificate: dict[str, Any]
     ) -> Anomaly:
-        key = self.trace.history.operations.keys[self.trace.key[culprit]]
-        name = rule if guarantee == INTEGRITY else guarantee
-        ops = tuple(sorted({self._invoke(number) for number in shown}))
-        certificate = certificate | {"asked": self.rules.asked()}
-        return Anomaly(name, guarantee, sentence, key, ops, self._invoke(culprit), "", rule, certificate)
+        return Anomaly(
+            name=rule if guarantee == INTEGRITY else guarantee,
+            guarantee=guarantee,
+            sentence=sentence,
+            key=self.trace.history.operations.keys[self.trace.key[culprit]],
+            ops=tuple(sorted({self._invoke(number) for number in shown})),
+            culprit=self._invoke(culprit),
+            rule=rule,
+            certificate=certificate | {"asked": self.rules.asked()},
+        )
 
     # ── what is known of the order ───────────────────────────────────────────────────────────────────────────────────
 
@@ -139,14 +156,21 @@ class Explainer:
             return "initial"
         if trace.version[source] > NOTHING and trace.version[write] > trace.version[source]:
             return "version"
-        timed = self.rules.definition.order == "real-time"
-        return "real-time" if timed and trace.response[source] < trace.invoke[write] else ""
+        if self.rules.definition.order == "real-time" and trace.response[source] < trace.invoke[write]:
+            return "real-time"
+        return ""
 
     def _sees_step(self, read: int, hops: Sequence[Hop]) -> dict[str, Any]:
         return {"rule": "sees", "read": self._invoke(read), "path": self._encode_path(hops)}
 
     def _encode_path(self, hops: Sequence[Hop]) -> list[list[Any]]:
-        return [[rule, self._invoke(write), *([self._invoke(by)] if by >= 0 else [])] for rule, write, by in hops]
+        encoded = []
+        for hop in hops:
+            entry = [hop.rule, self._invoke(hop.write)]
+            if hop.read >= 0:
+                entry.append(self._invoke(hop.read))
+            encoded.append(entry)
+        return encoded
 
     def _ops_on_path(self, hops: Sequence[Hop]) -> list[int]:
         """Select the operations of a path to show: the read of a write if there is one, else the write."""
@@ -160,22 +184,31 @@ class Explainer:
         for position, hop in enumerate(hops):
             if hop.rule == RETURNED:
                 continue
-            here = hops[position - 1].write if position else start
+            if position == 0:
+                here = start
+                before = ""
+            else:
+                here = hops[position - 1].write
+                written = "that" if parts else self._format_value(here)
+                before = f"before writing {written}, "
             did = "read" if hop.rule in ("earlier-read", "read-before") else "written"
-            before = f"before writing {'that' if parts else self._format_value(here)}, " if position else ""
             parts.append(f"{before}{self._client(here)} had {did} {self._format_value(hop.write)}")
         return ", and ".join(parts)
 
     def _describe_read(self, wait: Wait, hops: Sequence[Hop]) -> str:
         """A read that puts one write before another."""
-        before, after, read = self._format_value(wait.before), self._format_value(wait.after), wait.read
+        before = self._format_value(wait.before)
+        after = self._format_value(wait.after)
+        read = wait.read
         if len(hops) == 1 and hops[0].rule != RETURNED:
             did = "wrote" if hops[0].rule == "own-write" else "read"
             return f"{self._client(read)} {did} {before}, then read {after}"
         return f"{self._client(read)} read {after}, not {before}, although {self._describe_path(read, hops)}"
 
     def _describe_order(self, wait: Wait) -> str:
-        before, after, who = self._format_value(wait.before), self._format_value(wait.after), self._client(wait.after)
+        before = self._format_value(wait.before)
+        after = self._format_value(wait.after)
+        who = self._client(wait.after)
         return {
             "session": f"{who} wrote {before} before {after}",
             "read-before": f"{who} read {before} before it wrote {after}",
@@ -186,22 +219,33 @@ class Explainer:
     def _format_value(self, number: int) -> str:
         """A value, with its key where there are several."""
         key = self.trace.history.operations.keys[self.trace.key[number]]
-        return format_plain(self.trace.value(number)) + (f" at {format_key(key)}" if self.several_keys else "")
+        value = format_plain(self.trace.value(number))
+        if self.several_keys:
+            return f"{value} at {format_key(key)}"
+        return value
 
     def _format_access(self, number: int) -> str:
         """For example: 17 (version 1.12) from n4. Only reads name their node."""
-        trace, o = self.trace, self.trace.history.operations
+        trace = self.trace
+        operations = trace.history.operations
         row = int(trace.row[number])
-        has_version = trace.believed[trace.key[number]] and o.generation[row] >= 0
-        version = f" (version {format_version((int(o.generation[row]), int(o.log_index[row])))})" if has_version else ""
-        node = o.names[o.node[row]] if trace.reads[number] else None
-        return f"{format_plain(trace.value(number))}{version}{'' if node is None else f' from {node}'}"
+        text = format_plain(trace.value(number))
+        if trace.believed[trace.key[number]] and operations.generation[row] >= 0:
+            version = (int(operations.generation[row]), int(operations.log_index[row]))
+            text += f" (version {format_version(version)})"
+        node = operations.names[operations.node[row]]
+        if trace.reads[number] and node is not None:
+            text += f" from {node}"
+        return text
 
     def _client(self, number: int) -> str:
         """For example: p3, or "session a" if the session has a name."""
-        o, row = self.trace.history.operations, self.trace.row[number]
-        name = o.names[o.session[row]]
-        return process_name(name) if o.session[row] == o.process[row] else f"session {name}"
+        operations = self.trace.history.operations
+        row = self.trace.row[number]
+        name = operations.names[operations.session[row]]
+        if operations.session[row] == operations.process[row]:
+            return process_name(name)
+        return f"session {name}"
 
     def _invoke(self, number: int) -> int:
         return int(self.trace.invoke[number])

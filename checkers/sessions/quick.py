@@ -7,8 +7,14 @@ keys; for them, T considers only writes of the read's key, which is exact.
 
     wrote a=1 (version 4), read b=2 (version 9), read a=1 (version 4)      correct if versions 5 to 9 did not write a
 
-This decides most valid histories at millions of operations per second. `stale` finds most violations as fast: reads
-that are older than what their own session had written or read. `checkers.sessions.exact` decides the rest.
+This confirms most valid histories. `stale` finds most violations: reads that are older than what their own session had
+written or read. `checkers.sessions.exact` decides the rest.
+
+An order of writes is given as a rank: an int64 array of the shape (operations,). [1, NOTHING, 0] says that write 2
+precedes write 0, and that operation 1 is a read, or a write that need not have happened.
+
+Cost: O(n log n), all of it in NumPy.
+Source: Terry et al. (PDIS 1994) enforce the guarantees in this way, with a vector in the place of T.
 """
 
 from __future__ import annotations
@@ -16,7 +22,7 @@ from __future__ import annotations
 import numpy as np
 
 from splitbrain.checkers.sessions.definition import MR, MW, RYW, WFR, Rules
-from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, UNKNOWN, Column, Trace
+from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, UNKNOWN, Column, Marks, Trace, pair_codes
 from splitbrain.harness.history.operations import NEVER
 
 
@@ -33,47 +39,51 @@ def by_time(trace: Trace) -> Column:
 
 
 def serves(trace: Trace, rules: Rules, rank: Column) -> int | None:
-    """Try to confirm that an order of writes explains every read.
-
-    Args:
-        trace: The reads and writes of the history.
-        rules: The guarantees, and what the order must respect.
-        rank: For each write, its position in the order; NOTHING if it need not have happened.
+    """Try to confirm that the order of writes given by `rank` explains every read.
 
     Returns:
-        How many reads had to see some write, or None if the order is not confirmed.
+        How many reads had to see some write, or None if the order is not confirmed. None proves nothing.
     """
-    writes, reads = trace.writes[rank[trace.writes] > NOTHING], np.flatnonzero(trace.source != UNKNOWN)
-    done = writes[trace.response[writes] != NEVER]
-    source_rank = np.append(rank, NOTHING)[np.maximum(trace.source, -1)]
-    source_rank[trace.source < 0] = NOTHING
+    writes = trace.writes[rank[trace.writes] > NOTHING]
     if not _keeps_versions(trace, writes, rank):
         return None
+    finished = writes[trace.response[writes] != NEVER]
+    reads = np.flatnonzero(trace.source != UNKNOWN)
+    source = trace.source[reads]
+    returned_rank = np.where(source == INITIAL, NOTHING, rank[source])
     across_keys = (MW in rules or WFR in rules) and not rules.definition.per_key
-    session, key, begun, ended = trace.session, trace.key, trace.invoke, trace.response
-    own = session if across_keys else _session_and_key(trace, rules)
 
-    def written(group: Column, ops: Column) -> Column:
-        """Per operation the newest write of its group that had ended before it began."""
-        return newest(group[done], ended[done], rank[done], group[ops], begun[ops])
+    def newest_written(group: Column, ops: Column) -> Column:
+        """For each operation, the newest write of its group that had ended before it began."""
+        return newest(group[finished], trace.response[finished], rank[finished], group[ops], trace.invoke[ops])
 
-    def read(group: Column, ops: Column) -> Column:
-        """Per operation the newest write that its group had read before it began."""
-        return newest(group[reads], ended[reads], source_rank[reads], group[ops], begun[ops])
+    def newest_read(group: Column, ops: Column) -> Column:
+        """For each operation, the newest write that its group had read before it began."""
+        return newest(group[reads], trace.response[reads], returned_rank, group[ops], trace.invoke[ops])
 
+    # Every write must be newer than all that has to precede it.
     if rules.definition.order == "real-time":
         # Without cross-key guarantees, per-key orders that respect real time can always be merged.
-        if np.any(written(np.zeros_like(key) if across_keys else key, writes) >= rank[writes]):
+        scope = np.zeros_like(trace.key) if across_keys else trace.key
+        if np.any(newest_written(scope, writes) >= rank[writes]):
             return None
-    elif MW in rules and np.any(written(session, writes) >= rank[writes]):
+    elif MW in rules and np.any(newest_written(trace.session, writes) >= rank[writes]):
         return None
-    if WFR in rules and np.any(read(session, writes) >= rank[writes]):
+    if WFR in rules and np.any(newest_read(trace.session, writes) >= rank[writes]):
         return None
-    known = written(own, reads) if RYW in rules else np.full(len(reads), NOTHING)
-    known = np.maximum(known, read(own, reads)) if MR in rules else known
+
+    # No read may be older than the newest write of its key up to T; see the module docstring.
+    group = trace.session if across_keys else _session_and_key(trace, rules)
+    must_see = np.full(len(reads), NOTHING)
+    if RYW in rules:
+        must_see = newest_written(group, reads)
+    if MR in rules:
+        must_see = np.maximum(must_see, newest_read(group, reads))
     if across_keys:
-        known = _newest_of_key(key, rank, writes, reads, known)
-    return None if np.any(known > source_rank[reads]) else int(np.count_nonzero(known > NOTHING))
+        must_see = _newest_of_key(trace.key, rank, writes, reads, must_see)
+    if np.any(must_see > returned_rank):
+        return None
+    return int(np.count_nonzero(must_see > NOTHING))
 
 
 def stale(trace: Trace, rules: Rules) -> Column:
@@ -81,26 +91,41 @@ def stale(trace: Trace, rules: Rules) -> Column:
 
     For read-your-writes and monotonic reads, this finds every read that a single write proves stale.
     """
-    reads, writes = np.flatnonzero(trace.source != UNKNOWN), trace.writes[trace.response[trace.writes] != NEVER]
-    source, own = trace.source[reads], _session_and_key(trace, rules)
-    traced = reads[source >= 0]
-    # A write is newer if its version is greater, or if it began after the other had ended.
-    timed = rules.definition.order == "real-time"
-    ended = np.where(source == INITIAL, NOTHING, trace.response[source] if timed else NEVER)
-    version = np.where(trace.version[source] > NOTHING, trace.version[source], NEVER)
-    late = np.zeros(len(reads), np.bool_)
-    for age, threshold in ((trace.invoke, ended), (trace.version, version)):
-        for guarantee, by, known in ((RYW, writes, writes), (MR, traced, trace.source[traced])):
-            if guarantee in rules:
-                late |= newest(own[by], trace.response[by], age[known], own[reads], trace.invoke[reads]) > threshold
-    return reads[late]
+    reads = np.flatnonzero(trace.source != UNKNOWN)
+    source = trace.source[reads]
+    group = _session_and_key(trace, rules)
+
+    # A write is newer than a read's source if it began after the source had ended, or if its version is greater.
+    # Every event comes after NOTHING, and neither an event nor a version comes after NEVER.
+    source_ended = np.full(len(reads), NEVER)
+    if rules.definition.order == "real-time":
+        source_ended = trace.response[source]
+    source_ended[source == INITIAL] = NOTHING
+    source_version = np.where(trace.version[source] > NOTHING, trace.version[source], NEVER)
+
+    def knew_newer(shown_by: Column, writes: Column) -> Marks:
+        """Mark the reads whose session knew a newer write. It knows writes[i] once shown_by[i] has ended."""
+        is_newer = np.zeros(len(reads), np.bool_)
+        for age, of_source in ((trace.invoke, source_ended), (trace.version, source_version)):
+            known = newest(group[shown_by], trace.response[shown_by], age[writes], group[reads], trace.invoke[reads])
+            is_newer |= known > of_source
+        return is_newer
+
+    is_stale = np.zeros(len(reads), np.bool_)
+    if RYW in rules:
+        finished = trace.writes[trace.response[trace.writes] != NEVER]
+        is_stale |= knew_newer(shown_by=finished, writes=finished)
+    if MR in rules:
+        traced = reads[source >= 0]
+        is_stale |= knew_newer(shown_by=traced, writes=trace.source[traced])
+    return reads[is_stale]
 
 
 def _session_and_key(trace: Trace, rules: Rules) -> Column:
     """Give each pair of session and key a number, for every operation."""
     if rules.definition.per_key:
         return trace.session  # see `Trace.each_key_apart`
-    return trace.session * (int(trace.key.max()) + 1) + trace.key
+    return pair_codes(trace.session, trace.key)
 
 
 def _keeps_versions(trace: Trace, writes: Column, rank: Column) -> bool:
@@ -114,7 +139,9 @@ def _keeps_versions(trace: Trace, writes: Column, rank: Column) -> bool:
 
 
 def newest(group: Column, ended: Column, rank: Column, query_group: Column, begun: Column) -> Column:
-    """For each query, find the highest rank that its group had learned before its event.
+    """For each query, find the highest rank that its group had learned before its event. Takes O(events).
+
+    If group 0 learns rank 7 at event 3, then its query at event 2 gives NOTHING, and its query at event 4 gives 7.
 
     Args:
         group, ended, rank: One entry per fact: the group that learned it, the event index, and its rank.
@@ -124,8 +151,12 @@ def newest(group: Column, ended: Column, rank: Column, query_group: Column, begu
         A rank for each query, or NOTHING.
     """
     size = int(max(ended.max(initial=0), begun.max(initial=0))) + 1
-    group_at, ranks = np.full(size, -1), np.zeros(size, np.int64)
-    group_at[begun], group_at[ended], ranks[ended] = query_group, group, rank + 1
+    # Both arrays are indexed by event. Ranks are stored plus one, so that NOTHING is 0.
+    group_at = np.full(size, -1)
+    group_at[begun] = query_group
+    group_at[ended] = group
+    ranks = np.zeros(size, np.int64)
+    ranks[ended] = rank + 1
     events = np.flatnonzero(group_at >= 0)
     events = events[_argsort_groups(group_at[events])]
     # Raising each group above the previous one makes a single accumulate restart at every group.
@@ -137,8 +168,11 @@ def newest(group: Column, ended: Column, rank: Column, query_group: Column, begu
 def _argsort_groups(groups: Column) -> Column:
     """A stable order by group, 16 bits at a time: NumPy sorts these in linear time."""
     order = np.arange(len(groups))
-    for shift in range(0, max(1, int(groups.max(initial=0)).bit_length()), 16):
-        order = order[np.argsort((groups[order] >> shift & 0xFFFF).astype(np.uint16), kind="stable")]
+    bits = max(1, int(groups.max(initial=0)).bit_length())
+    # Invariant: `order` sorts the groups by their lowest `shift` bits.
+    for shift in range(0, bits, 16):
+        digits = (groups[order] >> shift & 0xFFFF).astype(np.uint16)
+        order = order[np.argsort(digits, kind="stable")]
     return order
 
 
@@ -148,6 +182,7 @@ def _newest_of_key(key: Column, rank: Column, writes: Column, reads: Column, lim
     sort_keys = np.sort(key[writes] * span + rank[writes])
     if not len(sort_keys):
         return np.full(len(reads), NOTHING)
-    candidate = sort_keys[np.maximum(np.searchsorted(sort_keys, key[reads] * span + limit, side="right") - 1, 0)]
+    stop = np.searchsorted(sort_keys, key[reads] * span + limit, side="right")
+    candidate = sort_keys[np.maximum(stop - 1, 0)]  # may belong to another key
     exists = (candidate // span == key[reads]) & (candidate % span <= limit)
     return np.where(exists, candidate % span, NOTHING)

@@ -4,13 +4,14 @@ Each round sorts the operations by everything known and gives each a vector cloc
 it. For each read and timeline, bisection finds the last write of the key that precedes the read, and the first that
 follows the write it read from. New edges start another round. A cycle, or a round without new edges, ends it.
 
+Cost: a round takes O((edges + reads × log n) × timelines), and there are at most ROUNDS_MAX.
+Source: Zennou, Bouajjani, Enea and Erradi (CAV 2019).
 Limits: one clock per operation, CLOCKS_BYTES_MAX in all.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice, pairwise
 from typing import Final, NamedTuple
@@ -18,11 +19,21 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.checkers.graphs import find_shortest_path, walk_topologically
 from splitbrain.checkers.sessions.steps import NOTHING, Moves
 from splitbrain.harness.base.deadline import checkpoint
 
 CLOCKS_BYTES_MAX: Final = 1 << 30
 ROUNDS_MAX: Final = 1_000
+CYCLES_MAX: Final = 64
+"""From how many moves a short cycle is looked for. More could only shorten the explanation."""
+
+
+class _TimelineWrites(NamedTuple):
+    """The writes of one key in one timeline, and the position of each in that timeline."""
+
+    positions: list[int]
+    writes: list[int]
 
 
 class Edge(NamedTuple):
@@ -62,7 +73,7 @@ class Saturation:
         for number in range(len(moves.moves)):
             checkpoint()
             for other in moves.before(number):
-                self._add(Edge(other, number, "session"))
+                self._add(Edge(before=other, after=number, rule="session"))
         if moves.unique:
             self._add_read_edges()
 
@@ -77,10 +88,13 @@ class Saturation:
     def run(self, spent: Callable[[], bool]) -> str:
         """Add edges until none is new. Returns a few words about how it ended."""
         moves = self.moves
-        if len(moves.moves) * len(moves.timelines) * 4 > CLOCKS_BYTES_MAX:
-            order = self._sort_topologically()
-            return "a cycle" if order is None else "skipped because it needs too much memory"
+        clocks_bytes = len(moves.moves) * len(moves.timelines) * np.dtype(np.int32).itemsize
+        if clocks_bytes > CLOCKS_BYTES_MAX:
+            if self._sort_topologically() is None:
+                return "a cycle"
+            return "skipped because it needs too much memory"
         self._writes = self._writes_by_timeline()
+        # Invariant: every edge holds in every order that explains the history. So a cycle shows that there is none.
         while self.rounds < ROUNDS_MAX:
             self.rounds += 1
             order = self._sort_topologically()
@@ -95,6 +109,7 @@ class Saturation:
     # ── edges ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _add(self, edge: Edge) -> bool:
+        """Add an edge, and return whether it is new."""
         known = self._edges[edge.before]
         if edge.after in known or edge.before == edge.after:
             return False
@@ -106,23 +121,23 @@ class Saturation:
 
     def _add_read_edges(self) -> None:
         moves = self.moves
-        of_key: dict[int, dict[int, int]] = {}
+        first_writes: dict[int, dict[int, int]] = {}  # key → timeline → its first write of the key
         for number, move in enumerate(moves.moves):
             if move.leaves is not NOTHING:
-                of_key.setdefault(move.key, {}).setdefault(moves.timeline[number], number)
+                first_writes.setdefault(move.key, {}).setdefault(moves.timeline[number], number)
         for number, move in enumerate(moves.moves):
             checkpoint()
             if move.finds is NOTHING:
                 continue
             if move.finds != moves.initial:
                 self.source[number] = moves.writers[move.key, move.finds][0]
-                self._add(Edge(self.source[number], number, "read-from"))
+                self._add(Edge(before=self.source[number], after=number, rule="read-from"))
                 continue
-            for first in of_key.get(move.key, {}).values():
+            for first in first_writes.get(move.key, {}).values():
                 # A compare-and-set on the initial value is itself the first write, so link it to the next one.
                 after = first if first != number else self._next_write(number)
                 if after is not None:
-                    self._add(Edge(number, after, "initial"))
+                    self._add(Edge(before=number, after=after, rule="initial"))
 
     def _next_write(self, number: int) -> int | None:
         """The next write of the key in the timeline of a move."""
@@ -133,98 +148,100 @@ class Saturation:
                 return other
         return None
 
-    def _writes_by_timeline(self) -> dict[int, list[tuple[int, list[int], list[int]]]]:
-        """For each key, a list of (timeline, positions of its writes, the writes)."""
+    def _writes_by_timeline(self) -> dict[int, dict[int, _TimelineWrites]]:
+        """Index the writes by key and timeline."""
         moves = self.moves
-        keys: dict[int, dict[int, tuple[list[int], list[int]]]] = {}
+        index: dict[int, dict[int, _TimelineWrites]] = {}
         for number, move in enumerate(moves.moves):
-            if move.leaves is not NOTHING:
-                positions, writes = keys.setdefault(move.key, {}).setdefault(moves.timeline[number], ([], []))
-                positions.append(moves.place[number])
-                writes.append(number)
-        return {key: [(timeline, *lists) for timeline, lists in timelines.items()] for key, timelines in keys.items()}
+            if move.leaves is NOTHING:
+                continue
+            of_key = index.setdefault(move.key, {})
+            timeline = moves.timeline[number]
+            if timeline not in of_key:
+                of_key[timeline] = _TimelineWrites(positions=[], writes=[])
+            of_key[timeline].positions.append(moves.place[number])
+            of_key[timeline].writes.append(number)
+        return index
 
     # ── rounds ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _sort_topologically(self) -> list[int] | None:
         """Order the moves by all edges. If there is a cycle, store it and return None."""
-        in_degree = [0] * len(self._edges)
-        for after in self._edges:
-            for node in after:
-                in_degree[node] += 1
-        ready = [node for node, count in enumerate(in_degree) if not count]
-        for node in ready:  # the list grows during the loop
-            for after_node in self._edges[node]:
-                in_degree[after_node] -= 1
-                if not in_degree[after_node]:
-                    ready.append(after_node)
-        if len(ready) == len(self._edges):
-            return ready
-        self.cycle = self._find_cycle({node for node, count in enumerate(in_degree) if count})
+        numbers = range(len(self._edges))
+        order = list(walk_topologically(self._edges, ranks=numbers))
+        if len(order) == len(numbers):
+            return order
+        self.cycle = self._find_cycle(set(numbers) - set(order))
         return None
 
     def _find_cycle(self, unsorted: set[int]) -> list[int]:
-        """Find the shortest cycle through the first 64 nodes, or any cycle if these only lie behind one."""
-        cycles = (self._find_path(start, start, ROUNDS_MAX + 1) for start in sorted(unsorted))
-        return min(filter(None, islice(cycles, 64)), key=len, default=None) or next(filter(None, cycles))
+        """Find a short cycle among the moves that could not be sorted, which lie on a cycle or behind one."""
+        attempts = (self._find_path(start, start, ROUNDS_MAX + 1) for start in sorted(unsorted))
+        cycles = [cycle for cycle in islice(attempts, CYCLES_MAX) if cycle]
+        if cycles:
+            return min(cycles, key=len)
+        # All of those lie behind a cycle, so go on to the first move that lies on one.
+        return next(cycle for cycle in attempts if cycle)
 
     def _find_path(self, start: int, goal: int, before_round: int) -> list[int]:
         """Find a shortest path of at least one edge, using only edges added before a round; [] if there is none."""
-        parent: dict[int, int] = {}
-        queue = deque([start])
-        while queue:
-            checkpoint()
-            node = queue.popleft()
-            for after in self._edges[node]:
-                if self._round_added[node, after] >= before_round or (after in parent and after != goal):
-                    continue
-                if after == goal:
-                    back = [goal, node]
-                    while back[-1] != start:
-                        back.append(parent[back[-1]])
-                    return back[::-1]
-                parent[after] = node
-                queue.append(after)
-        return []
+
+        def edges_from(node: int) -> list[tuple[int, int]]:
+            return [(after, after) for after in self._edges[node] if self._round_added[node, after] < before_round]
+
+        rest = find_shortest_path(start, edges_from, is_goal=lambda node: node == goal)
+        if not rest:
+            return []
+        return [start, *rest]
 
     def _round(self, order: Iterable[int]) -> int:
         """Compute the clocks and add the edges that follow from them. Returns the number of new edges."""
-        moves = self.moves
         clocks = self._clocks(order)
-        fresh = [edge for number in range(len(moves.moves)) for edge in self._derive_edges(number, clocks)]
-        return sum([self._add(edge) for edge in fresh])
+        added = 0
+        for number in range(len(self.moves.moves)):
+            for edge in self._derive_edges(number, clocks):
+                if self._add(edge):
+                    added += 1
+        return added
 
     def _clocks(self, order: Iterable[int]) -> NDArray[np.int32]:
-        """For each move and timeline, how many moves of that timeline precede it, counting itself."""
+        """For each move and timeline, how many moves of that timeline precede it, counting itself.
+
+        Shape (moves, timelines), int32. The second move of timeline 0 has the row [2, 3] if it follows the third move
+        of timeline 1.
+        """
         moves = self.moves
         clocks = np.zeros((len(moves.moves), len(moves.timelines)), np.int32)
+        # Invariant: all predecessors of this move have passed their clocks on to it.
         for number in order:
             clock = clocks[number]
-            clock[moves.timeline[number]] = max(clock[moves.timeline[number]], moves.place[number] + 1)
+            clock[moves.timeline[number]] = moves.place[number] + 1
             for after in self._edges[number]:
                 np.maximum(clocks[after], clock, out=clocks[after])
         return clocks
 
-    def _derive_edges(self, number: int, clocks: NDArray[np.int32]) -> Iterator[Edge]:
+    def _derive_edges(self, read: int, clocks: NDArray[np.int32]) -> Iterator[Edge]:
+        """Apply both rules to a move that read a write. One edge per timeline is enough; the others follow from it."""
         moves = self.moves
-        source = self.source[number]
+        source = self.source[read]
         if source < 0:
             return
-        clock = clocks[number]
-        writer_timeline, writer_position = moves.timeline[source], moves.place[source]
-        for timeline, positions, writes in self._writes[moves.moves[number].key]:
-            # A move counts in its own clock, but a compare-and-set does not precede itself.
-            reach = int(clock[timeline]) - (timeline == moves.timeline[number])
-            count = bisect_left(positions, reach)
-            last = writes[count - 1] if count else source
-            if last != source:
-                yield Edge(last, source, "overwrites", number)
-            # The first write that the source precedes. Clocks only grow along a timeline, so bisection works.
-            first = bisect_left(writes, writer_position + 1, key=clocks[:, writer_timeline].item)
-            while first < len(writes) and writes[first] in (source, number):
+        clock = clocks[read]
+        seen_of_source_timeline = clocks[:, moves.timeline[source]].item
+        for timeline, (positions, writes) in self._writes[moves.moves[read].key].items():
+            # The last write that precedes the read also precedes the source.
+            preceding = int(clock[timeline])
+            if timeline == moves.timeline[read]:
+                preceding -= 1  # a move counts in its own clock, but a compare-and-set does not precede itself
+            count = bisect_left(positions, preceding)
+            if count and writes[count - 1] != source:
+                yield Edge(before=writes[count - 1], after=source, rule="overwrites", read=read)
+            # The first write that follows the source also follows the read. Clocks grow along a timeline.
+            first = bisect_left(writes, moves.place[source] + 1, key=seen_of_source_timeline)
+            while first < len(writes) and writes[first] in (source, read):
                 first += 1
             if first < len(writes):
-                yield Edge(number, writes[first], "overwritten", number)
+                yield Edge(before=read, after=writes[first], rule="overwritten", read=read)
 
     # ── proof ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -240,19 +257,20 @@ class Saturation:
         """Add an edge to `proven`, after the derived edges on its path. Iterative, since proofs can be deep."""
         todo = [(edge, False)]
         paths: dict[tuple[int, int], list[int]] = {}
+        # An edge is visited twice: first to find its path, and again when the edges on that path are proven. Those are
+        # from earlier rounds, so this ends.
         while todo:
-            current, ready = todo.pop()
+            current, is_path_proven = todo.pop()
             pair = (current.before, current.after)
             if current.rule not in ("overwrites", "overwritten") or pair in proven:
                 continue
-            if ready:
+            if is_path_proven:
                 proven[pair] = current._replace(path=tuple(paths[pair]))
                 continue
-            start, goal = (
-                (current.before, current.read)
-                if current.rule == "overwrites"
-                else (self.source[current.read], current.after)
-            )
-            paths[pair] = path = self._find_path(start, goal, self._round_added[pair])
+            if current.rule == "overwrites":
+                path = self._find_path(current.before, current.read, self._round_added[pair])
+            else:
+                path = self._find_path(self.source[current.read], current.after, self._round_added[pair])
+            paths[pair] = path
             todo.append((current, True))
-            todo += [(self._edges[a][b], False) for a, b in pairwise(path)]
+            todo += [(self._edges[before][after], False) for before, after in pairwise(path)]

@@ -14,6 +14,7 @@ writes w1, w2 of one key. A cycle is a violation. All written values must be dif
 Search. Operations are placed one after another, in an order that respects what was derived; reads as soon as they fit.
 Visited states are remembered, up to STATES_BYTES_MAX.
 
+Cost: O(n log n) if a guess is right. Saturation is polynomial, and the search exponential in the number of timelines.
 Sources: Gibbons & Korach (SIAM J. Comput. 1997); saturation as in Biswas & Enea (OOPSLA 2019) and Zennou et al.
 (CAV 2019).
 Limits: keys cannot be judged one by one, as the property is not local.
@@ -41,7 +42,8 @@ from splitbrain.harness.history.verdict import Anomaly, Verdict
 STATES_BYTES_MAX: Final = 1 << 29
 STATE_BYTES: Final = 100
 """The memory overhead of each remembered state."""
-NONE: Final = 0
+NO_VALUE: Final = 0
+"""The search numbers the values. This is the number of NOTHING."""
 STATES_PER_BUDGET_CHECK: Final = 2_000
 OPS_SHOWN_MAX: Final = 40
 
@@ -72,17 +74,27 @@ class Sequential:
         if not moves.informative:
             reason = "no operation is a read, a write or a cas."
             return Verdict(self.info.name, "unknown", "Nothing could be decided.", counts=counts, reason=reason)
-        if (unwritten := _find_unwritten_value(moves)) is not None:
+        unwritten = _find_unwritten_value(moves)
+        if unwritten is not None:
             return self._invalid(moves, unwritten, counts)
+        return self._decide(moves, budget, counts)
+
+    def _decide(self, moves: Moves, budget: Budget, counts: dict[str, int]) -> Verdict:
+        """Try the three methods, the cheapest first. Only the search can cope with repeated values."""
         saturation = Saturation(moves)
-        if moves.unique and (order := guess_order(moves, saturation)) is not None:
-            return self._verdict_for_order(moves, order, counts)
-        state = saturation.run(budget.spent) if moves.unique else "skipped"
+        state = "skipped"
+        if moves.unique:
+            order = guess_order(moves, saturation)
+            if order is not None:
+                return self._verdict_for_order(moves, order, counts)
+            state = saturation.run(budget.spent)
         counts["saturation_rounds"] = saturation.rounds
         if saturation.cycle:
             return self._invalid(moves, _cycle_anomaly(moves, saturation), counts)
-        if moves.unique and (order := by_what_follows(moves, saturation)) is not None:
-            return self._verdict_for_order(moves, order, counts)
+        if moves.unique:
+            order = by_what_follows(moves, saturation)  # the derived edges may have improved this guess
+            if order is not None:
+                return self._verdict_for_order(moves, order, counts)
         search = Search(moves, saturation)
         result = search.run(budget)
         counts["states_searched"] = search.states
@@ -108,26 +120,32 @@ class Sequential:
 
     def _invalid(self, moves: Moves, anomaly: Anomaly, counts: dict[str, int]) -> Verdict:
         summary = f"{len(moves.moves):,} operations of {len(moves.timelines_of):,} sessions have no order."
-        return Verdict(self.info.name, "invalid", summary, (anomaly,), counts | {"anomalies": 1})
+        return Verdict(self.info.name, "invalid", summary, anomalies=(anomaly,), counts=counts | {"anomalies": 1})
 
 
 class Search:
-    """Depth-first search. A state is the position in each timeline and the value of each key.
+    """Depth-first search for an order. A state is the position in each timeline and the value of each key.
 
-    Values are numbered; NONE stands for NOTHING.
+    Attributes:
+        order: The numbers of the moves, once an order is found.
+        states: How many states were visited.
+        deepest: The most moves that were placed at one time.
     """
 
     def __init__(self, moves: Moves, saturation: Saturation) -> None:
-        self.moves, self.saturation = moves, saturation
+        self.moves = moves
+        self.saturation = saturation
         self.order: list[int] = []
         self.states = 0
         self.deepest = 0
-        codes: dict[Token, int] = {NOTHING: NONE}
+        codes: dict[Token, int] = {NOTHING: NO_VALUE}
         self._finds = [codes.setdefault(move.finds, len(codes)) for move in moves.moves]
         self._leaves = [codes.setdefault(move.leaves, len(codes)) for move in moves.moves]
         self._key = [move.key for move in moves.moves]
         self._pending_readers = Counter(zip(self._key, self._finds, strict=True))  # by (key, value)
-        self._required = sum(not optional for optional in moves.optional)
+        self._required = sum(not optional for optional in moves.optional)  # moves that must still be placed
+        # The state, as two arrays of int32. _reached = [2, 0] says that two moves of timeline 0 are placed and none
+        # of timeline 1. _store = [3] says that key 0 has value number 3.
         self._reached = array("i", [0] * len(moves.timelines))
         initial = codes.setdefault(moves.initial, len(codes))
         self._store = array("i", [initial] * (1 + max(self._key, default=0)))
@@ -135,70 +153,84 @@ class Search:
 
     def run(self, budget: Budget) -> str:
         """Return "order" (and set `order`), "none", or the reason for giving up."""
-        store, key = self._store, self._key
-        placed: list[tuple[int, int]] = []
-        required, tried = self._required, set[bytes]()
+        placed: list[tuple[int, int]] = []  # each move, with the value that its key had before
+        tried: set[bytes] = set()
         states_max = STATES_BYTES_MAX // (STATE_BYTES + len(self._state()))
         choices = [self._choices()]
-        while True:
-            if not required:
-                self.order = [number for number, _ in placed]
-                return "order"
-            if choices[-1]:
-                number = choices[-1].pop()
-                placed.append((number, store[key[number]]))
-                self._place(number, 1)
-                required -= not self.moves.optional[number]
-                self.states += 1
-                self.deepest = max(self.deepest, len(placed))
-                if not self.states % STATES_PER_BUDGET_CHECK and budget.spent():
-                    return "the time ran out"
-                choices.append(self._choices())
-                if len(choices[-1]) > 1:  # remember only states with a choice, to save memory
-                    state = self._state()
-                    if state in tried:
-                        choices[-1] = []
-                    elif len(tried) >= states_max:
-                        return f"the search outgrew {states_max:,} states"
-                    tried.add(state)
+        # Invariant: `placed` is a legal start of an order, and choices[i] has the moves that are still to be tried
+        # after its first i moves.
+        while self._required:
+            if not choices[-1]:
+                choices.pop()
+                if not placed:
+                    return "none"
+                number, value_before = placed.pop()
+                self._take_back(number, value_before)
                 continue
-            choices.pop()
-            if not placed:
-                return "none"
-            number, before = placed.pop()
-            self._place(number, -1)
-            store[key[number]] = before
-            required += not self.moves.optional[number]
+            number = choices[-1].pop()
+            placed.append((number, self._store[self._key[number]]))
+            self._place(number)
+            self.states += 1
+            self.deepest = max(self.deepest, len(placed))
+            if self.states % STATES_PER_BUDGET_CHECK == 0 and budget.spent():
+                return "the time ran out"
+            choices.append(self._choices())
+            if len(choices[-1]) > 1:  # remember only states with a choice, to save memory
+                state = self._state()
+                if state in tried:
+                    choices[-1] = []
+                elif len(tried) >= states_max:
+                    return f"the search outgrew {states_max:,} states"
+                tried.add(state)
+        self.order = [number for number, _ in placed]
+        return "order"
 
     def _state(self) -> bytes:
         return self._reached.tobytes() + self._store.tobytes()
 
-    def _place(self, number: int, by: int) -> None:
+    def _place(self, number: int) -> None:
         key = self._key[number]
-        self._reached[self.moves.timeline[number]] += by
-        self._done[number] = by > 0
-        self._pending_readers[key, self._finds[number]] -= by
-        if by > 0 and self._leaves[number] != NONE:
+        self._reached[self.moves.timeline[number]] += 1
+        self._done[number] = True
+        self._pending_readers[key, self._finds[number]] -= 1
+        if self._leaves[number] != NO_VALUE:
             self._store[key] = self._leaves[number]
+        if not self.moves.optional[number]:
+            self._required -= 1
+
+    def _take_back(self, number: int, value_before: int) -> None:
+        key = self._key[number]
+        self._reached[self.moves.timeline[number]] -= 1
+        self._done[number] = False
+        self._pending_readers[key, self._finds[number]] += 1
+        self._store[key] = value_before
+        if not self.moves.optional[number]:
+            self._required += 1
 
     def _choices(self) -> list[int]:
         """List the moves that may come next, the best last. A read that fits is always safe to take at once."""
-        moves, done, writes = self.moves, self._done, []
+        moves = self.moves
+        done = self._done
+        writes = []
         for timeline, position in enumerate(self._reached):
             if position == len(moves.timelines[timeline]):
                 continue
             number = moves.timelines[timeline][position]
-            key, finds, leaves = self._key[number], self._finds[number], self._leaves[number]
+            key = self._key[number]
+            finds = self._finds[number]
+            leaves = self._leaves[number]
             now = self._store[key]
-            if finds not in (NONE, now):
+            if finds not in (NO_VALUE, now):
                 continue
             if any(not done[other] for other in self.saturation.needs(number)):
                 continue
-            if leaves == NONE:
+            if leaves == NO_VALUE:
                 return [number]
-            waiting = self._pending_readers[key, now] - (finds != NONE)
-            if moves.unique and waiting and now != leaves:
-                # overwriting a unique value would leave its remaining readers without it
+            other_readers = self._pending_readers[key, now]
+            if finds != NO_VALUE:
+                other_readers -= 1
+            if moves.unique and other_readers and now != leaves:
+                # Overwriting a unique value would leave its remaining readers without it.
                 continue
             writes.append(number)
         # Most systems apply writes roughly in order of arrival, so try the earliest first.
@@ -210,7 +242,7 @@ def _find_unwritten_value(moves: Moves) -> Anomaly | None:
     for move, optional in zip(moves.moves, moves.optional, strict=True):
         explained = move.finds is NOTHING or move.finds == moves.initial or (move.key, move.finds) in moves.writers
         if not explained and not optional:
-            what = f"{_finds(moves, move.row)}{_format_location(moves, move.key)}"
+            what = f"{_format_found(moves, move.row)}{_format_location(moves, move.key)}"
             text = f"{_format_client(moves, move.row)} found {what}, which was never written."
             text = text[0].upper() + text[1:]
             certificate = {"ops": [move.invoke]}
@@ -221,8 +253,12 @@ def _find_unwritten_value(moves: Moves) -> Anomaly | None:
 @overtime()
 def _cycle_anomaly(moves: Moves, saturation: Saturation) -> Anomaly:
     edges, cycle = saturation.proof()
-    shown = sorted({number for edge in cycle for number in (edge.before, edge.after)})
-    shown = sorted({*shown, *(edge.read for edge in cycle if edge.read >= 0)})
+    involved: set[int] = set()
+    for edge in cycle:
+        involved.update((edge.before, edge.after))
+        if edge.read >= 0:
+            involved.add(edge.read)
+    shown = sorted(involved)
     parts = [_describe_edge(moves, edge) for edge in cycle]
     certificate = {
         "edges": [_certify(moves, edge) for edge in edges],
@@ -244,8 +280,16 @@ def _no_order_anomaly(moves: Moves) -> Anomaly:
 def _anomaly(
     moves: Moves, sentence: str, ops: Sequence[int], rule: str, certificate: dict[str, Any], key: int | None
 ) -> Anomaly:
-    name = None if key is None else moves.history.operations.keys[key]
-    return Anomaly("non-sequential", "sequential", sentence, name, tuple(ops), max(ops), "", rule, certificate)
+    return Anomaly(
+        name="non-sequential",
+        guarantee="sequential",
+        sentence=sentence,
+        key=None if key is None else moves.history.operations.keys[key],
+        ops=tuple(ops),
+        culprit=max(ops),
+        rule=rule,
+        certificate=certificate,
+    )
 
 
 def _certify(moves: Moves, edge: Edge) -> dict[str, Any]:
@@ -262,10 +306,12 @@ def _certify(moves: Moves, edge: Edge) -> dict[str, Any]:
 
 
 def _describe_edge(moves: Moves, edge: Edge) -> str:
-    before, after = _describe_move(moves, edge.before), _describe_move(moves, edge.after)
+    before = _describe_move(moves, edge.before)
+    after = _describe_move(moves, edge.after)
+    who = _format_client(moves, moves.moves[edge.before].row)
     if edge.rule == "session":
-        return f"{_format_client(moves, moves.moves[edge.before].row)} {before} before it {after}"
-    who, other = (_format_client(moves, moves.moves[number].row) for number in (edge.before, edge.after))
+        return f"{who} {before} before it {after}"
+    other = _format_client(moves, moves.moves[edge.after].row)
     reason = {
         "read-from": "whose value it found",
         "initial": "and found the initial value",
@@ -277,21 +323,25 @@ def _describe_edge(moves: Moves, edge: Edge) -> str:
 
 def _describe_move(moves: Moves, number: int) -> str:
     move = moves.moves[number]
-    o = moves.history.operations
+    operations = moves.history.operations
     if move.leaves is NOTHING:
-        return f"read {_finds(moves, move.row)}{_format_location(moves, move.key)}"
-    value = o.values[o.argument[move.row]]
+        return f"read {_format_found(moves, move.row)}{_format_location(moves, move.key)}"
+    value = operations.values[operations.argument[move.row]]
     if move.finds is NOTHING:
         return f"wrote {format_plain(value)}{_format_location(moves, move.key)}"
     return f"changed {format_plain(value[0])} to {format_plain(value[1])}{_format_location(moves, move.key)}"
 
 
-def _finds(moves: Moves, row: int) -> str:
-    o = moves.history.operations
-    name, argument, result = o.fs[o.f[row]], o.values[o.argument[row]], o.values[o.result[row]]
-    if name == "read":
+def _format_found(moves: Moves, row: int) -> str:
+    """The value that a read or a compare-and-set found."""
+    operations = moves.history.operations
+    result = operations.values[operations.result[row]]
+    if operations.fs[operations.f[row]] == "read":
         return format_plain(result)
-    return format_plain(result[2] if isinstance(result, list) and len(result) == 3 else argument[0])
+    if isinstance(result, list) and len(result) == 3:  # a refusal, with the current value
+        return format_plain(result[2])
+    expected, _ = operations.values[operations.argument[row]]
+    return format_plain(expected)
 
 
 def _format_location(moves: Moves, key: int) -> str:
@@ -300,6 +350,8 @@ def _format_location(moves: Moves, key: int) -> str:
 
 
 def _format_client(moves: Moves, row: int) -> str:
-    o = moves.history.operations
-    own = o.session[row] != o.process[row]
-    return f"{'session' if own else 'process'} {o.names[o.session[row]]}"
+    operations = moves.history.operations
+    name = operations.names[operations.session[row]]
+    if operations.session[row] == operations.process[row]:
+        return f"process {name}"
+    return f"session {name}"

@@ -53,26 +53,37 @@ class Moves:
     """
 
     def __init__(self, history: History) -> None:
-        self.history, self.initial = history, token_of(history.header.initial)
+        self.history = history
+        self.initial = token_of(history.header.initial)
         parsed = list(_parse_moves(history))
         moves = [move for move in parsed if move is not None]
-        self.informative, self.silent = len(moves), len(parsed) - len(moves)
+        self.informative = len(moves)
+        self.silent = len(parsed) - len(moves)
         writers = _index_writers(moves)
         self.unique = all(len(numbers) == 1 and value != self.initial for (_, value), numbers in writers.items())
-        seen = _find_observed(moves, writers)
-        self.moves = [move for i, move in enumerate(moves) if not self.unique or move.response != NEVER or i in seen]
-        self.optional = [move.response == NEVER and not self.unique for move in self.moves]
+        if self.unique:
+            # An indeterminate write happened if its value was seen. Otherwise, leaving it out can do no harm.
+            observed = _find_observed(moves, writers)
+            self.moves = [move for number, move in enumerate(moves) if move.response != NEVER or number in observed]
+            self.optional = [False] * len(self.moves)
+        else:
+            self.moves = moves
+            self.optional = [move.response == NEVER for move in moves]
         self.writers = _index_writers(self.moves)
         self.timelines: list[list[int]] = []
         self.timeline: list[int] = []
         self.place: list[int] = []
         self.timelines_of: dict[int, list[int]] = {}
+        self._fill_timelines()
+
+    def _fill_timelines(self) -> None:
         open_timelines: dict[tuple[int, int], int] = {}
         for number, move in enumerate(self.moves):
             name = (move.session, move.process)
             timeline = open_timelines.get(name)
             if timeline is None or self.moves[self.timelines[timeline][-1]].response > move.invoke:
-                timeline = open_timelines[name] = len(self.timelines)
+                timeline = len(self.timelines)
+                open_timelines[name] = timeline
                 self.timelines.append([])
                 self.timelines_of.setdefault(move.session, []).append(timeline)
             self.timeline.append(timeline)
@@ -94,30 +105,47 @@ class Moves:
 
 def _parse_moves(history: History) -> Iterator[Move | None]:
     """Yield a move for each informative operation, and None for a failed compare-and-set that returned no value."""
-    o = history.operations
-    values = list(o.values)
-    columns = (o.f, o.status, o.argument, o.result, o.invoke, o.response, o.session, o.process, o.key)
-    for row, (f, status, argument, result, invoke, response, session, process, key) in enumerate(
-        zip(*(column.tolist() for column in columns), strict=True)
-    ):
+    operations = history.operations
+    values = list(operations.values)
+    fs = operations.f.tolist()
+    statuses = operations.status.tolist()
+    arguments = operations.argument.tolist()
+    results = operations.result.tolist()
+    invokes = operations.invoke.tolist()
+    completions = operations.completion.tolist()
+    sessions = operations.session.tolist()
+    processes = operations.process.tolist()
+    keys = operations.key.tolist()
+    for row, status in enumerate(statuses):
         checkpoint()
-        is_refused = o.fs[f] == "cas" and status == FAIL
-        if is_refused and not history.header.is_mismatch(history.events[int(o.completion[row])].error):
+        f = operations.fs[fs[row]]
+        is_refused = f == "cas" and status == FAIL
+        if is_refused and not history.header.is_mismatch(history.events[completions[row]].error):
             continue
-        effect = _parse_effect(o.fs[f], status, values[argument], values[result], history.header.fail_cas)
-        if effect is not None:
-            end = NEVER if status == INFO else o.completion[row] if status == FAIL else response
-            yield Move(row, invoke, int(end), session, process, key, *effect)
-        elif is_refused:
-            yield None
+        effect = _parse_effect(f, status, values[arguments[row]], values[results[row]], history.header.fail_cas)
+        if effect is None:
+            if is_refused:
+                yield None
+            continue
+        finds, leaves = effect
+        yield Move(
+            row=row,
+            invoke=invokes[row],
+            response=NEVER if status == INFO else completions[row],
+            session=sessions[row],
+            process=processes[row],
+            key=keys[row],
+            finds=finds,
+            leaves=leaves,
+        )
 
 
 def _parse_effect(f: str, status: int, argument: Any, result: Any, fail_cas: str) -> tuple[Token, Token] | None:
     """Return (value read, value written), or None if the operation neither changes nor reveals the state."""
-    if f == "read":
-        return (token_of(result), NOTHING) if status == OK else None
-    if f == "write":
-        return None if status == FAIL else (NOTHING, token_of(argument))
+    if f == "read" and status == OK:
+        return token_of(result), NOTHING
+    if f == "write" and status != FAIL:
+        return NOTHING, token_of(argument)
     if f != "cas" or not isinstance(argument, list) or len(argument) != 2:
         return None
     if status != FAIL:
@@ -139,9 +167,12 @@ def _find_observed(moves: Sequence[Move], writers: dict[tuple[int, Token], list[
     """Find indeterminate operations that happened, because an operation that happened found their value."""
     todo = [move for move in moves if move.response != NEVER]
     seen: set[int] = set()
+    # Invariant: the moves in `todo` have happened, and the writers of what they found are still to be marked.
     while todo:
         move = todo.pop()
-        for writer in writers.get((move.key, move.finds), ()) if move.finds is not NOTHING else ():
+        if move.finds is NOTHING:
+            continue
+        for writer in writers.get((move.key, move.finds), ()):
             if moves[writer].response == NEVER and writer not in seen:
                 seen.add(writer)
                 todo.append(moves[writer])

@@ -12,6 +12,8 @@ Monotonic writes and writes-follow-reads also relate different keys: a reader of
 holds if the versions of all keys share one order, and each read returns the newest write of its key up to the newest
 version that its session knew. Otherwise the answer is "unknown", and `check` without --stream decides.
 
+Cost: for each event, a few look-ups and a bisection in the remembered versions of its key.
+Source: Terry et al. (PDIS 1994), with one version in the place of a version vector.
 Limits: remembers the newest VERSIONS_MAX versions of each key, open and indeterminate writes, and what each session
 knew of each key, for at most SESSION_KEYS_MAX keys. A session without a name is forgotten when its process ends with an
 indeterminate write. A key without versions, or with contradictory ones, is undecided. Compare-and-sets count as writes.
@@ -21,11 +23,12 @@ from __future__ import annotations
 
 from bisect import bisect_right, insort
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.protocol import CheckerInfo
-from splitbrain.checkers.sessions.definition import GUARANTEES, MR, MW, RYW, WFR, Definition, part_verdict
+from splitbrain.checkers.sessions.definition import GUARANTEES, MR, MW, REAL_TIME, RYW, WFR, part_verdict
 from splitbrain.checkers.sessions.explain import IMPOSSIBLE, INTEGRITY, WRITE_ORDER
 from splitbrain.checkers.sessions.kinds import KINDS
 from splitbrain.checkers.wording import format_key, format_plain, format_version
@@ -46,7 +49,7 @@ class Newest(NamedTuple):
     by: Op | None
 
 
-NONE: Final = Newest(OLDEST, None)
+NOTHING_KNOWN: Final = Newest(version=OLDEST, by=None)
 
 
 class _Session:
@@ -57,7 +60,8 @@ class _Session:
     def __init__(self) -> None:
         self.wrote: dict[Token, Newest] = {}
         self.read: dict[Token, Newest] = {}
-        self.newest_write = self.newest_read = OLDEST
+        self.newest_write = OLDEST
+        self.newest_read = OLDEST
 
 
 class _Key:
@@ -71,12 +75,13 @@ class _Key:
         self.versions: list[Version] = []  # of all writes that are known to have happened, in order
         self.open: dict[Token, _Begun] = {}  # writes under way and indeterminate ones
         self.read_early: dict[Token, Version] = {}  # the versions that reads returned for open writes
-        self.finished = NONE
-        self.forgotten = OLDEST
-        self.undecided = ""
+        self.finished = NOTHING_KNOWN  # the newest write that has ended
+        self.forgotten = OLDEST  # nothing is remembered up to this version
+        self.undecided = ""  # why the key cannot be judged by its versions
 
 
-class _Begun(NamedTuple):
+@dataclass(slots=True)
+class _Begun:
     """A running operation, with what was known when it began.
 
     Attributes:
@@ -103,10 +108,15 @@ class StreamingSessions:
         self.info = CheckerInfo("sessions", guarantees=self.guarantees, kinds=KINDS)
         self.anomalies_of: dict[str, list[Anomaly]] = {}
         self.counts: dict[str, int] = {}
-        self.reads = self.writes = self.forgotten_pairs = self.undecided_reads = 0
+        self.reads = 0
+        self.writes = 0
+        self.forgotten_pairs = 0
+        self.undecided_reads = 0
         self.keys_unordered = False
-        self._ryw, self._mr, self._wfr = (name in guarantees for name in (RYW, MR, WFR))
-        self._across_keys = self._wfr or MW in guarantees
+        self._read_your_writes = RYW in guarantees
+        self._monotonic_reads = MR in guarantees
+        self._writes_follow_reads = WFR in guarantees
+        self._across_keys = WFR in guarantees or MW in guarantees
         self._initial = token_of(header.initial)
         self._header = header
         self._keys: dict[Token, _Key] = {}
@@ -147,20 +157,33 @@ class StreamingSessions:
         name = op.process if op.session is None else ("", op.session)
         session = self._sessions.get(name)
         if session is None:
-            session = self._sessions[name] = _Session()
-        token = op.key if type(op.key) is str else token_of(op.key)
+            session = _Session()
+            self._sessions[name] = session
+        token = op.key if type(op.key) is str else token_of(op.key)  # a string is its own token; this saves a call
         key = self._keys.get(token)
         if key is None:
-            key = self._keys[token] = _Key(op.key)
-        written, read = session.newest_write, session.newest_read
+            key = _Key(op.key)
+            self._keys[token] = key
         if op.f == "read":
-            known = written if self._ryw and (written > read or not self._mr) else read if self._mr else OLDEST
+            known = session.newest_write if self._read_your_writes else OLDEST
+            earlier_reads_count = self._monotonic_reads
         else:
-            known = read if self._wfr and read > self._finished else self._finished
+            known = self._finished
+            earlier_reads_count = self._writes_follow_reads
+        if earlier_reads_count and session.newest_read > known:
+            known = session.newest_read
         # Only what was known at the invocation constrains an operation.
-        begun = self._running[op.process] = _Begun(
-            op, session, key, token, session.wrote.get(token, NONE), session.read.get(token, NONE), key.finished, known
+        begun = _Begun(
+            op=op,
+            session=session,
+            key=key,
+            token=token,
+            wrote=session.wrote.get(token, NOTHING_KNOWN),
+            read=session.read.get(token, NOTHING_KNOWN),
+            finished=key.finished,
+            known=known,
         )
+        self._running[op.process] = begun
         if op.f != "read":
             value = _written_value(op)
             new = token_of(value)
@@ -169,7 +192,8 @@ class StreamingSessions:
             key.open[new] = begun
 
     def _on_read(self, ended: Op, begun: _Begun, value: Any) -> Sequence[Anomaly]:
-        token, key = token_of(value), begun.key
+        token = token_of(value)
+        key = begun.key
         if not self._require_version(key, ended, begun):
             return ()
         assert ended.version is not None
@@ -180,27 +204,26 @@ class StreamingSessions:
             if token in key.open and token not in key.read_early:
                 anomalies += self._insert_version(key, key.open[token], version, value)
             problem = self._check_value(key, version, token)
+            if problem == "undecided":
+                return anomalies
             if problem:
-                return (
-                    anomalies
-                    if problem == "undecided"
-                    else [*anomalies, self._report_impossible(problem, begun, value)]
-                )
-        if self._ryw and version < begun.wrote.version:
+                return [*anomalies, self._report_impossible(problem, begun, value)]
+        if self._read_your_writes and version < begun.wrote.version:
             anomalies.append(self._report_older(RYW, begun, version, value, begun.wrote))
-        if self._mr and version < begun.read.version:
+        if self._monotonic_reads and version < begun.read.version:
             anomalies.append(self._report_older(MR, begun, version, value, begun.read))
         if self._across_keys and not anomalies and self._may_have_missed(key, version, begun.known):
             self.undecided_reads += 1
         session = begun.session
-        if version > session.read.get(begun.token, NONE).version:
+        if version > session.read.get(begun.token, NOTHING_KNOWN).version:
             self._remember(session.read, begun.token, Newest(version, begun.op))
             if version > session.newest_read:
                 session.newest_read = version
         return anomalies
 
     def _on_write(self, ended: Op, begun: _Begun) -> Sequence[Anomaly]:
-        key, value = begun.key, _written_value(begun.op)
+        key = begun.key
+        value = _written_value(begun.op)
         new = token_of(value)
         key.open.pop(new, None)
         early = key.read_early.pop(new, None)
@@ -208,11 +231,16 @@ class StreamingSessions:
             return ()
         assert ended.version is not None
         version: Version = (ended.version[0], ended.version[1])
-        if early != version and (early is not None or _contains(key.versions, version)):
+        # If a read has shown the version of this write, the two must agree. Otherwise, the version must be new.
+        read_disagrees = early is not None and early != version
+        is_taken = early is None and _contains(key.versions, version)
+        if read_disagrees or is_taken:
             key.undecided = f"version {format_version(version)} contradicts another one"
             return ()
         self.writes += 1
-        anomalies = self._insert_version(key, begun, version, value) if early is None else []
+        anomalies = []
+        if early is None:
+            anomalies = self._insert_version(key, begun, version, value)
         key.values[new] = version
         newest = Newest(version, begun.op)
         if version > key.finished.version:
@@ -221,13 +249,14 @@ class StreamingSessions:
             self._finished = version
         if len(key.values) > 2 * VERSIONS_MAX:
             self._forget(key)
-        if version > begun.session.wrote.get(begun.token, NONE).version:
+        if version > begun.session.wrote.get(begun.token, NOTHING_KNOWN).version:
             self._remember(begun.session.wrote, begun.token, newest)
             begun.session.newest_write = max(begun.session.newest_write, version)
         return anomalies
 
     def _on_failure(self, ended: Op, begun: _Begun) -> Sequence[Anomaly]:
-        key, value = begun.key, _written_value(begun.op)
+        key = begun.key
+        value = _written_value(begun.op)
         key.open.pop(token_of(value), None)
         if key.read_early.pop(token_of(value), None) is not None and not key.undecided:
             return [self._report_impossible("aborted-read", begun, value)]
@@ -250,12 +279,15 @@ class StreamingSessions:
         self.keys_unordered |= version <= begun.known
         if version < begun.finished.version:
             return [self._report_older(WRITE_ORDER, begun, version, value, begun.finished)]
-        if self._wfr and version < begun.read.version:
+        if self._writes_follow_reads and version < begun.read.version:
             return [self._report_older(WFR, begun, version, value, begun.read)]
         return []
 
     def _check_value(self, key: _Key, version: Version, token: Token) -> str:
-        """Check whether a value was never written, or its versions contradict each other; "" if neither."""
+        """Compare the version of a read with what is known of its value.
+
+        Returns "garbage-read" if the value was never written, "undecided" if versions contradict each other, else "".
+        """
         known = key.values.get(token)
         if known is not None:
             if known == version:
@@ -274,7 +306,9 @@ class StreamingSessions:
     def _may_have_missed(key: _Key, version: Version, known: Version) -> bool:
         """Whether there may be a newer write of the key up to the newest version that a session knew."""
         after = bisect_right(key.versions, version)
-        return (after < len(key.versions) and key.versions[after] <= known) or version < min(key.forgotten, known)
+        if after < len(key.versions) and key.versions[after] <= known:
+            return True
+        return version < min(key.forgotten, known)  # such a write may have been forgotten
 
     def _forget(self, key: _Key) -> None:
         """Forget the older half of the finished writes of a key."""
@@ -295,11 +329,17 @@ class StreamingSessions:
     def _report_older(self, guarantee: str, begun: _Begun, version: Version, value: Any, newest: Newest) -> Anomaly:
         earlier = newest.by
         assert earlier is not None
-        did = "read" if guarantee in (RYW, MR) else "wrote"
-        shown = format_plain(value) + (f" (version {format_version(version)})" if version > OLDEST else "")
-        knew = f"{'wrote' if earlier.f != 'read' else 'read'} version {format_version(newest.version)}"
-        first, second = (earlier, f"{_client(begun.op)} ") if guarantee == WRITE_ORDER else (begun.op, "")
-        sentence = f"At {format_key(begun.op.key)}, {_client(first)} {knew}, then {second}{did} {shown}."
+        did_first = "read" if earlier.f == "read" else "wrote"
+        did_then = "read" if guarantee in (RYW, MR) else "wrote"
+        shown = format_plain(value)
+        if version > OLDEST:
+            shown += f" (version {format_version(version)})"
+        first = f"{did_first} version {format_version(newest.version)}"
+        if guarantee == WRITE_ORDER:  # the only rule that relates two sessions
+            story = f"{_client(earlier)} {first}, then {_client(begun.op)} {did_then} {shown}"
+        else:
+            story = f"{_client(begun.op)} {first}, then {did_then} {shown}"
+        sentence = f"At {format_key(begun.op.key)}, {story}."
         return self._anomaly(guarantee, guarantee, sentence, (earlier.index, begun.op.index), begun.op)
 
     def _report_impossible(self, rule: str, begun: _Begun, value: Any) -> Anomaly:
@@ -309,40 +349,51 @@ class StreamingSessions:
         return self._anomaly(rule, INTEGRITY, sentence, (begun.op.index,), begun.op)
 
     def _anomaly(self, name: str, guarantee: str, sentence: str, ops: tuple[int, ...], op: Op) -> Anomaly:
-        anomaly = Anomaly(name, guarantee, sentence, op.key, tuple(sorted(ops)), op.index)
+        anomaly = Anomaly(
+            name=name, guarantee=guarantee, sentence=sentence, key=op.key, ops=tuple(sorted(ops)), culprit=op.index
+        )
         self.counts[guarantee] = self.counts.get(guarantee, 0) + 1
         if self.counts[guarantee] <= ANOMALIES_MAX:
             self.anomalies_of.setdefault(guarantee, []).append(anomaly)
         return anomaly
 
     def _verdict(self) -> Verdict:
-        counts = {"anomalies": sum(self.counts.values()), "keys": len(self._keys)}
-        counts |= {"reads": self.reads, "writes": self.writes, "forgotten": self.forgotten_pairs}
-        definition, questions = str(Definition()), self._open_questions()
-        reason = "; ".join(questions) + "." if questions else ""
-        answer: Answer = "unknown" if reason else "valid"
+        counts = {
+            "anomalies": sum(self.counts.values()),
+            "keys": len(self._keys),
+            "reads": self.reads,
+            "writes": self.writes,
+            "forgotten": self.forgotten_pairs,
+        }
+        questions = self._open_questions()
+        answer: Answer
+        if questions:
+            answer = "unknown"
+            reason = "; ".join(questions) + "."
+            summary = "Not everything could be decided."
+        else:
+            answer = "valid"
+            reason = ""
+            summary = f"{str(REAL_TIME).capitalize()} explains all {self.reads:,} reads and {self.writes:,} writes."
         if counts["anomalies"]:
-            violations = ", ".join(f"{number:,} violations of {name}" for name, number in self.counts.items())
-            summary = f"Judged by {definition}, while streaming: {violations} in {self.reads:,} reads."
-            parts = [
-                part_verdict(name, "invalid", anomalies=tuple(listed)) for name, listed in self.anomalies_of.items()
-            ]
-            others = [name for name in self.guarantees if name not in self.anomalies_of]
-            if {INTEGRITY, WRITE_ORDER} & {*self.anomalies_of}:
-                parts += [part_verdict(name, "invalid", summary="See the others.") for name in others]
-            else:
-                parts += [part_verdict(name, answer, reason=reason) for name in others]
-            answers = answers_by_guarantee(parts)
-            guarantees = {name: answers[name] for name in self.guarantees}
-            verdict = Verdict(
-                self.info.name, "invalid", summary, counts=counts, parts=tuple(parts), guarantees=guarantees
-            )
-            return Definition().named_in(verdict)
-        summary = "Not everything could be decided."
-        if not reason:
-            summary = f"{definition.capitalize()} explains all {self.reads:,} reads and {self.writes:,} writes."
+            return self._invalid_verdict(counts, answer_of_others=answer, reason=reason)
         parts = [part_verdict(name, answer, summary=summary, reason=reason) for name in self.guarantees]
         return Verdict(self.info.name, answer, summary, counts=counts, reason=reason, parts=tuple(parts))
+
+    def _invalid_verdict(self, counts: dict[str, int], answer_of_others: Answer, reason: str) -> Verdict:
+        """`answer_of_others` and `reason` are for the guarantees that have no anomaly of their own."""
+        violations = ", ".join(f"{number:,} violations of {name}" for name, number in self.counts.items())
+        summary = f"Judged by {REAL_TIME}, while streaming: {violations} in {self.reads:,} reads."
+        parts = [part_verdict(name, "invalid", anomalies=tuple(listed)) for name, listed in self.anomalies_of.items()]
+        others = [name for name in self.guarantees if name not in self.anomalies_of]
+        if INTEGRITY in self.anomalies_of or WRITE_ORDER in self.anomalies_of:  # every guarantee presupposes these
+            parts += [part_verdict(name, "invalid", summary="See the others.") for name in others]
+        else:
+            parts += [part_verdict(name, answer_of_others, reason=reason) for name in others]
+        answers = answers_by_guarantee(parts)
+        guarantees = {name: answers[name] for name in self.guarantees}
+        verdict = Verdict(self.info.name, "invalid", summary, counts=counts, parts=tuple(parts), guarantees=guarantees)
+        return REAL_TIME.named_in(verdict)
 
     def _open_questions(self) -> list[str]:
         """List the reasons why the verdict is inconclusive."""
@@ -362,7 +413,9 @@ class StreamingSessions:
 
 def _written_value(op: Op) -> Any:
     """What a write, or a compare-and-set, writes."""
-    return op.value[1] if op.f == "cas" and isinstance(op.value, list) and len(op.value) == 2 else op.value
+    if op.f == "cas" and isinstance(op.value, list) and len(op.value) == 2:
+        return op.value[1]
+    return op.value
 
 
 def _contains(versions: Sequence[Version], version: Version) -> bool:

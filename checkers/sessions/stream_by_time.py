@@ -7,6 +7,8 @@ acknowledged before the write of the other began:
     write 1 |-------|
          write 2 |-------|          the same                                             either order is possible
 
+Cost: O(1) for each event.
+Source: Terry et al. (PDIS 1994) for the guarantees.
 Limits: finds only such direct violations, so it never answers "valid". A process is a session. Only reads and writes
 are understood, and every written value must be new. It remembers `REMEMBERED_MAX` writes, and as many pairs of session
 and key.
@@ -46,8 +48,8 @@ class StreamingSessionsByTime:
     def __init__(self, header: Header, guarantee: str) -> None:
         self.info = CheckerInfo("sessions", guarantees=(guarantee,))
         self._guarantee = guarantee
-        self._binding_f = "write" if guarantee == RYW else "read"
-        self._initial = _Write(header.initial, invoke=-2, acknowledged=-1)
+        self._binding_f = "write" if guarantee == RYW else "read"  # what a session must not fall behind afterwards
+        self._initial = _Write(value=header.initial, invoke=-2, acknowledged=-1)  # as if written before the history
         self._running: dict[int | str, Op] = {}
         self._writes: OrderedDict[tuple[Token, Token], _Write] = OrderedDict()  # by key and value
         # By process and key: the latest to begin of the writes that the session made (for monotonic reads: saw).
@@ -61,13 +63,13 @@ class StreamingSessionsByTime:
         if op.type == "invoke":
             self._running[op.process] = op
             if op.f == "write":
-                _remember(self._writes, (key, token_of(op.value)), _Write(op.value, op.index))
+                _remember(self._writes, (key, token_of(op.value)), _Write(value=op.value, invoke=op.index))
             return ()
         begun = self._running.pop(op.process, None)
         if begun is None or op.type != "ok":
             return ()
         value = token_of(begun.value if op.f == "write" else op.value)
-        write = self._initial if value == token_of(self._initial.value) else self._writes.get((key, value))
+        write = self._find_write(key, value)
         if write is None:
             return ()
         known = self._newest.get((op.process, key))
@@ -85,12 +87,19 @@ class StreamingSessionsByTime:
 
     def verdicts(self) -> Sequence[Verdict]:
         if self._anomalies:
-            return (Verdict(self.info.name, "invalid", "A session read an older value.", tuple(self._anomalies)),)
+            return (
+                Verdict(self.info.name, "invalid", "A session read an older value.", anomalies=tuple(self._anomalies)),
+            )
         reason = "without versions, only the whole history can show that the guarantees held."
         return (Verdict(self.info.name, "unknown", "No violation so far.", reason=reason),)
 
     def held(self) -> int:
         return len(self._running) + len(self._writes) + len(self._newest)
+
+    def _find_write(self, key: Token, value: Token) -> _Write | None:
+        if value == token_of(self._initial.value):
+            return self._initial
+        return self._writes.get((key, value))
 
     def _explain(self, read: Op, known: _Write, returned: _Write) -> Anomaly:
         verb = "wrote" if self._guarantee == RYW else "read"
@@ -98,7 +107,14 @@ class StreamingSessionsByTime:
             f"{process_name(read.process)} {verb} {format_plain(known.value)} at {format_key(read.key)}, and then read"
             f" the older {format_plain(returned.value)}."
         )
-        return Anomaly(self._guarantee, self._guarantee, sentence, read.key, (known.invoke, read.index), read.index)
+        return Anomaly(
+            name=self._guarantee,
+            guarantee=self._guarantee,
+            sentence=sentence,
+            key=read.key,
+            ops=(known.invoke, read.index),
+            culprit=read.index,
+        )
 
 
 def _remember(table: OrderedDict[Any, _Write], place: Any, write: _Write) -> None:

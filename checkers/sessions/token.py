@@ -9,6 +9,7 @@ see `history.op`. Writes are known by their versions, from their own answers or 
     token 1.9, applied 1.8                                          not honoured
     applied 1.9, returned 1.4 although the key was written at 1.7   not honest
 
+Cost: O(n log n): the versions of each key are sorted once, and bisected for each read.
 Limits: versions are positions in one log. If another node served the write in an earlier generation, it may have been
 rolled back, so the anomaly accuses neither node. It counts, although tokens do not promise durability. If no
 read carried a token, the answer is "unknown".
@@ -82,8 +83,8 @@ class _Judge:
     writes: dict[Any, dict[Version, int]] = field(default_factory=dict)  # per key: version → invocation that shows it
     servers: dict[int, str | None] = field(default_factory=dict)  # the node that answered each such invocation
     anomalies: list[Anomaly] = field(default_factory=list)
-    carried: int = 0
-    answered: int = 0
+    carried: int = 0  # reads with a token and an applied version
+    answered: int = 0  # reads with an applied version
 
     def verdict(self, name: str) -> Verdict:
         """Judge every read that reports an applied version."""
@@ -102,20 +103,29 @@ class _Judge:
             return Verdict(name, "unknown", "Tokens could not be judged.", counts=counts, reason=reason)
         if self.anomalies:
             summary = f"{len(self.anomalies):,} reads were not what their token or their node promised."
-            return Verdict(name, "invalid", summary, tuple(self.anomalies[:ANOMALIES_MAX]), counts)
+            return Verdict(name, "invalid", summary, anomalies=tuple(self.anomalies[:ANOMALIES_MAX]), counts=counts)
         summary = f"All of {self.carried:,} tokens were honoured, and {self.answered:,} reads are what their nodes had."
         return Verdict(name, "valid", summary, counts=counts, certificate={"reads": self.answered})
 
     def _collect_reads(self) -> list[tuple[int, Op]]:
         """List the reads that report an applied version, and record every version of each key."""
-        o, reads = self.history.operations, []
-        rows = zip(o.f.tolist(), o.status.tolist(), o.invoke.tolist(), o.completion.tolist(), strict=True)
+        operations = self.history.operations
+        initial = token_of(self.history.header.initial)
+        reads = []
+        rows = zip(
+            operations.f.tolist(),
+            operations.status.tolist(),
+            operations.invoke.tolist(),
+            operations.completion.tolist(),
+            strict=True,
+        )
         for f, status, invoke, completion in with_checkpoints(rows):
-            if status != OK or o.fs[f] not in ("read", "write", "cas"):
+            if status != OK or operations.fs[f] not in ("read", "write", "cas"):
                 continue
             op = self.history.events[completion]
-            is_read = o.fs[f] == "read"
-            if op.version is not None and not (is_read and token_of(op.value) == token_of(self.history.header.initial)):
+            is_read = operations.fs[f] == "read"
+            shows_write = not is_read or token_of(op.value) != initial
+            if op.version is not None and shows_write:
                 known = self.writes.setdefault(token_of(op.key), {})
                 known.setdefault((op.version[0], op.version[1]), invoke)
                 self.servers[invoke] = op.node
@@ -129,9 +139,10 @@ class _Judge:
             return
         self.carried += 1
         if tuple(read.applied) < tuple(read.token):
-            token, applied = format_version(read.token), format_version(read.applied)
+            token = format_version(read.token)
+            applied = format_version(read.applied)
             sentence = f"{_where(read)} answered a read that carried the token {token} when it was only at {applied}."
-            self._add("token-ignored", "token-ignored", sentence, read, (invoke,), {"read": invoke})
+            self._add("token-ignored", sentence, read, rule="token-ignored", certificate={"read": invoke})
 
     def _check_honest(self, invoke: int, read: Op, ordered: dict[Any, list[Version]]) -> None:
         key = token_of(read.key)
@@ -154,20 +165,27 @@ class _Judge:
                 f"{_where(read)} was at {applied} and returned {answer}, but {server or 'a node'} served "
                 f"{format_version(newest)}. Either that version was rolled back, or {read.node or 'a node'} lacks it."
             )
-            self._add("token-withdrawn", "token-dishonest", sentence, read, (write, invoke), certificate)
+            self._add("token-withdrawn", sentence, read, rule="token-dishonest", certificate=certificate)
             return
         sentence = (
             f"{_where(read)} said that it was at {applied}, but returned "
             f"{answer}, although the key was written at {format_version(newest)}."
         )
-        self._add("token-dishonest", "token-dishonest", sentence, read, (write, invoke), certificate)
+        self._add("token-dishonest", sentence, read, rule="token-dishonest", certificate=certificate)
 
-    def _add(
-        self, name: str, rule: str, sentence: str, read: Op, ops: tuple[int, ...], certificate: dict[str, Any]
-    ) -> None:
-        shown = tuple(sorted(set(ops)))
-        culprit = certificate["read"]
-        self.anomalies.append(Anomaly(name, "token", sentence, read.key, shown, culprit, "", rule, certificate))
+    def _add(self, name: str, sentence: str, read: Op, rule: str, certificate: dict[str, int]) -> None:
+        """Record an anomaly. The certificate has the invocations of the operations to show."""
+        anomaly = Anomaly(
+            name=name,
+            guarantee="token",
+            sentence=sentence,
+            key=read.key,
+            ops=tuple(sorted(set(certificate.values()))),
+            culprit=certificate["read"],
+            rule=rule,
+            certificate=certificate,
+        )
+        self.anomalies.append(anomaly)
 
 
 def _where(read: Op) -> str:

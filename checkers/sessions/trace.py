@@ -20,6 +20,7 @@ Otherwise they are ignored.
 A timeline is what one process of a session did, one operation after another. It ends with an indeterminate write,
 because the next operation of the session may overlap it.
 
+Cost: O(n) if each value is written once and there are no versions; else O(n log n).
 Limits: if several writes can explain a read, it is ambiguous, and its source is unknown.
 """
 
@@ -37,7 +38,9 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import FAIL, NEVER, OK, Operations
 
 Column = NDArray[np.int64]
+"""A one-dimensional array of int64."""
 Marks = NDArray[np.bool_]
+"""A one-dimensional array of bool."""
 INITIAL: Final = -1
 """The source of a read that returned the initial value."""
 UNKNOWN: Final = -2
@@ -58,17 +61,24 @@ class Impossible(NamedTuple):
 class Trace:
     """Completed reads, and writes that happened or may have, numbered in the order of their invocations.
 
+    The arrays from `row` to `version` have the shape (operations,). `reads` is bool, and the others are int64. If one
+    session writes 5 and then reads it, without versions:
+
+        number   row   reads   invoke   response   source    version
+        0        0     False   0        1          UNKNOWN   NOTHING
+        1        1     True    2        3          0         NOTHING
+
     Attributes:
-        row: rows of `history.operations`.
-        reads: whether each is a read; else it is a write.
-        invoke, response: event indices; NEVER for an indeterminate write.
-        session, process, key: codes of `history.operations`; `each_key_apart` renumbers the sessions.
-        source: per read the number of the write that it returned, INITIAL or UNKNOWN; UNKNOWN for writes.
-        version: per write its version as a number that grows with it; NOTHING where none is believed or known.
-        believed: per code of a key, whether its versions are believed.
-        ambiguous: reads that several writes can explain.
-        impossible: reads that cannot be right; their source is UNKNOWN.
-        real_time: whether the order of events says what happened first in different sessions.
+        row: The row in `history.operations`.
+        reads: True for a read, False for a write.
+        invoke, response: Event indices. The response of an indeterminate write is NEVER.
+        session, process, key: Codes of `history.operations`. `each_key_apart` renumbers the sessions.
+        source: For a read, the number of the write that it returned, INITIAL or UNKNOWN. UNKNOWN for a write.
+        version: For a write, a number that grows with its version. NOTHING where none is believed or known.
+        believed: Shape (keys,), bool: whether the versions of the key with this code are believed.
+        ambiguous: The numbers of the reads that several writes can explain.
+        impossible: The reads that cannot be right. Their source is UNKNOWN.
+        real_time: Whether the order of events says what happened first in different sessions.
     """
 
     history: History
@@ -95,8 +105,8 @@ class Trace:
 
     def each_key_apart(self) -> Trace:
         """A copy in which each pair of session and key is a separate session."""
-        name = self.session * (int(self.key.max(initial=0)) + 1) + self.key
-        return replace(self, session=np.unique(name, return_inverse=True)[1])
+        _, session = np.unique(pair_codes(self.session, self.key), return_inverse=True)
+        return replace(self, session=session)
 
     @cached_property
     def writes(self) -> Column:
@@ -110,24 +120,26 @@ class Trace:
 
     @cached_property
     def timeline(self) -> Column:
-        """The timeline of each operation; see the module docstring."""
-        name = self.session * (int(self.process.max(initial=0)) + 1) + self.process
-        order = np.argsort(name, kind="stable")
+        """Shape (operations,): the timeline of each, such as [0, 1, 0] if a second process comes in between."""
+        owner = pair_codes(self.session, self.process)
+        order = np.argsort(owner, kind="stable")
+        has_new_owner = np.diff(owner[order]) != 0
+        overlaps_previous = self.response[order][:-1] > self.invoke[order][1:]
         begins = np.ones(len(order), np.bool_)
-        begins[1:] = (name[order][1:] != name[order][:-1]) | (self.response[order][:-1] > self.invoke[order][1:])
+        begins[1:] = has_new_owner | overlaps_previous
         timeline = np.empty(len(order), np.int64)
         timeline[order] = np.cumsum(begins) - 1
         return timeline
 
     @cached_property
     def timelines(self) -> list[Column]:
-        """The operations of each timeline, in order."""
+        """The operations of each timeline, in order: [[0, 2], [1]] for the timelines [0, 1, 0]."""
         order = np.argsort(self.timeline, kind="stable")
         return np.split(order, np.flatnonzero(np.diff(self.timeline[order])) + 1)
 
     @cached_property
     def place(self) -> Column:
-        """The position of each operation in its timeline."""
+        """Shape (operations,): the position of each in its timeline: [0, 0, 1] for the timelines [0, 1, 0]."""
         place = np.empty(len(self), np.int64)
         for timeline in self.timelines:
             place[timeline] = np.arange(len(timeline))
@@ -143,69 +155,164 @@ class Trace:
 
     def value(self, number: int) -> Any:
         """The value that an operation read or wrote."""
-        o, row = self.history.operations, int(self.row[number])
-        argument, result = o.values[o.argument[row]], o.values[o.result[row]]
-        if o.fs[o.f[row]] == "cas":
-            return result[2] if self.reads[number] else argument[1]
-        return result if self.reads[number] else argument
+        operations = self.history.operations
+        row = int(self.row[number])
+        is_cas = operations.fs[operations.f[row]] == "cas"
+        if self.reads[number]:
+            return _returned_value(operations, row)
+        argument = operations.values[operations.argument[row]]
+        return argument[1] if is_cas else argument
 
 
 def trace_of(history: History) -> Trace:
     """Trace every read of a history to its write; see the module docstring."""
-    o, real_time = history.operations, history.header.order != "session"
-    reads, writes, value, initial = _parse_effects(history)
-    row = np.flatnonzero(reads | writes)
-    reads, value, key = reads[row], value[row], o.key[row].astype(np.int64)
-    invoke, response = o.invoke[row], o.response[row]
-    readers, writers = np.flatnonzero(reads), np.flatnonzero(~reads)
-    values = _Values(key, value, invoke, response if real_time else np.full(len(row), NEVER))
-
-    total, count, first = values.candidates(writers, readers)
-    is_initial = value[readers] == initial
-    source = np.where(is_initial, np.where(count == 0, INITIAL, UNKNOWN), np.where(count == 1, first, UNKNOWN))
-    versions = _Versions(
-        values, _rank_versions(o.generation[row], o.log_index[row]), response != NEVER, readers, writers, source
+    operations = history.operations
+    real_time = history.header.order != "session"
+    effects = _parse_effects(history)
+    row = np.flatnonzero(effects.is_read | effects.is_write)
+    is_read = effects.is_read[row]
+    readers = np.flatnonzero(is_read)
+    writers = np.flatnonzero(~is_read)
+    response = operations.response[row]
+    values = _Values(
+        key=operations.key[row].astype(np.int64),
+        value=effects.value[row],
+        begun=operations.invoke[row],
+        ended=response if real_time else np.full(len(row), NEVER),
     )
-    ambiguous = np.where(is_initial, count > 0, count > 1)
-    if (resolvable := np.flatnonzero(ambiguous & versions.believed[key[readers]])).size:
+
+    # First by values alone. The arrays from here on have one entry for each read.
+    candidates = values.candidates(writers, readers)
+    is_initial = values.value[readers] == effects.initial
+    source = candidates.only_source(is_initial)
+    is_ambiguous = np.where(is_initial, candidates.in_time > 0, candidates.in_time > 1)
+
+    # Then by versions, where several writes have the value.
+    versions = _Versions(
+        values,
+        reported=_rank_versions(operations.generation[row], operations.log_index[row]),
+        ended=response != NEVER,
+        readers=readers,
+        writers=writers,
+        source=source,
+    )
+    resolvable = np.flatnonzero(is_ambiguous & versions.believed[values.key[readers]])
+    if len(resolvable):
         source[resolvable] = versions.sources(readers[resolvable], is_initial[resolvable])
-        ambiguous[resolvable] = source[resolvable] == UNKNOWN
-    wrong = np.flatnonzero(~is_initial & (count == 0))
-    late = np.where(total[wrong] > 0, first[wrong], -1)
+        is_ambiguous[resolvable] = source[resolvable] == UNKNOWN
 
-    sources = np.full(len(row), UNKNOWN)
-    sources[readers] = source
-    impossible = tuple(_classify_impossible(history, row, readers[wrong], late))
-    session, process = o.session[row].astype(np.int64), o.process[row].astype(np.int64)
+    unexplained = np.flatnonzero(~is_initial & (candidates.in_time == 0))
+    late_write = np.where(candidates.total[unexplained] > 0, candidates.first[unexplained], -1)
+    source_by_operation = np.full(len(row), UNKNOWN)
+    source_by_operation[readers] = source
     return Trace(
-        history, row, reads, invoke, response, session, process, key, sources, versions.written, versions.believed,
-        readers[ambiguous], impossible, real_time,
-    )  # fmt: skip
+        history=history,
+        row=row,
+        reads=is_read,
+        invoke=values.begun,
+        response=response,
+        session=operations.session[row].astype(np.int64),
+        process=operations.process[row].astype(np.int64),
+        key=values.key,
+        source=source_by_operation,
+        version=versions.written,
+        believed=versions.believed,
+        ambiguous=readers[is_ambiguous],
+        impossible=tuple(_classify_impossible(history, row, readers[unexplained], late_write)),
+        real_time=real_time,
+    )
 
 
-def _parse_effects(history: History) -> tuple[Marks, Marks, Column, int]:
-    """Return the columns (is a read, is a write, code of the value), and the code of the initial value."""
-    o = history.operations
-    is_read, is_write = (o.f == (o.fs.index(name) if name in o.fs else -1) for name in ("read", "write"))
-    value = np.where(is_read, o.result, o.argument).astype(np.int64)
-    reads, writes = is_read & (o.status == OK), is_write & (o.status != FAIL)
-    start = token_of(history.header.initial)
-    if "cas" not in o.fs:
-        if start is None:
-            return reads, writes, value, 0
-        return reads, writes, value, next((code for code, known in enumerate(o.values) if token_of(known) == start), -1)
+def pair_codes(major: Column, minor: Column) -> Column:
+    """Combine two columns of codes into one that sorts like the pairs: [0, 1, 1] and [2, 0, 2] give [2, 3, 5]."""
+    return major * (int(minor.max(initial=0)) + 1) + minor
+
+
+class _Effects(NamedTuple):
+    """What each row of `history.operations` counts as. The arrays have the shape (rows,).
+
+    Attributes:
+        value: The code of the value that was read or written. Equal values have equal codes.
+        initial: The code of the initial value, or -1 if it does not occur.
+    """
+
+    is_read: Marks
+    is_write: Marks
+    value: Column
+    initial: int
+
+
+def _parse_effects(history: History) -> _Effects:
+    operations = history.operations
+    calls_read = _calls(operations, "read")
+    is_read = calls_read & (operations.status == OK)
+    is_write = _calls(operations, "write") & (operations.status != FAIL)
+    value = np.where(calls_read, operations.result, operations.argument).astype(np.int64)
+    initial = token_of(history.header.initial)
+    if "cas" not in operations.fs:
+        return _Effects(is_read=is_read, is_write=is_write, value=value, initial=_find_code(operations, initial))
+
+    # The values of a compare-and-set are inside a list, so they may have no code yet.
     codes: dict[Token, int] = {}
-    for known in o.values:
+    for known in operations.values:
         codes.setdefault(token_of(known), len(codes))
-    for row in np.flatnonzero(o.f == o.fs.index("cas")).tolist():
-        argument, result = o.values[o.argument[row]], o.values[o.result[row]]
+    for row in np.flatnonzero(_calls(operations, "cas")).tolist():
+        argument = operations.values[operations.argument[row]]
+        result = operations.values[operations.result[row]]
         if not isinstance(argument, list) or len(argument) != 2:
             continue
-        if o.status[row] != FAIL:
-            writes[row], value[row] = True, codes.setdefault(token_of(argument[1]), len(codes))
+        if operations.status[row] != FAIL:
+            is_write[row] = True
+            value[row] = codes.setdefault(token_of(argument[1]), len(codes))
         elif isinstance(result, list) and len(result) == 3 and history.returns_state(row):
-            reads[row], value[row] = True, codes.setdefault(token_of(result[2]), len(codes))
-    return reads, writes, value, codes.get(start, -1)
+            is_read[row] = True
+            value[row] = codes.setdefault(token_of(result[2]), len(codes))
+    return _Effects(is_read=is_read, is_write=is_write, value=value, initial=codes.get(initial, -1))
+
+
+def _calls(operations: Operations, f: str) -> Marks:
+    """Mark the rows that call the function `f`."""
+    if f not in operations.fs:
+        return np.zeros(len(operations.f), np.bool_)
+    marks: Marks = operations.f == operations.fs.index(f)
+    return marks
+
+
+def _find_code(operations: Operations, token: Token) -> int:
+    """The code of a value, or -1 if it does not occur."""
+    if token is None:
+        return 0  # null has this code in every history
+    for code, value in enumerate(operations.values):
+        if token_of(value) == token:
+            return code
+    return -1
+
+
+def _returned_value(operations: Operations, row: int) -> Any:
+    """The value that a read or a refused compare-and-set found."""
+    result = operations.values[operations.result[row]]
+    is_cas = operations.fs[operations.f[row]] == "cas"
+    return result[2] if is_cas else result
+
+
+class _Candidates(NamedTuple):
+    """The writes that have the key and the value of each read. The arrays have the shape (reads,).
+
+    Attributes:
+        total: How many there are.
+        in_time: How many of them began before the read ended.
+        first: The number of the one that began first. Meaningless if there is none.
+    """
+
+    total: Column
+    in_time: Column
+    first: Column
+
+    def only_source(self, is_initial: Marks) -> Column:
+        """For each read, the write or INITIAL if only that explains it; else UNKNOWN."""
+        of_initial_value = np.where(self.in_time == 0, INITIAL, UNKNOWN)
+        of_other_value = np.where(self.in_time == 1, self.first, UNKNOWN)
+        return np.where(is_initial, of_initial_value, of_other_value)
 
 
 class _Values(NamedTuple):
@@ -216,80 +323,110 @@ class _Values(NamedTuple):
     begun: Column
     ended: Column
 
-    def candidates(self, writers: Column, readers: Column) -> tuple[Column, Column, Column]:
-        """For each read: the number of writes of its value, how many began before it ended, and the first one."""
-        key, value, begun, ended = self
-        width = int(value.max(initial=0)) + 1
-        writer = np.full(width, -1)
-        writer[value[writers]] = writers
-        if np.array_equal(writer[value[writers]], writers):  # every value was written once, so no sorting is needed
-            first = writer[value[readers]]
-            total = (first >= 0) & (key[first] == key[readers])
-            return total.astype(np.int64), (total & (begun[first] < ended[readers])).astype(np.int64), first
-        names, groups = np.unique(key[writers] * width + value[writers], return_inverse=True)
-        order = np.argsort(groups, kind="stable")  # and by invocation within a group
-        span = int(begun.max()) + 2
-        # Sorting by group * span + invocation lets one bisection find "writes of this value before event e".
-        ranked = (groups * span + begun[writers])[order]
-        wanted = key[readers] * width + value[readers]
-        group = np.minimum(np.searchsorted(names, wanted), len(names) - 1)
-        low = np.searchsorted(ranked, group * span)
-        exists = names[group] == wanted
-        total = np.where(exists, np.searchsorted(ranked, (group + 1) * span) - low, 0)
-        until = np.searchsorted(ranked, group * span + np.minimum(ended[readers], span - 1))
-        return total, np.where(exists, until - low, 0), writers[order][np.minimum(low, len(order) - 1)]
+    def candidates(self, writers: Column, readers: Column) -> _Candidates:
+        """Find, among some writes, those that some reads may have returned."""
+        value_count = int(self.value.max(initial=0)) + 1
+        writer_of_value = np.full(value_count, -1)
+        writer_of_value[self.value[writers]] = writers
+        values_are_unique = np.array_equal(writer_of_value[self.value[writers]], writers)
+        if not values_are_unique:
+            return self._candidates_by_sorting(writers, readers)
+        first = writer_of_value[self.value[readers]]
+        exists = (first >= 0) & (self.key[first] == self.key[readers])
+        in_time = exists & (self.begun[first] < self.ended[readers])
+        return _Candidates(total=exists.astype(np.int64), in_time=in_time.astype(np.int64), first=first)
+
+    def _candidates_by_sorting(self, writers: Column, readers: Column) -> _Candidates:
+        # A group is the writes of one value to one key.
+        name = pair_codes(self.key, self.value)
+        names, group_of_write = np.unique(name[writers], return_inverse=True)
+        group_of_read = np.minimum(np.searchsorted(names, name[readers]), len(names) - 1)
+        exists = names[group_of_read] == name[readers]
+
+        # Sorting by group * span + invocation lets one bisection find "writes of this group before event e".
+        span = int(self.begun.max()) + 2
+        order = np.argsort(group_of_write, kind="stable")
+        sort_keys = (group_of_write * span + self.begun[writers])[order]
+        floor = group_of_read * span
+        start = np.searchsorted(sort_keys, floor)
+        stop = np.searchsorted(sort_keys, floor + span)
+        stop_in_time = np.searchsorted(sort_keys, floor + np.minimum(self.ended[readers], span - 1))
+        return _Candidates(
+            total=np.where(exists, stop - start, 0),
+            in_time=np.where(exists, stop_in_time - start, 0),
+            first=writers[order][np.minimum(start, len(order) - 1)],
+        )
 
 
 class _Versions:
     """The versions that operations reported, as far as they can be believed.
 
     Attributes:
-        believed: per code of a key; see the module docstring.
-        written: per write its version; NOTHING where none is believed or known.
+        believed: As `Trace.believed`.
+        written: As `Trace.version`.
     """
 
     def __init__(
         self, values: _Values, reported: Column, ended: Marks, readers: Column, writers: Column, source: Column
     ) -> None:
-        self.values, self.reported, self.writers, self.ended = values, reported, writers, ended
-        key, value, _, _ = values
+        """`reported` and `ended` have an entry for each operation, and `source` has one for each of `readers`."""
+        self.values = values
+        self.reported = reported
+        self.writers = writers
+        self.ended = ended
+        key = values.key
         self.believed = np.ones(int(key.max(initial=-1)) + 1, np.bool_)
-        self.believed[key[ended & (reported == NOTHING)]] = False
         self.written = np.full(len(reported), NOTHING)
+
+        # Every successful operation must have a version.
+        self._distrust(np.flatnonzero(ended & (reported == NOTHING)))
         if not self.believed[key].any():
             return
+
+        # A read must have the version of its write. An indeterminate write gets its version from a read.
         self.written[writers] = np.where(ended[writers], reported[writers], NOTHING)
-        traced = source >= 0
-        reads, sources = readers[traced], source[traced]
-        learned = ~ended[sources]
-        self.written[sources[learned]] = reported[reads[learned]]
-        self.believed[key[reads[self.written[sources] != reported[reads]]]] = False
-        # Sorted by key and version, no two writes are equal, and no other read has the version of a write.
+        is_traced = source >= 0
+        reads = readers[is_traced]
+        sources = source[is_traced]
+        is_indeterminate = ~ended[sources]
+        self.written[sources[is_indeterminate]] = reported[reads[is_indeterminate]]
+        self._distrust(reads[self.written[sources] != reported[reads]])
+
+        # No two writes of a key may share a version. Sorted by key * span + version, they would be neighbours.
         self.span = int(reported.max()) + 2
-        known = writers[self.written[writers] != NOTHING]
-        names = key[known] * self.span + self.written[known]
-        order = np.argsort(names)
-        self.names, self.known = names[order], known[order]
-        self.believed[key[self.known[1:][self.names[1:] == self.names[:-1]]]] = False
-        others = readers[~traced]
+        versioned = writers[self.written[writers] != NOTHING]
+        sort_keys = key[versioned] * self.span + self.written[versioned]
+        order = np.argsort(sort_keys)
+        self.sort_keys = sort_keys[order]
+        self.sorted_writes = versioned[order]
+        self._distrust(self.sorted_writes[1:][np.diff(self.sort_keys) == 0])
+
+        # No other read may have the version of a write of a different value.
+        others = readers[~is_traced]
         write = self._of_version(others)
-        self.believed[key[others[(write >= 0) & (value[write] != value[others])]]] = False
+        self._distrust(others[(write >= 0) & (values.value[write] != values.value[others])])
         self.written[~self.believed[key]] = NOTHING
+
+    def _distrust(self, numbers: Column) -> None:
+        """Stop believing the versions of the keys of some operations."""
+        self.believed[self.values.key[numbers]] = False
 
     def _of_version(self, reads: Column) -> Column:
         """For each read, the write with the same version, or -1."""
         wanted = self.values.key[reads] * self.span + self.reported[reads]
-        if not len(self.names):
+        if not len(self.sort_keys):
             return np.full(len(reads), -1)
-        at = np.minimum(np.searchsorted(self.names, wanted), len(self.names) - 1)
-        return np.where((self.names[at] == wanted) & (self.reported[reads] != NOTHING), self.known[at], -1)
+        position = np.minimum(np.searchsorted(self.sort_keys, wanted), len(self.sort_keys) - 1)
+        is_found = (self.sort_keys[position] == wanted) & (self.reported[reads] != NOTHING)
+        return np.where(is_found, self.sorted_writes[position], -1)
 
     def sources(self, reads: Column, is_initial: Marks) -> Column:
         """Use the versions to find the sources of reads whose value was written more than once."""
         write = self._of_version(reads)
-        _, count, first = self.values.candidates(self.writers[~self.ended[self.writers]], reads)
-        rest = np.where(is_initial, np.where(count == 0, INITIAL, UNKNOWN), np.where(count == 1, first, UNKNOWN))
-        source = np.where(write >= 0, write, rest)
+        # A version that no write reported can only belong to an indeterminate write, or to the initial value.
+        indeterminate = self.writers[~self.ended[self.writers]]
+        fallback = self.values.candidates(indeterminate, reads).only_source(is_initial)
+        source = np.where(write >= 0, write, fallback)
         learned = (source >= 0) & (self.written[source] == NOTHING)
         self.written[source[learned]] = self.reported[reads[learned]]
         return source
@@ -299,7 +436,9 @@ def _rank_versions(generation: Column, index: Column) -> Column:
     """Map versions to small integers in the same order, and missing ones to NOTHING."""
     reported = generation >= 0
     width = int(index.max(initial=0)) + 1
-    if int(index[reported].min(initial=0)) >= 0 and (int(generation.max(initial=0)) + 1) * width < 1 << 31:
+    has_negative_index = int(index[reported].min(initial=0)) < 0
+    bound = (int(generation.max(initial=0)) + 1) * width
+    if not has_negative_index and bound < 1 << 31:  # small enough to be multiplied by a key's code without overflow
         return np.where(reported, generation * width + index, NOTHING)
     order = np.lexsort((index, generation))
     grows = (np.diff(generation[order]) > 0) | (np.diff(index[order]) != 0)
@@ -312,18 +451,25 @@ def _classify_impossible(history: History, row: Column, reads: Column, late: Col
     """Classify reads that no write explains as future, aborted or garbage reads."""
     if not len(reads):
         return []
-    o: Operations = history.operations
-    failed = set()
-    for index in np.flatnonzero(o.status == FAIL).tolist():
-        f, argument = o.fs[o.f[index]], o.values[o.argument[index]]
-        if f == "write" or (f == "cas" and isinstance(argument, list) and len(argument) == 2):
-            failed.add((int(o.key[index]), token_of(argument if f == "write" else argument[1])))
+    operations = history.operations
+    failed_writes = set()
+    for failed in np.flatnonzero(operations.status == FAIL).tolist():
+        f = operations.fs[operations.f[failed]]
+        key = int(operations.key[failed])
+        argument = operations.values[operations.argument[failed]]
+        if f == "write":
+            failed_writes.add((key, token_of(argument)))
+        elif f == "cas" and isinstance(argument, list) and len(argument) == 2:
+            failed_writes.add((key, token_of(argument[1])))
     problems = []
     for read, write in zip(reads.tolist(), late.tolist(), strict=True):
-        at = int(row[read])
-        value = o.values[o.result[at]]
-        value = value[2] if o.fs[o.f[at]] == "cas" else value
-        aborted = (int(o.key[at]), token_of(value)) in failed
-        rule = "future-read" if write >= 0 else "aborted-read" if aborted else "garbage-read"
-        problems.append(Impossible(read, rule, write))
+        key = int(operations.key[row[read]])
+        value = _returned_value(operations, int(row[read]))
+        if write >= 0:
+            rule = "future-read"
+        elif (key, token_of(value)) in failed_writes:
+            rule = "aborted-read"
+        else:
+            rule = "garbage-read"
+        problems.append(Impossible(read=read, rule=rule, write=write))
     return problems
