@@ -75,7 +75,7 @@ class Wait(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Conditions:
+class OrderConditions:
     """Conditions of one kind: the write `after` comes after all others of lists.items[start:stop].
 
     The arrays are int64, of the shape (conditions,). The row after=7, start=0, stop=2, read=9 says that write 7 follows
@@ -90,12 +90,12 @@ class Conditions:
     read: Column | None = None
 
     @classmethod
-    def after_prefix(cls, rule: str, lists: Lists, writes: Column, group: Column, moment: Column) -> Conditions:
+    def after_prefix(cls, rule: str, lists: Lists, writes: Column, group: Column, moment: Column) -> OrderConditions:
         """Each write comes after what the list of its group has before its moment."""
         start, stop = lists.until(group, moment)
         return cls(rule=rule, lists=lists, after=writes, start=start, stop=stop)
 
-    def only(self, selection: Column) -> Conditions:
+    def only(self, selection: Column) -> OrderConditions:
         """Select conditions by mask or by index."""
         return replace(
             self,
@@ -115,7 +115,7 @@ class Conditions:
 
 
 def arrange(
-    conditions: Sequence[Conditions], writes: Column, rank: Column, spent: Callable[[], bool]
+    conditions: Sequence[OrderConditions], writes: Column, rank: Column, spent: Callable[[], bool]
 ) -> Column | list[Wait] | None:
     """Put the writes into an order that meets all conditions.
 
@@ -151,7 +151,7 @@ def arrange(
 class _Arrangement:
     """The search for an order of some writes, when all the others are placed; see the module docstring."""
 
-    def __init__(self, conditions: Sequence[Conditions], writes: Column, count: int) -> None:
+    def __init__(self, conditions: Sequence[OrderConditions], writes: Column, count: int) -> None:
         offsets = np.cumsum([0, *(len(batch.lists.items) for batch in conditions)]).tolist()
         self.items: list[int] = np.concatenate([batch.lists.items for batch in conditions]).tolist()
         self.writes: list[int] = writes.tolist()

@@ -33,7 +33,7 @@ import numpy as np
 from splitbrain.checkers.certificates.sessions import verify_sessions
 from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, Checker, CheckerInfo
 from splitbrain.checkers.proven import record_proven
-from splitbrain.checkers.sessions import exact, quick
+from splitbrain.checkers.sessions import exact, likely_order
 from splitbrain.checkers.sessions.definition import (
     CONVERGENT,
     GUARANTEES,
@@ -50,7 +50,7 @@ from splitbrain.checkers.sessions.definition import (
 from splitbrain.checkers.sessions.exact import Findings
 from splitbrain.checkers.sessions.explain import INTEGRITY, WRITE_ORDER, Explainer
 from splitbrain.checkers.sessions.kinds import KINDS
-from splitbrain.checkers.sessions.trace import NOTHING, Trace, trace_of
+from splitbrain.checkers.sessions.trace import NOTHING, ReadTrace, trace_of
 from splitbrain.checkers.wording import format_count, format_key, format_plain
 from splitbrain.harness.base.deadline import TimeIsUp, overtime
 from splitbrain.harness.history import History
@@ -93,7 +93,7 @@ class Sessions:
     def check(self, history: History, budget: Budget) -> Verdict:
         trace = trace_of(history)
         rules = Rules.of(self.guarantees, self.definition.known_by(history.header))
-        return _Judge(self.info, trace, rules, budget.spent).verdict()
+        return _SessionJudge(self.info, trace, rules, budget.spent).verdict()
 
 
 @dataclass(frozen=True)
@@ -227,10 +227,10 @@ def merge_session_checkers(checkers: Sequence[Checker]) -> list[Checker]:
     return [together, *(checker for checker in checkers if checker not in singles)]
 
 
-class _Judge:
+class _SessionJudge:
     """Judges one history under one set of rules."""
 
-    def __init__(self, info: CheckerInfo, trace: Trace, rules: Rules, spent: Spent) -> None:
+    def __init__(self, info: CheckerInfo, trace: ReadTrace, rules: Rules, spent: Spent) -> None:
         self.info = info
         self.rules = rules
         self.spent = spent
@@ -360,10 +360,10 @@ class _Judge:
         return {self.rules: findings}
 
 
-class _Causal(_Judge):
+class _Causal(_SessionJudge):
     """Judges one history for causal consistency alone."""
 
-    def __init__(self, info: CheckerInfo, trace: Trace, rules: Rules, spent: Spent) -> None:
+    def __init__(self, info: CheckerInfo, trace: ReadTrace, rules: Rules, spent: Spent) -> None:
         super().__init__(info, trace, rules, spent)
         self.part_names = []
 
@@ -390,7 +390,7 @@ class _Causal(_Judge):
         return self._verdict("invalid", summary, anomalies=tuple(anomalies[:ANOMALIES_MAX]))
 
 
-def judge(trace: Trace, rules: Rules, spent: Spent) -> tuple[Findings, dict[str, Any]]:
+def judge(trace: ReadTrace, rules: Rules, spent: Spent) -> tuple[Findings, dict[str, Any]]:
     """Decide whether some order of the writes explains every read.
 
     The fast path tries one likely order, and looks for reads that are stale by what their own session did. On 50,000
@@ -401,10 +401,10 @@ def judge(trace: Trace, rules: Rules, spent: Spent) -> tuple[Findings, dict[str,
     """
     certificate: dict[str, Any] = {"asked": rules.asked()}
     has_versions = bool(trace.believed[trace.keys].all())
-    rank = trace.version if has_versions else quick.by_time(trace)
-    obliged = quick.serves(trace, rules, rank)
+    rank = trace.version if has_versions else likely_order.by_time(trace)
+    obliged = likely_order.serves(trace, rules, rank)
     if obliged is None:
-        stale = quick.stale(trace, rules)
+        stale = likely_order.stale(trace, rules)
         if len(stale):
             return Findings(stale=stale.tolist()), certificate
         findings = exact.judge(trace, rules, spent)
@@ -422,7 +422,7 @@ def judge(trace: Trace, rules: Rules, spent: Spent) -> tuple[Findings, dict[str,
     return findings, certificate
 
 
-def _describe_ambiguous_reads(trace: Trace) -> str:
+def _describe_ambiguous_reads(trace: ReadTrace) -> str:
     """Why reads could not be traced to their writes."""
     keys = trace.history.operations.keys
     read_of_key: dict[int, int] = {}

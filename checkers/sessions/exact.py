@@ -26,10 +26,10 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.sessions.arrange import Conditions, Lists, Wait, arrange
+from splitbrain.checkers.sessions.arrange import Lists, OrderConditions, Wait, arrange
 from splitbrain.checkers.sessions.definition import MR, MW, RYW, WFR, Rules
-from splitbrain.checkers.sessions.quick import by_time
-from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, Column, Trace
+from splitbrain.checkers.sessions.likely_order import by_time
+from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, Column, ReadTrace
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.operations import NEVER
 
@@ -86,7 +86,7 @@ class _Clocks:
         complete: Whether `views` has reached the last read.
     """
 
-    def __init__(self, trace: Trace, rules: Rules) -> None:
+    def __init__(self, trace: ReadTrace, rules: Rules) -> None:
         self.trace = trace
         self.rules = rules
         self.width = len(trace.timelines)
@@ -256,12 +256,12 @@ class _Clocks:
 # ── what that means for the order of writes ──────────────────────────────────────────────────────────────────────────
 
 
-def judge(trace: Trace, rules: Rules, spent: Callable[[], bool]) -> Findings:
+def judge(trace: ReadTrace, rules: Rules, spent: Callable[[], bool]) -> Findings:
     """Decide whether some order of the writes explains every read. Gives up when `spent` returns True."""
     findings = Findings()
     clocks = _Clocks(trace, rules)
     obligations = _Obligations(trace, rules, clocks.width)
-    conditions: list[Conditions] = []
+    conditions: list[OrderConditions] = []
     for reads, views in clocks.views(spent):
         checkpoint()
         block = obligations.of_block(reads, views)
@@ -277,7 +277,7 @@ def judge(trace: Trace, rules: Rules, spent: Callable[[], bool]) -> Findings:
     return findings
 
 
-def overwritten(trace: Trace, rules: Rules, spent: Callable[[], bool]) -> Findings:
+def overwritten(trace: ReadTrace, rules: Rules, spent: Callable[[], bool]) -> Findings:
     """Find reads of a write that their session knew to be overwritten. Gives up when `spent` returns True.
 
     Such a read had to see another write of its key, which in turn implies the write that the read returned.
@@ -313,7 +313,7 @@ class _JudgedReads(NamedTuple):
 
     stale: Column
     obliged: int
-    conditions: Conditions
+    conditions: OrderConditions
 
 
 class _Obligations:
@@ -323,7 +323,7 @@ class _Obligations:
     column says how much of the list a read of the key has to see.
     """
 
-    def __init__(self, trace: Trace, rules: Rules, width: int) -> None:
+    def __init__(self, trace: ReadTrace, rules: Rules, width: int) -> None:
         self.trace = trace
         self.width = width
         self.real_time = rules.definition.order == "real-time"
@@ -357,7 +357,7 @@ class _Obligations:
             is_stale |= self.last_invoke[last] > trace.response[source]
             follows_from_real_time = self.last_response[last] < trace.invoke[source]
             is_needed = ~is_stale & ~follows_from_real_time
-        conditions = Conditions(rule="sees", lists=self.lists, after=source, start=start, stop=stop, read=read)
+        conditions = OrderConditions(rule="sees", lists=self.lists, after=source, start=start, stop=stop, read=read)
         return _JudgedReads(
             stale=np.unique(read[is_stale]),
             obliged=len(np.unique(read)),
@@ -383,7 +383,7 @@ class _Obligations:
 
 
 def _arrange(
-    trace: Trace, rules: Rules, seen: Sequence[Conditions], findings: Findings, spent: Callable[[], bool]
+    trace: ReadTrace, rules: Rules, seen: Sequence[OrderConditions], findings: Findings, spent: Callable[[], bool]
 ) -> None:
     """Search for one order for all reads. If there is none and the definition allows it, search per session."""
     rank = by_time(trace)
@@ -409,27 +409,27 @@ def _arrange(
         findings.order = result
 
 
-def _base_conditions(trace: Trace, rules: Rules, writes: Column) -> Iterator[Conditions]:
+def _base_conditions(trace: ReadTrace, rules: Rules, writes: Column) -> Iterator[OrderConditions]:
     """Derive what versions, real time and sessions require of the order of writes, regardless of reads."""
     reads = np.flatnonzero(trace.source >= 0)
     scope = trace.key if rules.definition.per_key else np.zeros_like(trace.key)
     versioned = writes[trace.version[writes] > NOTHING]
     versions = Lists.of(versioned, trace.key[versioned], trace.version[versioned])
-    yield Conditions.after_prefix("version", versions, versioned, trace.key[versioned], trace.version[versioned])
+    yield OrderConditions.after_prefix("version", versions, versioned, trace.key[versioned], trace.version[versioned])
     if rules.definition.order == "real-time":
         finished = writes[trace.response[writes] != NEVER]
         by_response = Lists.of(finished, scope[finished], trace.response[finished])
-        yield Conditions.after_prefix("real-time", by_response, writes, scope[writes], trace.invoke[writes])
+        yield OrderConditions.after_prefix("real-time", by_response, writes, scope[writes], trace.invoke[writes])
     write, timeline, length = _session_prefixes(trace, writes)
     if MW in rules and rules.definition.order != "real-time":  # real time implies session order
         written = Lists.of(writes, trace.timeline[writes], trace.place[writes])
-        yield Conditions.after_prefix("session", written, write, timeline, length)
+        yield OrderConditions.after_prefix("session", written, write, timeline, length)
     if WFR in rules:
         returned = Lists.of(trace.source[reads], trace.timeline[reads], trace.place[reads])
-        yield Conditions.after_prefix("read-before", returned, write, timeline, length)
+        yield OrderConditions.after_prefix("read-before", returned, write, timeline, length)
 
 
-def _session_prefixes(trace: Trace, numbers: Column) -> tuple[Column, Column, Column]:
+def _session_prefixes(trace: ReadTrace, numbers: Column) -> tuple[Column, Column, Column]:
     """Find what had ended in its session when each of some operations began.
 
     Returns three columns. The row (7, 2, 3) says that operation 7 began after the first 3 operations of timeline 2.

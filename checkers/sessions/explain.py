@@ -21,7 +21,7 @@ from typing import Any, Final
 from splitbrain.checkers.sessions.arrange import Wait
 from splitbrain.checkers.sessions.definition import GUARANTEES, Rules
 from splitbrain.checkers.sessions.paths import RETURNED, Hop, path, reader
-from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, Impossible, Trace
+from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, ImpossibleRead, ReadTrace
 from splitbrain.checkers.wording import format_key, format_plain, format_version
 from splitbrain.harness.history.op import process_name
 from splitbrain.harness.history.verdict import Anomaly
@@ -40,14 +40,14 @@ IMPOSSIBLE: Final = {
 class Explainer:
     """Builds the anomalies of one history under one set of rules."""
 
-    def __init__(self, trace: Trace, rules: Rules, guarantee: str = "") -> None:
+    def __init__(self, trace: ReadTrace, rules: Rules, guarantee: str = "") -> None:
         self.trace = trace
         self.rules = rules
         names = [name for name in GUARANTEES if name in rules]
         self.guarantee = guarantee or "+".join(names) or WRITE_ORDER
         self.several_keys = len(trace.keys) > 1
 
-    def impossible(self, problem: Impossible) -> Anomaly:
+    def impossible(self, problem: ImpossibleRead) -> Anomaly:
         """Explain a read that no write can have produced."""
         read = problem.read
         sentence = f"{self._client(read)} read {self._format_access(read)}, {IMPOSSIBLE[problem.rule]}."

@@ -21,7 +21,7 @@ import numpy as np
 
 from splitbrain.checkers.graphs import find_shortest_path
 from splitbrain.checkers.sessions.definition import MR, MW, RYW, WFR, Rules
-from splitbrain.checkers.sessions.trace import Trace
+from splitbrain.checkers.sessions.trace import ReadTrace
 
 RETURNED: Final = "returned"
 GUARANTEE_OF_RULE: Final = {"own-write": RYW, "earlier-read": MR, "earlier-write": MW, "read-before": WFR}
@@ -35,7 +35,7 @@ class Hop(NamedTuple):
     read: int = -1
 
 
-def path(trace: Trace, rules: Rules, start: int, wanted: int | Callable[[int], bool]) -> list[Hop]:
+def path(trace: ReadTrace, rules: Rules, start: int, wanted: int | Callable[[int], bool]) -> list[Hop]:
     """Find the shortest explanation why the operation `start` had to see or follow a write; [] if there is none.
 
     `wanted` is the number of that write, or a function that selects it.
@@ -54,13 +54,15 @@ def path(trace: Trace, rules: Rules, start: int, wanted: int | Callable[[int], b
     return find_shortest_path(start, hops_from, is_goal=lambda write: write == wanted)
 
 
-def reader(trace: Trace, write: int, source: int) -> int:
+def reader(trace: ReadTrace, write: int, source: int) -> int:
     """Find a read that returned the write `source`, and that the session of `write` had finished before it wrote."""
     earlier = _earlier_in_session(trace, write, rule="read-before", since=0, scanned={})
     return next(other for other in earlier if trace.source[other] == source)
 
 
-def _next_hops(trace: Trace, rules: Rules, here: int, since: int, scanned: dict[tuple[str, int], int]) -> Iterator[Hop]:
+def _next_hops(
+    trace: ReadTrace, rules: Rules, here: int, since: int, scanned: dict[tuple[str, int], int]
+) -> Iterator[Hop]:
     """Yield the hops from the operation `here`, the latest first."""
     if trace.reads[here]:
         by_writes = "own-write"
@@ -81,7 +83,7 @@ def _next_hops(trace: Trace, rules: Rules, here: int, since: int, scanned: dict[
 
 
 def _earlier_in_session(
-    trace: Trace, number: int, rule: str, since: int, scanned: dict[tuple[str, int], int]
+    trace: ReadTrace, number: int, rule: str, since: int, scanned: dict[tuple[str, int], int]
 ) -> Iterator[int]:
     """List what an operation's session completed between the event `since` and its start, the latest first.
 

@@ -20,7 +20,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.graphs import find_shortest_path, walk_topologically
-from splitbrain.checkers.sessions.steps import NOTHING, Moves
+from splitbrain.checkers.sessions.moves import NOTHING, Moves
 from splitbrain.harness.base.deadline import checkpoint
 
 CLOCKS_BYTES_MAX: Final = 1 << 30
@@ -36,7 +36,7 @@ class _TimelineWrites(NamedTuple):
     writes: list[int]
 
 
-class Edge(NamedTuple):
+class MoveEdge(NamedTuple):
     """`before` precedes `after`.
 
     Attributes:
@@ -66,14 +66,14 @@ class Saturation:
         self.moves = moves
         self.cycle: list[int] = []
         self.rounds = 0
-        self._edges: list[dict[int, Edge]] = [{} for _ in moves.moves]  # before → after → edge
+        self._edges: list[dict[int, MoveEdge]] = [{} for _ in moves.moves]  # before → after → edge
         self._needs: list[list[int]] = [[] for _ in moves.moves]
         self._round_added: dict[tuple[int, int], int] = {}
         self.source = [-1] * len(moves.moves)
         for number in range(len(moves.moves)):
             checkpoint()
             for other in moves.before(number):
-                self._add(Edge(before=other, after=number, rule="session"))
+                self._add(MoveEdge(before=other, after=number, rule="session"))
         if moves.unique:
             self._add_read_edges()
 
@@ -108,7 +108,7 @@ class Saturation:
 
     # ── edges ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _add(self, edge: Edge) -> bool:
+    def _add(self, edge: MoveEdge) -> bool:
         """Add an edge, and return whether it is new."""
         known = self._edges[edge.before]
         if edge.after in known or edge.before == edge.after:
@@ -131,13 +131,13 @@ class Saturation:
                 continue
             if move.finds != moves.initial:
                 self.source[number] = moves.writers[move.key, move.finds][0]
-                self._add(Edge(before=self.source[number], after=number, rule="read-from"))
+                self._add(MoveEdge(before=self.source[number], after=number, rule="read-from"))
                 continue
             for first in first_writes.get(move.key, {}).values():
                 # A compare-and-set on the initial value is itself the first write, so link it to the next one.
                 after = first if first != number else self._next_write(number)
                 if after is not None:
-                    self._add(Edge(before=number, after=after, rule="initial"))
+                    self._add(MoveEdge(before=number, after=after, rule="initial"))
 
     def _next_write(self, number: int) -> int | None:
         """The next write of the key in the timeline of a move."""
@@ -220,7 +220,7 @@ class Saturation:
                 np.maximum(clocks[after], clock, out=clocks[after])
         return clocks
 
-    def _derive_edges(self, read: int, clocks: NDArray[np.int32]) -> Iterator[Edge]:
+    def _derive_edges(self, read: int, clocks: NDArray[np.int32]) -> Iterator[MoveEdge]:
         """Apply both rules to a move that read a write. One edge per timeline is enough; the others follow from it."""
         moves = self.moves
         source = self.source[read]
@@ -235,25 +235,25 @@ class Saturation:
                 preceding -= 1  # a move counts in its own clock, but a compare-and-set does not precede itself
             count = bisect_left(positions, preceding)
             if count and writes[count - 1] != source:
-                yield Edge(before=writes[count - 1], after=source, rule="overwrites", read=read)
+                yield MoveEdge(before=writes[count - 1], after=source, rule="overwrites", read=read)
             # The first write that follows the source also follows the read. Clocks grow along a timeline.
             first = bisect_left(writes, moves.place[source] + 1, key=seen_of_source_timeline)
             while first < len(writes) and writes[first] in (source, read):
                 first += 1
             if first < len(writes):
-                yield Edge(before=read, after=writes[first], rule="overwritten", read=read)
+                yield MoveEdge(before=read, after=writes[first], rule="overwritten", read=read)
 
     # ── proof ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def proof(self) -> tuple[list[Edge], list[Edge]]:
+    def proof(self) -> tuple[list[MoveEdge], list[MoveEdge]]:
         """Return the derived edges that the cycle depends on, in order of derivation, and the cycle."""
-        proven: dict[tuple[int, int], Edge] = {}
+        proven: dict[tuple[int, int], MoveEdge] = {}
         cycle = [self._edges[before][after] for before, after in pairwise(self.cycle)]
         for edge in cycle:
             self._prove(edge, proven)
         return list(proven.values()), [proven.get((edge.before, edge.after), edge) for edge in cycle]
 
-    def _prove(self, edge: Edge, proven: dict[tuple[int, int], Edge]) -> None:
+    def _prove(self, edge: MoveEdge, proven: dict[tuple[int, int], MoveEdge]) -> None:
         """Add an edge to `proven`, after the derived edges on its path. Iterative, since proofs can be deep."""
         todo = [(edge, False)]
         paths: dict[tuple[int, int], list[int]] = {}

@@ -2,7 +2,7 @@
 
 This is NP-complete, so three methods are tried. Each is correct if it answers.
 
-Guesses. Two orders that most valid histories have: see `checkers.sessions.canonical`.
+Guesses. Two orders that most valid histories have: see `checkers.sessions.guesses`.
 
 Saturation. Everything known (sessions, and writes before the reads of their values) is closed under these rules, for
 writes w1, w2 of one key. A cycle is a violation. All written values must be different.
@@ -31,9 +31,9 @@ from typing import Any, Final
 from splitbrain.checkers.certificates.sequential import verify_sequential
 from splitbrain.checkers.json_values import Token
 from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, CheckerInfo
-from splitbrain.checkers.sessions.canonical import by_what_follows, guess_order
-from splitbrain.checkers.sessions.saturation import Edge, Saturation
-from splitbrain.checkers.sessions.steps import NOTHING, Moves
+from splitbrain.checkers.sessions.guesses import by_what_follows, guess_order
+from splitbrain.checkers.sessions.moves import NOTHING, Moves
+from splitbrain.checkers.sessions.saturation import MoveEdge, Saturation
 from splitbrain.checkers.wording import format_key, format_plain
 from splitbrain.harness.base.deadline import overtime
 from splitbrain.harness.history import History
@@ -95,7 +95,7 @@ class Sequential:
             order = by_what_follows(moves, saturation)  # the derived edges may have improved this guess
             if order is not None:
                 return self._verdict_for_order(moves, order, counts)
-        search = Search(moves, saturation)
+        search = OrderSearch(moves, saturation)
         result = search.run(budget)
         counts["states_searched"] = search.states
         if result == "none":
@@ -123,7 +123,7 @@ class Sequential:
         return Verdict(self.info.name, "invalid", summary, anomalies=(anomaly,), counts=counts | {"anomalies": 1})
 
 
-class Search:
+class OrderSearch:
     """Depth-first search for an order. A state is the position in each timeline and the value of each key.
 
     Attributes:
@@ -292,7 +292,7 @@ def _anomaly(
     )
 
 
-def _certify(moves: Moves, edge: Edge) -> dict[str, Any]:
+def _certify(moves: Moves, edge: MoveEdge) -> dict[str, Any]:
     entry: dict[str, Any] = {
         "before": moves.moves[edge.before].invoke,
         "after": moves.moves[edge.after].invoke,
@@ -305,7 +305,7 @@ def _certify(moves: Moves, edge: Edge) -> dict[str, Any]:
     return entry
 
 
-def _describe_edge(moves: Moves, edge: Edge) -> str:
+def _describe_edge(moves: Moves, edge: MoveEdge) -> str:
     before = _describe_move(moves, edge.before)
     after = _describe_move(moves, edge.after)
     who = _format_client(moves, moves.moves[edge.before].row)

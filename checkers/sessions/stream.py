@@ -64,7 +64,7 @@ class _Session:
         self.newest_read = OLDEST
 
 
-class _Key:
+class _KeyVersions:
     """What is remembered of one key."""
 
     __slots__ = ("finished", "forgotten", "key", "open", "read_early", "undecided", "values", "versions")
@@ -92,7 +92,7 @@ class _Begun:
 
     op: Op
     session: _Session
-    key: _Key
+    key: _KeyVersions
     token: Token
     wrote: Newest
     read: Newest
@@ -119,7 +119,7 @@ class StreamingSessions:
         self._across_keys = WFR in guarantees or MW in guarantees
         self._initial = token_of(header.initial)
         self._header = header
-        self._keys: dict[Token, _Key] = {}
+        self._keys: dict[Token, _KeyVersions] = {}
         self._sessions: dict[Any, _Session] = {}
         self._running: dict[int | str, _Begun] = {}
         self._finished = OLDEST
@@ -162,7 +162,7 @@ class StreamingSessions:
         token = op.key if type(op.key) is str else token_of(op.key)  # a string is its own token; this saves a call
         key = self._keys.get(token)
         if key is None:
-            key = _Key(op.key)
+            key = _KeyVersions(op.key)
             self._keys[token] = key
         if op.f == "read":
             known = session.newest_write if self._read_your_writes else OLDEST
@@ -267,13 +267,13 @@ class StreamingSessions:
 
     # ── versions ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _require_version(self, key: _Key, ended: Op, begun: _Begun) -> bool:
+    def _require_version(self, key: _KeyVersions, ended: Op, begun: _Begun) -> bool:
         """Whether a key can be judged by its versions, up to this operation."""
         if ended.version is None and not key.undecided:
             key.undecided = f"operation {begun.op.index} returned no version"
         return not key.undecided
 
-    def _insert_version(self, key: _Key, begun: _Begun, version: Version, value: Any) -> list[Anomaly]:
+    def _insert_version(self, key: _KeyVersions, begun: _Begun, version: Version, value: Any) -> list[Anomaly]:
         """Record the version of a write, and check that it is newer than everything that it must follow."""
         insort(key.versions, version)
         self.keys_unordered |= version <= begun.known
@@ -283,7 +283,7 @@ class StreamingSessions:
             return [self._report_older(WFR, begun, version, value, begun.read)]
         return []
 
-    def _check_value(self, key: _Key, version: Version, token: Token) -> str:
+    def _check_value(self, key: _KeyVersions, version: Version, token: Token) -> str:
         """Compare the version of a read with what is known of its value.
 
         Returns "garbage-read" if the value was never written, "undecided" if versions contradict each other, else "".
@@ -303,14 +303,14 @@ class StreamingSessions:
         return "undecided"
 
     @staticmethod
-    def _may_have_missed(key: _Key, version: Version, known: Version) -> bool:
+    def _may_have_missed(key: _KeyVersions, version: Version, known: Version) -> bool:
         """Whether there may be a newer write of the key up to the newest version that a session knew."""
         after = bisect_right(key.versions, version)
         if after < len(key.versions) and key.versions[after] <= known:
             return True
         return version < min(key.forgotten, known)  # such a write may have been forgotten
 
-    def _forget(self, key: _Key) -> None:
+    def _forget(self, key: _KeyVersions) -> None:
         """Forget the older half of the finished writes of a key."""
         old = sorted(key.values.items(), key=lambda item: item[1])[:VERSIONS_MAX]
         for value, _ in old:

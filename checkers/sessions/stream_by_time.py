@@ -34,7 +34,7 @@ ANOMALIES_MAX: Final = 100
 
 
 @dataclass
-class _Write:
+class _TimedWrite:
     """A value, and the events at which its write began and was acknowledged; None if it was not."""
 
     value: Any
@@ -49,11 +49,13 @@ class StreamingSessionsByTime:
         self.info = CheckerInfo("sessions", guarantees=(guarantee,))
         self._guarantee = guarantee
         self._binding_f = "write" if guarantee == RYW else "read"  # what a session must not fall behind afterwards
-        self._initial = _Write(value=header.initial, invoke=-2, acknowledged=-1)  # as if written before the history
+        self._initial = _TimedWrite(
+            value=header.initial, invoke=-2, acknowledged=-1
+        )  # as if written before the history
         self._running: dict[int | str, Op] = {}
-        self._writes: OrderedDict[tuple[Token, Token], _Write] = OrderedDict()  # by key and value
+        self._writes: OrderedDict[tuple[Token, Token], _TimedWrite] = OrderedDict()  # by key and value
         # By process and key: the latest to begin of the writes that the session made (for monotonic reads: saw).
-        self._newest: OrderedDict[tuple[int | str, Token], _Write] = OrderedDict()
+        self._newest: OrderedDict[tuple[int | str, Token], _TimedWrite] = OrderedDict()
         self._anomalies: list[Anomaly] = []
 
     def event(self, op: Op) -> Sequence[Anomaly]:
@@ -63,7 +65,7 @@ class StreamingSessionsByTime:
         if op.type == "invoke":
             self._running[op.process] = op
             if op.f == "write":
-                _remember(self._writes, (key, token_of(op.value)), _Write(value=op.value, invoke=op.index))
+                _remember(self._writes, (key, token_of(op.value)), _TimedWrite(value=op.value, invoke=op.index))
             return ()
         begun = self._running.pop(op.process, None)
         if begun is None or op.type != "ok":
@@ -96,12 +98,12 @@ class StreamingSessionsByTime:
     def held(self) -> int:
         return len(self._running) + len(self._writes) + len(self._newest)
 
-    def _find_write(self, key: Token, value: Token) -> _Write | None:
+    def _find_write(self, key: Token, value: Token) -> _TimedWrite | None:
         if value == token_of(self._initial.value):
             return self._initial
         return self._writes.get((key, value))
 
-    def _explain(self, read: Op, known: _Write, returned: _Write) -> Anomaly:
+    def _explain(self, read: Op, known: _TimedWrite, returned: _TimedWrite) -> Anomaly:
         verb = "wrote" if self._guarantee == RYW else "read"
         sentence = (
             f"{process_name(read.process)} {verb} {format_plain(known.value)} at {format_key(read.key)}, and then read"
@@ -117,7 +119,7 @@ class StreamingSessionsByTime:
         )
 
 
-def _remember(table: OrderedDict[Any, _Write], place: Any, write: _Write) -> None:
+def _remember(table: OrderedDict[Any, _TimedWrite], place: Any, write: _TimedWrite) -> None:
     table[place] = write
     if len(table) > REMEMBERED_MAX:
         table.popitem(last=False)

@@ -72,11 +72,11 @@ class Token:
     verify = staticmethod(verify_token)
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        return _Judge(history).verdict(self.info.name)
+        return _TokenJudge(history).verdict(self.info.name)
 
 
 @dataclass
-class _Judge:
+class _TokenJudge:
     """Judges one history."""
 
     history: History

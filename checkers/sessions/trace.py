@@ -49,7 +49,7 @@ NOTHING: Final = -1
 """The version of the initial value, and of a write whose version is unknown."""
 
 
-class Impossible(NamedTuple):
+class ImpossibleRead(NamedTuple):
     """A read that no write explains. For a future read, `write` is the write that began too late; otherwise -1."""
 
     read: int
@@ -58,7 +58,7 @@ class Impossible(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Trace:
+class ReadTrace:
     """Completed reads, and writes that happened or may have, numbered in the order of their invocations.
 
     The arrays from `row` to `version` have the shape (operations,). `reads` is bool, and the others are int64. If one
@@ -93,17 +93,17 @@ class Trace:
     version: Column
     believed: Marks
     ambiguous: Column
-    impossible: tuple[Impossible, ...]
+    impossible: tuple[ImpossibleRead, ...]
     real_time: bool
 
     def __len__(self) -> int:
         return len(self.row)
 
-    def without_versions(self) -> Trace:
+    def without_versions(self) -> ReadTrace:
         """A copy in which versions do not order the writes."""
         return replace(self, version=np.full_like(self.version, NOTHING), believed=np.zeros_like(self.believed))
 
-    def each_key_apart(self) -> Trace:
+    def each_key_apart(self) -> ReadTrace:
         """A copy in which each pair of session and key is a separate session."""
         _, session = np.unique(pair_codes(self.session, self.key), return_inverse=True)
         return replace(self, session=session)
@@ -164,7 +164,7 @@ class Trace:
         return argument[1] if is_cas else argument
 
 
-def trace_of(history: History) -> Trace:
+def trace_of(history: History) -> ReadTrace:
     """Trace every read of a history to its write; see the module docstring."""
     operations = history.operations
     real_time = history.header.order != "session"
@@ -205,7 +205,7 @@ def trace_of(history: History) -> Trace:
     late_write = np.where(candidates.total[unexplained] > 0, candidates.first[unexplained], -1)
     source_by_operation = np.full(len(row), UNKNOWN)
     source_by_operation[readers] = source
-    return Trace(
+    return ReadTrace(
         history=history,
         row=row,
         reads=is_read,
@@ -362,8 +362,8 @@ class _Versions:
     """The versions that operations reported, as far as they can be believed.
 
     Attributes:
-        believed: As `Trace.believed`.
-        written: As `Trace.version`.
+        believed: As `ReadTrace.believed`.
+        written: As `ReadTrace.version`.
     """
 
     def __init__(
@@ -447,7 +447,7 @@ def _rank_versions(generation: Column, index: Column) -> Column:
     return np.where(reported, level, NOTHING)
 
 
-def _classify_impossible(history: History, row: Column, reads: Column, late: Column) -> list[Impossible]:
+def _classify_impossible(history: History, row: Column, reads: Column, late: Column) -> list[ImpossibleRead]:
     """Classify reads that no write explains as future, aborted or garbage reads."""
     if not len(reads):
         return []
@@ -471,5 +471,5 @@ def _classify_impossible(history: History, row: Column, reads: Column, late: Col
             rule = "aborted-read"
         else:
             rule = "garbage-read"
-        problems.append(Impossible(read=read, rule=rule, write=write))
+        problems.append(ImpossibleRead(read=read, rule=rule, write=write))
     return problems

@@ -21,7 +21,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.sessions.quick import newest
+from splitbrain.checkers.sessions.likely_order import newest
 
 Column = NDArray[np.int64]
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.sessions.trace import NOTHING, UNKNOWN, Column, Trace, trace_of
+from splitbrain.checkers.sessions.trace import NOTHING, UNKNOWN, Column, ReadTrace, trace_of
 from splitbrain.checkers.staleness.missed import Missed, Reads, Writes, count
 from splitbrain.checkers.staleness.zones import FOREVER, Done
 from splitbrain.harness.history import History
@@ -62,7 +62,7 @@ def samples_of(history: History) -> Samples:
     )  # fmt: skip
 
 
-def _zones(t: Trace, numbers: Column) -> Iterator[tuple[int, tuple[Done, Done | None, Column]]]:
+def _zones(t: ReadTrace, numbers: Column) -> Iterator[tuple[int, tuple[Done, Done | None, Column]]]:
     """Yield the operations of each key that has no versions and no ambiguous reads."""
     o = t.history.operations
     unversioned = np.setdiff1d(t.keys[~t.believed[t.keys]], t.key[t.ambiguous])

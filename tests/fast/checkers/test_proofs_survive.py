@@ -45,7 +45,7 @@ def make_history(model: str, operations: Sequence[Operation]) -> History:
     [
         (Transactions(), "rw-register", REPEATED, Registers, "judge"),
         (Transactions(), "list-append", FRACTURED, dependency_graph, "components"),
-        (Sessions(), "session", STALE, sessions._Judge, "_decide"),
+        (Sessions(), "session", STALE, sessions._SessionJudge, "_decide"),
         (AppendOnly(), "list", [("append", 1), ("append", 2), ("read", [])], GrowOnlyObject, "_describe_missing"),
         (FinalSet(), "set-final", LOST, finding, "record_proven"),
     ],

@@ -7,10 +7,10 @@ import pytest
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Sequential
-from splitbrain.checkers.sessions.canonical import by_time, by_what_follows
+from splitbrain.checkers.sessions.guesses import by_time, by_what_follows
+from splitbrain.checkers.sessions.moves import NOTHING, Moves
 from splitbrain.checkers.sessions.saturation import Saturation
-from splitbrain.checkers.sessions.sequential import Search
-from splitbrain.checkers.sessions.steps import NOTHING, Moves
+from splitbrain.checkers.sessions.sequential import OrderSearch
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.randomness.streams import Random
@@ -48,7 +48,7 @@ def test_each_strategy_for_finding_an_order_is_correct_on_its_own(seeds):
         known = Saturation(moves)
         guessed = [guess(moves, known) is not None for guess in (by_time, by_what_follows)]
         assert holds or not any(guessed), seed
-        assert Search(moves, known).run(Budget(60)) == ("order" if holds else "none"), seed
+        assert OrderSearch(moves, known).run(Budget(60)) == ("order" if holds else "none"), seed
         ways.update({"time": guessed[0], "follows": guessed[1], "none": not holds})
         tried += 1
     seeds.note(ways["none"], tried)

@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.sessions import Causal, CausalConvergent, Definition, Pram, Sessions, exact, quick
+from splitbrain.checkers.sessions import Causal, CausalConvergent, Definition, Pram, Sessions, exact, likely_order
 from splitbrain.checkers.sessions.definition import Rules
 from splitbrain.checkers.sessions.trace import trace_of
 from splitbrain.harness.history.op import Op
@@ -120,7 +120,7 @@ def test_the_fast_path_finds_the_same_stale_reads_as_the_exact_judge():
             for asked in ((RYW,), (MR,), (RYW, MR)) if len(trace) else ():
                 rules = Rules.of(asked, definition)
                 stale = exact.judge(trace, rules, lambda: False).stale
-                assert quick.stale(trace, rules).tolist() == sorted(stale), (seed, asked)
+                assert likely_order.stale(trace, rules).tolist() == sorted(stale), (seed, asked)
                 counts[bool(stale)] += 1
     assert min(counts.values()) > 200
 

@@ -22,11 +22,11 @@ from __future__ import annotations
 import numpy as np
 
 from splitbrain.checkers.sessions.definition import MR, MW, RYW, WFR, Rules
-from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, UNKNOWN, Column, Marks, Trace, pair_codes
+from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, UNKNOWN, Column, Marks, ReadTrace, pair_codes
 from splitbrain.harness.history.operations import NEVER
 
 
-def by_time(trace: Trace) -> Column:
+def by_time(trace: ReadTrace) -> Column:
     """Rank the writes by when they had certainly happened: at their response, or that of their first read."""
     happened = np.where(trace.reads, NEVER, trace.response)
     reads = np.flatnonzero(trace.source >= 0)
@@ -38,7 +38,7 @@ def by_time(trace: Trace) -> Column:
     return rank
 
 
-def serves(trace: Trace, rules: Rules, rank: Column) -> int | None:
+def serves(trace: ReadTrace, rules: Rules, rank: Column) -> int | None:
     """Try to confirm that the order of writes given by `rank` explains every read.
 
     Returns:
@@ -86,7 +86,7 @@ def serves(trace: Trace, rules: Rules, rank: Column) -> int | None:
     return int(np.count_nonzero(must_see > NOTHING))
 
 
-def stale(trace: Trace, rules: Rules) -> Column:
+def stale(trace: ReadTrace, rules: Rules) -> Column:
     """Find the reads that returned something older than their own session had written or read on that key.
 
     For read-your-writes and monotonic reads, this finds every read that a single write proves stale.
@@ -121,14 +121,14 @@ def stale(trace: Trace, rules: Rules) -> Column:
     return reads[is_stale]
 
 
-def _session_and_key(trace: Trace, rules: Rules) -> Column:
+def _session_and_key(trace: ReadTrace, rules: Rules) -> Column:
     """Give each pair of session and key a number, for every operation."""
     if rules.definition.per_key:
-        return trace.session  # see `Trace.each_key_apart`
+        return trace.session  # see `ReadTrace.each_key_apart`
     return pair_codes(trace.session, trace.key)
 
 
-def _keeps_versions(trace: Trace, writes: Column, rank: Column) -> bool:
+def _keeps_versions(trace: ReadTrace, writes: Column, rank: Column) -> bool:
     """Whether the writes of each key are in the order of their versions, where these are known."""
     versioned = writes[trace.version[writes] > NOTHING]
     if not len(versioned) or rank is trace.version:

@@ -22,8 +22,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 
 from splitbrain.checkers.graphs import walk_topologically
+from splitbrain.checkers.sessions.moves import NOTHING, Moves
 from splitbrain.checkers.sessions.saturation import Saturation
-from splitbrain.checkers.sessions.steps import NOTHING, Moves
 from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.history.operations import NEVER
 

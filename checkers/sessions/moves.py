@@ -24,7 +24,7 @@ NOTHING: Final = ("nothing",)
 
 
 @dataclass(frozen=True, slots=True)
-class Move:
+class RegisterMove:
     """One operation: `finds` and `leaves` are tokens or NOTHING; `response` is NEVER if it is indeterminate."""
 
     row: int
@@ -103,7 +103,7 @@ class Moves:
                 yield members[done - 1]
 
 
-def _parse_moves(history: History) -> Iterator[Move | None]:
+def _parse_moves(history: History) -> Iterator[RegisterMove | None]:
     """Yield a move for each informative operation, and None for a failed compare-and-set that returned no value."""
     operations = history.operations
     values = list(operations.values)
@@ -128,7 +128,7 @@ def _parse_moves(history: History) -> Iterator[Move | None]:
                 yield None
             continue
         finds, leaves = effect
-        yield Move(
+        yield RegisterMove(
             row=row,
             invoke=invokes[row],
             response=NEVER if status == INFO else completions[row],
@@ -155,7 +155,7 @@ def _parse_effect(f: str, status: int, argument: Any, result: Any, fail_cas: str
     return None
 
 
-def _index_writers(moves: Sequence[Move]) -> dict[tuple[int, Token], list[int]]:
+def _index_writers(moves: Sequence[RegisterMove]) -> dict[tuple[int, Token], list[int]]:
     writers: dict[tuple[int, Token], list[int]] = {}
     for number, move in enumerate(moves):
         if move.leaves is not NOTHING:
@@ -163,7 +163,7 @@ def _index_writers(moves: Sequence[Move]) -> dict[tuple[int, Token], list[int]]:
     return writers
 
 
-def _find_observed(moves: Sequence[Move], writers: dict[tuple[int, Token], list[int]]) -> set[int]:
+def _find_observed(moves: Sequence[RegisterMove], writers: dict[tuple[int, Token], list[int]]) -> set[int]:
     """Find indeterminate operations that happened, because an operation that happened found their value."""
     todo = [move for move in moves if move.response != NEVER]
     seen: set[int] = set()
