@@ -11,8 +11,9 @@ Indeterminate operations are left out unless a value was seen that only they can
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
+
+import msgspec
 
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.harness.base.deadline import checkpoint
@@ -23,8 +24,7 @@ NOTHING: Final = ("nothing",)
 """In `finds`, any value is accepted; in `leaves`, nothing is written. No JSON value has this token."""
 
 
-@dataclass(frozen=True, slots=True)
-class RegisterMove:
+class RegisterMove(msgspec.Struct, frozen=True):
     """One operation: `finds` and `leaves` are tokens or NOTHING; `response` is NEVER if it is indeterminate."""
 
     row: int

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice, pairwise
 from typing import Final, NamedTuple
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -36,7 +37,7 @@ class _TimelineWrites(NamedTuple):
     writes: list[int]
 
 
-class MoveEdge(NamedTuple):
+class MoveEdge(msgspec.Struct, frozen=True):
     """`before` precedes `after`.
 
     Attributes:
@@ -265,7 +266,7 @@ class Saturation:
             if current.rule not in ("overwrites", "overwritten") or pair in proven:
                 continue
             if is_path_proven:
-                proven[pair] = current._replace(path=tuple(paths[pair]))
+                proven[pair] = msgspec.structs.replace(current, path=tuple(paths[pair]))
                 continue
             if current.rule == "overwrites":
                 path = self._find_path(current.before, current.read, self._round_added[pair])

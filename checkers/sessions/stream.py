@@ -23,8 +23,9 @@ from __future__ import annotations
 
 from bisect import bisect_right, insort
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
+
+import msgspec
 
 from splitbrain.checkers.json_values import Token, token_of
 from splitbrain.checkers.protocol import CheckerInfo
@@ -80,8 +81,7 @@ class _KeyVersions:
         self.undecided = ""  # why the key cannot be judged by its versions
 
 
-@dataclass(slots=True)
-class _Begun:
+class _Begun(msgspec.Struct, frozen=True):
     """A running operation, with what was known when it began.
 
     Attributes:

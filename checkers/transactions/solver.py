@@ -47,7 +47,7 @@ class WriterPair(NamedTuple):
 
     def swapped(self) -> WriterPair:
         """Return the pair in the opposite order."""
-        return WriterPair(one=self.other, other=self.one, first=self.then, then=self.first)
+        return WriterPair(self.other, self.one, self.then, self.first)
 
 
 @dataclass(frozen=True)
@@ -287,10 +287,11 @@ class _PolygraphSearch:
 
     def new_links(self, pair: WriterPair) -> Iterator[Link]:
         """Yield the links that a pair in this order implies."""
-        yield Link(source=pair.one, target=pair.other, kind=WW, first=pair.first, then=pair.then)
+        # Without keywords, which are slow for a named tuple: this runs for every open pair in every attempt.
+        yield Link(pair.one, pair.other, WW, pair.first, pair.then)
         for row, step in self.problem.readers.get(pair.first, ()):
             if row not in (pair.other, pair.one):
-                yield Link(source=row, target=pair.other, kind=RW, first=step, then=pair.then)
+                yield Link(row, pair.other, RW, step, pair.then)
 
     def _decide(self, state: _SearchNode, pair: WriterPair, assumed: bool = False) -> None:
         decision = Decision(pair=pair, round=self.round, assumed=assumed)
