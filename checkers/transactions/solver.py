@@ -167,9 +167,9 @@ class _PolygraphSearch:
         self.made_by: list[Decision | None] = []
         self.has_arc: list[bool] = []
 
-        # By node: the targets of its arcs, and the number of the link behind each. The newest arc is last.
+        # By node: its arcs as (target, number of the link), the newest last. Most loops need only the targets.
         self.successors: list[list[int]] = [[] for _ in range(self.node_count)]
-        self.link_numbers: list[list[int]] = [[] for _ in range(self.node_count)]
+        self.arcs: list[list[tuple[int, int]]] = [[] for _ in range(self.node_count)]
 
         # Sets of nodes are integers: reach[0] = 0b101 says that node 0 reaches itself and node 2. `reach` may lack
         # what the newest arcs add, but never says too much, since removing arcs empties it.
@@ -179,7 +179,7 @@ class _PolygraphSearch:
         if self.has_starts:
             for row in range(problem.rows):
                 self.successors[self._start(row)].append(self._commit(row))
-                self.link_numbers[self._start(row)].append(NO_LINK)
+                self.arcs[self._start(row)].append((self._commit(row), NO_LINK))
         for link in problem.links:
             self.add(link, None)
 
@@ -219,7 +219,7 @@ class _PolygraphSearch:
         self.has_arc.append(has_arc)
         if has_arc:
             self.successors[source].append(target)
-            self.link_numbers[source].append(number)
+            self.arcs[source].append((target, number))
 
     def _truncate(self, count: int) -> None:
         """Remove all links but the first `count`."""
@@ -230,7 +230,7 @@ class _PolygraphSearch:
             if self.has_arc.pop():
                 source, _ = self._ends(link)
                 self.successors[source].pop()
-                self.link_numbers[source].pop()
+                self.arcs[source].pop()
         self.reach = []
 
     def order(self) -> list[int] | None:
@@ -497,7 +497,7 @@ class _PolygraphSearch:
             return ()
 
         def arcs_from(node: int) -> Iterable[tuple[int, int]]:
-            arcs = zip(self.successors[node], self.link_numbers[node], strict=True)
+            arcs = self.arcs[node]
             if before_round > self.round:
                 return arcs
             return [
@@ -518,16 +518,18 @@ class _PolygraphSearch:
             candidates = [link for link in self.links if link.kind != RW]
         else:
             candidates = self.links
-        cycles: list[Cycle] = []
+        cycle_count = 0
         shortest: Cycle | None = None
         for link in candidates:
             source, target = self._ends(link)
             path = self._find_path(target, source, self.round + 1)
             if path is None:
                 continue
-            cycles.append(Cycle((link, *path)))
-            shortest = min(cycles, key=lambda cycle: len(cycle.links))
-            if len(shortest.links) == 2 or len(cycles) > CYCLES_MAX:
+            cycle_count += 1
+            cycle = Cycle((link, *path))
+            if shortest is None or len(cycle.links) < len(shortest.links):
+                shortest = cycle
+            if len(shortest.links) == 2 or cycle_count > CYCLES_MAX:
                 break
         assert shortest is not None
         return shortest
