@@ -24,7 +24,7 @@ import numpy as np
 import numpy.typing as npt
 
 from splitbrain.checkers.coverage import FIX_ERRORS, Activity, count_errors
-from splitbrain.checkers.exits import describe_exit, find_excuse, may_stay_down
+from splitbrain.checkers.exits import describe_exit_status, find_excuse, may_stay_down
 from splitbrain.checkers.statistics import OUTAGE_S
 from splitbrain.checkers.wording import format_count, format_times
 from splitbrain.harness.history import History, Operations
@@ -637,7 +637,7 @@ def _describe_exits(run: RecordedRun) -> str:
     excuses = [find_excuse(server_exit, run.faults) for server_exit in run.exits]
     if not all(excuses):
         return ""  # that is a violation
-    first = describe_exit(run.exits[0])
+    first = describe_exit_status(run.exits[0])
     if len(excuses) == 1:
         return f"One server exited {excuses[0]}, which is allowed. {first}"
     return f"Servers exited {len(excuses):,} times, each for an allowed reason; the first {excuses[0]}. {first}"

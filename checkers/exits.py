@@ -115,13 +115,18 @@ def find_excused_logs(servers: Servers | None, faults: Sequence[FaultWindow]) ->
 
 
 def describe_exit(server_exit: ServerExit) -> str:
-    """A sentence with the exit status and the last lines of the log."""
+    """Sentences with the exit status and the last lines of the log."""
+    return f"{describe_exit_status(server_exit)} Last lines: {_shorten(server_exit.last_lines)}"
+
+
+def describe_exit_status(server_exit: ServerExit) -> str:
+    """A sentence that says which program exited, when, and with which status."""
     status = f"code {server_exit.code}, out of memory," if server_exit.out_of_memory else f"code {server_exit.code}"
     when = f"at {server_exit.noticed_s:.1f} s"
     if server_exit.started_s > 0:
         when += f", {server_exit.noticed_s - server_exit.started_s:.1f} s after it was started again"
     program = describe_program(server_exit.program)
-    return f"{server_exit.node}: {program} exited with {status} {when}. Last lines: {_shorten(server_exit.last_lines)}"
+    return f"{server_exit.node}: {program} exited with {status} {when}."
 
 
 def _explains(fault: FaultWindow, server_exit: ServerExit) -> bool:

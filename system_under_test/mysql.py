@@ -244,7 +244,8 @@ class Mysql(SemiSynchronous):
     version = "8.4.2"
     image = "mysql:{version}"
     versions = family.MYSQL_VERSIONS
-    upgrades = sb.Upgrades(reach="same-minor")
+    oldest_version = family.MYSQL_OLDEST
+    upgrades = family.MYSQL_UPGRADES
     executables = ["mysqld"]
     promises = list_promises(fail_over="mysql-fail-over")
 
@@ -276,7 +277,7 @@ class Mariadb(SemiSynchronous):
     summary = "a fork of MySQL, with one primary and semi-synchronous replicas"
     version = "10.11"
     image = "mariadb:{version}"
-    upgrades = sb.Upgrades(reach="same-minor")
+    upgrades = sb.Upgrades(reach="same-minor", lacks="mariadb-upgrade")
     versions = family.MARIADB_VERSIONS
     executables = ["mariadbd", "mariadb-install-db"]
     promises = list_promises(fail_over="mariadb-fail-over")

@@ -122,7 +122,8 @@ class MysqlGroup(family.MysqlClients):
     version = "8.4.2"
     image = "mysql:{version}"
     versions = family.MYSQL_VERSIONS
-    upgrades = sb.Upgrades(reach="same-minor")
+    oldest_version = family.MYSQL_OLDEST
+    upgrades = family.MYSQL_UPGRADES
     executables = ["mysqld"]
 
     ports = {"client": 3306}

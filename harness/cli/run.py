@@ -48,6 +48,8 @@ def main(argv: Sequence[str]) -> int:
         # The plan comes first: it is worth seeing even on a machine that cannot run it.
         sys.stdout.write(test.plan.to_json().decode() + "\n")
         sys.stdout.flush()
+        for line in test.build_environment().describe_source(test.system, test.plan.options):
+            sys.stderr.write(f"{line}\n")
     if given.executor is None:  # otherwise the runs are made on other machines
         require_available(test)
 

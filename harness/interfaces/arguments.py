@@ -133,7 +133,7 @@ def add_options(parser: argparse.ArgumentParser, title: str, options: Sequence[O
             dest=f"option:{option.name}",
             type=kind,
             choices=option.choices or None,
-            metavar=None if option.choices else type(option.default).__name__.upper(),
+            metavar=None if option.choices else option.metavar or type(option.default).__name__.upper(),
             help=(option.help if default == "" else f"{option.help} (default: {default})").replace("%", "%%"),
         )
 

@@ -60,6 +60,13 @@ class Environment:
         """
         raise NotImplementedError
 
+    def check_options(self, system: System, options: Mapping[str, Any]) -> None:
+        """Raise `PlanError` if the system cannot run with these options, on whichever machine."""
+
+    def describe_source(self, system: System, options: Mapping[str, Any]) -> list[str]:
+        """Lines for `--dry` that say where the servers' programs will come from, if there is a choice."""
+        return []
+
     def preflight(self, system: System) -> None:
         """Check quickly whether it can run the system here, without starting anything.
 

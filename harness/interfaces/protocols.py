@@ -469,7 +469,10 @@ class ConfiguresWorld(Protocol):
 
 
 class Option(msgspec.Struct, frozen=True):
-    """An option `--name` of a system or a workload. It has the type of `default`; `least` and `most` bound it."""
+    """An option `--name` of a system or a workload. It has the type of `default`; `least` and `most` bound it.
+
+    The help calls its value `metavar`, or else by its type.
+    """
 
     name: str
     default: str | int | float | bool
@@ -477,6 +480,7 @@ class Option(msgspec.Struct, frozen=True):
     choices: tuple[str, ...] = ()
     most: int = 1_000_000_000
     least: int = -1_000_000_000
+    metavar: str = ""
 
 
 class Disk(Protocol):

@@ -101,6 +101,7 @@ class System:
         summary: One line for `splitbrain list systems`.
         version: The default on docker; users write `etcd@3.4` for another.
         versions: The versions that can be built without a container registry, and how.
+        oldest_version: The oldest one that this class can start; "" if none is known to be too old.
         upgrades: The rolling upgrades that its makers support. By default, those to any newer version.
         image: The official image; `{version}` is filled in. "" if there is none.
         data: Where a container has the node's volume, unless its image has a volume in there. So use `Node.data`.
@@ -145,6 +146,7 @@ class System:
     summary: str = ""
     version: str = ""
     versions: Mapping[str, Recipe] = EMPTY
+    oldest_version: str = ""
     upgrades: Upgrades = Upgrades()
     image: str = ""
     data: str = "/data"
@@ -247,7 +249,7 @@ class System:
         """Return a copy for another version: the newest known one with this prefix, or else exactly this one.
 
         Raises:
-            PlanError: There is no such version, or the name does not say which one runs: "latest", or "7" for 7.0.
+            PlanError: The version is unknown or too old, or its name does not say which one runs, as "latest" or "7".
         """
         if not self.versions and not self.image:
             raise PlanError(f"The system {self.name!r} has no versions to choose from.")
@@ -268,6 +270,11 @@ class System:
                 )
             if not version or not (known or self.image):
                 raise PlanError(f"There is no {self.name} {version!r}. Known: {', '.join(self.versions)}.")
+        numbers = parse_version(newest)
+        if numbers < parse_version(self.oldest_version)[: len(numbers)]:
+            raise PlanError(
+                f"{self.name} {version} is too old: splitbrain uses settings that came with {self.oldest_version}."
+            )
         chosen = copy.copy(self)
         chosen.version = newest
         chosen.requested_version = version
@@ -385,6 +392,7 @@ class System:
         if cluster.upgrade_image is not None and cluster.upgrade_image != cluster.image:
             known["upgrade_image"] = cluster.upgrade_image.name
             known["upgrade_digest"] = cluster.upgrade_image.digest
+            known["upgrade_fall_back"] = cluster.upgrade_image.fall_back
         if self.requested_version:
             self._check_versions(versions)
         return {name: value for name, value in known.items() if value}

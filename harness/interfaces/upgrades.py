@@ -13,7 +13,9 @@ from typing import Final, Literal
 
 from splitbrain.harness.interfaces.protocols import Option
 
-UPGRADE_TO: Final = Option("upgrade_to", "", "replace node after node by this version during the run")
+UPGRADE_TO: Final = Option(
+    "upgrade_to", "", "replace node after node by this version during the run", metavar="VERSION"
+)
 Numbers = tuple[int, ...]
 
 
@@ -25,10 +27,14 @@ class Upgrades:
         reach: How far one upgrade may go. From 3.5.1, "same-minor" reaches 3.5.x, "next-minor" also 3.6.x,
             "same-major" all of 3.x, and "any" every newer version.
         needs: By series, the oldest version from which it may be reached: {"3.7": "3.6.11"}.
+        jumps: By series, one beyond `reach` to which it may be upgraded all the same: {"8.0": "8.4"}.
+        lacks: The step that a further upgrade needs and that splitbrain does not take, such as "pg_upgrade".
     """
 
     reach: Literal["same-minor", "next-minor", "same-major", "any"] = "any"
     needs: Mapping[str, str] = field(default_factory=dict)
+    jumps: Mapping[str, str] = field(default_factory=dict)
+    lacks: str = ""
 
     def find_objection(self, old_version: str, new_version: str) -> str:
         """Say in a clause why this upgrade is not supported; "" if it is, or if a version has no numbers to go by."""
@@ -42,10 +48,13 @@ class Upgrades:
             return "they may be the same version, so name both in full"
         if new < old:
             return "that is a downgrade"
+        for source, target in self.jumps.items():
+            if is_version(old_version, source) and is_version(new_version, target):
+                return ""
         if self.reach == "same-minor" and new[:2] != old[:2]:
-            return "a new program on the old files is supported only within one release series"
+            return self._describe_limit("one release series")
         if self.reach == "same-major" and new[0] != old[0]:
-            return "a new program on the old files is supported only within one major version"
+            return self._describe_limit("one major version")
         if self.reach == "next-minor" and not _is_within_one_minor(old, new):
             return "its makers support only one minor version at a time"
         for series, oldest in self.needs.items():
@@ -54,6 +63,14 @@ class Upgrades:
             if enters_series and old < parse_version(oldest)[: len(old)]:
                 return f"its makers support an upgrade to {series} only from {oldest} or later"
         return ""
+
+    def _describe_limit(self, span: str) -> str:
+        clause = f"splitbrain upgrades it only within {span}"
+        for source, target in self.jumps.items():
+            clause += f", or from {source} to {target}"
+        if self.lacks:
+            clause += f", because it does not run {self.lacks}"
+        return clause
 
 
 def parse_version(text: str) -> Numbers:

@@ -210,8 +210,9 @@ def _describe_versions(run: Run) -> Iterator[tuple[str, str]]:
         yield "image", " ".join(filter(None, (product.get("image"), product.get("digest"))))
     if "upgrade_image" in product:
         yield "next image", f"{product['upgrade_image']} {product.get('upgrade_digest', '')}"
-    if "fall_back" in product:
-        yield "not official", product["fall_back"]
+    for name in ("fall_back", "upgrade_fall_back"):
+        if name in product:
+            yield "not official", product[name]
     if failures := run.client_failures():
         yield "clients", failures
     if run.history_path.is_file():

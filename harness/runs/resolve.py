@@ -168,6 +168,7 @@ def resolve(
         test = replace(test, plan=msgspec.structs.replace(filled, nemesis=kinds))
     _check_fit(test)
     check_upgrade(test)
+    test.environment(filled.seed, base_image).check_options(test.system, filled.options)
     try:
         _check_environment(test)
     except (PlanError, InfrastructureError) as error:
@@ -468,6 +469,8 @@ def _works(test: Test, on: str, nemesis: Sequence[str]) -> bool:
     plan = msgspec.structs.replace(test.plan, on=on, nemesis=tuple(nemesis))
     changed = replace(test, plan=plan, environment=find_environment(on))
     try:
+        test.system.check_plan(plan)
+        check_upgrade(changed)
         _check_environment(changed)
         _preflight(changed)
     except SplitbrainError:

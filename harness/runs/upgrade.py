@@ -68,6 +68,8 @@ def check_upgrade(test: Resolved) -> None:
     if "image" not in plan.options:
         raise PlanError(f"{option} needs --on docker: --on {plan.on} runs the one version that is installed.")
     system = test.system
+    if version.startswith((f"{system.name}@", f"{system.name}:")):
+        raise PlanError(f"{option} takes only the version: write {option} {version[len(system.name) + 1 :]}.")
     newer = system.at(version)
     # Another image may hold any version. Then `RollingUpgrade` goes by what the servers report.
     is_known = bool(system.requested_version) or plan.options["image"] in IMAGE_SOURCES

@@ -30,6 +30,7 @@ from rich.text import Text
 from splitbrain.harness.base import output
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history.op import NEMESIS, Op, process_name
+from splitbrain.harness.history.upgrades import UPGRADE
 from splitbrain.harness.plan import Plan
 from splitbrain.reports.terminal.console import screen
 from splitbrain.reports.text import count_text, counted, duration_text, inert
@@ -146,8 +147,11 @@ class LivePanel:
         self._log_lines[node] = inert(line, 200)
 
     def warn(self, text: str) -> None:
-        """Print a warning above the panel; from any thread. Where there is no panel, it is left to the log."""
-        if self._live is not None:
+        """Print a warning above the panel; from any thread.
+
+        Without a panel it is left to the log, unless it comes while provisioning: it then concerns what is tested.
+        """
+        if self._live is not None or self._phase == "provision":
             self._print(inert(text, 400), "yellow")
 
     def say(self, text: str) -> None:
@@ -164,6 +168,9 @@ class LivePanel:
 
     def event(self, op: Op) -> None:
         """An event was recorded. Called for every one, so it only counts."""
+        if op.process == NEMESIS and op.f == UPGRADE:
+            self._announce_upgrade(op)
+            return
         if op.process == NEMESIS:
             self._track_fault(op)
             return
@@ -191,6 +198,13 @@ class LivePanel:
         now_ns = self._now_ns()
         if not self._quiet and self._live is None and now_ns - self._last_line_ns >= PLAIN_NS:
             self._print_plain_line(now_ns)
+
+    def _announce_upgrade(self, op: Op) -> None:
+        """Print a line when a node has been started in its new version."""
+        if self._quiet or not isinstance(op.value, dict) or op.value.get("step") != "started":
+            return
+        text = inert(f"{op.value.get('node')} starts version {op.value.get('version')}", 100)
+        self._print(f"{self.elapsed_ns / 1e9:6.1f} s  {UPGRADE:<12}  {text}")
 
     def _track_fault(self, op: Op) -> None:
         """Track a fault event. The dicts are replaced, not mutated, because the drawing thread may be reading them."""

@@ -32,6 +32,7 @@ STYLES: Final[dict[State, str]] = {
     "untested": "magenta",
 }
 LEGEND: Final = "✓ promised, held   ✗ promised, BROKEN   3/4 may break, did in 3 of 4   ? undecided   · not judged"
+DRY_LEGEND: Final = "must: promised, so it must hold   may: not promised, so it may break   · not judged"
 WIDEST: Final = 120
 
 
@@ -40,7 +41,7 @@ def print_table(table: Table, folder: Path | None = None, console: Console | Non
     console = console or screen()
     width = min(console.width, WIDEST)
     console.print(_build_grid(table), width=width)
-    console.print(Text(LEGEND, "dim"), width=width)
+    console.print(Text(LEGEND if table.runs else DRY_LEGEND, "dim"), width=width)
     for line in (
         *_statement_lines(table),
         *_broken_lines(table),
@@ -95,7 +96,7 @@ def _mark_text(row: Row, guarantee: str, dry: bool) -> Text:
     for observation in row.observations:
         if observation.guarantee == guarantee:
             if dry:
-                return Text("holds", "green") if observation.promise.holds else Text("may", "yellow")
+                return Text("must", "green") if observation.promise.holds else Text("may", "yellow")
             return Text(mark(observation), STYLES[observation.state])
     return Text("·", "dim")
 
@@ -139,7 +140,8 @@ def _trouble_lines(table: Table) -> Iterator[Text]:
 def _summary_lines(table: Table, folder: Path | None) -> Iterator[Text]:
     if not table.runs:
         promised = [result.promise.holds for row in table.rows for result in row.observations]
-        yield Text(f"\n{len(table.rows)} rows: {sum(promised)} promises hold, {promised.count(False)} may break")
+        expected = f"{sum(promised)} guarantees must hold, {promised.count(False)} may break"
+        yield Text(f"\nNothing was run. {counted(len(table.rows), 'row')}: {expected}")
         return
     counts = table.counts()
     line = Text("\n")

@@ -28,6 +28,7 @@ from splitbrain.harness.archive.store import Run, default_store
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import flat
 from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.interfaces.upgrades import parse_version
 from splitbrain.reports.levels import weakest_broken
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.nodes import describe_versions
@@ -311,16 +312,7 @@ class _Block:
                     "note", f"{inert(verdict.checker, 40)}: {missing_recheck(verdict)}", most=2
                 )
         if self.run is not None and (product := self.run.product()):
-            named = " ".join(filter(None, (product.get("product"), product.get("version"))))
-            if "image" in product:
-                named += f", image {product['image']} ({product.get('digest', '')[-64:][:12]})"
-            yield from self._wrap_labelled("tested", inert(named, 300), most=1)
-            if "fall_back" in product:
-                note = f"This is our own build, because {inert(product['fall_back'], 300)}."
-                yield from self._wrap_labelled("image", note, "yellow", most=3)
-            if "upgrade_image" in product:
-                named = f"then image {product['upgrade_image']} ({product.get('upgrade_digest', '')[-64:][:12]})"
-                yield from self._wrap_labelled("", inert(named, 300), most=1)
+            yield from self._describe_product(product)
         if self.run is not None and (failures := self.run.client_failures()):
             yield from self._wrap_labelled("clients", inert(failures, 600), "yellow", most=7)
         if self.result.reason and not self._lacks_evidence():
@@ -329,6 +321,23 @@ class _Block:
             yield from self._wrap_labelled("folder", inert(note, 300), most=2)
         if self.result.truncated:
             yield from self._wrap_labelled("note", inert(self.result.truncated, 300), "yellow", most=2)
+
+    def _describe_product(self, product: Mapping[str, str]) -> Iterator[Text]:
+        """Name the versions and images that were tested, and say if one is not the official image."""
+        named = " ".join(filter(None, (product.get("product"), product.get("version"))))
+        if "image" in product:
+            named += f", image {product['image']} ({product.get('digest', '')[-64:][:12]})"
+        yield from self._wrap_labelled("tested", inert(named, 300), most=2)
+        if "upgrade_image" in product:
+            named = f"image {product['upgrade_image']} ({product.get('upgrade_digest', '')[-64:][:12]})"
+            newer = [row.versions[1].version for row in self.story.nodes if len(row.versions) > 1]
+            if newer and parse_version(newer[0]):
+                named = f"{newer[0]}, {named}"
+            yield from self._wrap_labelled("", inert(f"then {named}", 300), most=2)
+        for name, subject in (("fall_back", "This"), ("upgrade_fall_back", "The second")):
+            if name in product:
+                note = f"{subject} is our own build, because {inert(product[name], 300)}."
+                yield from self._wrap_labelled("image", note, "yellow", most=3)
 
     def commands(self, *, recheck: bool) -> Iterator[Text]:
         """Suggest the next commands, two on a line where they fit."""

@@ -41,8 +41,8 @@ OPTIONS: Final = (
         ("queue", "netem"),
     ),
     Option("port", "", "docker: name of the port that the fault port cuts; empty: peer if it exists, else client"),
-    Option("image", "", "docker: an image's name, `official` or `recipe`"),
-    Option("upgrade_image", "", "docker: the image that replaces node after node during the run"),
+    Option("image", "", "docker: an image's name, `official` or `recipe`", metavar="IMAGE"),
+    Option("upgrade_image", "", "docker: the image that replaces node after node during the run", metavar="IMAGE"),
     Option("capture", False, "docker: write each node's packets to nodes/<node>/packets.pcap"),
 )
 """The environment's options."""

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from docker import DockerClient
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.base.errors import InfrastructureError, PlanError
 from splitbrain.harness.environments.docker.availability import OPTIONS, lacking, refused
 from splitbrain.harness.environments.docker.clocks import DockerClocks
 from splitbrain.harness.environments.docker.disks import DockerDisks
@@ -27,7 +27,7 @@ from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.processes import DockerProcesses
-from splitbrain.harness.environments.docker.product_images import Images, why_no_image
+from splitbrain.harness.environments.docker.product_images import Images, describe_image, why_no_image
 from splitbrain.harness.environments.docker.provision import Provision
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.interfaces.environment_kind import Environment
@@ -65,10 +65,19 @@ class DockerEnvironment(Environment):
         enter_namespace_with_loopback()
 
     def refused(self, options: Mapping[str, Any]) -> str | None:
-        own = own_options(options, self.name)
-        if self.system is not None and (reason := why_no_image(self.system, str(own.get("image", "")))):
-            return reason
-        return refused(own)
+        return refused(own_options(options, self.name))
+
+    def check_options(self, system: System, options: Mapping[str, Any]) -> None:
+        """Raise PlanError if an image is misspelt, or the product has no such image."""
+        for product, chosen in _choose_images(system, own_options(options, self.name)):
+            if reason := why_no_image(product, chosen):
+                raise PlanError(f"{reason}.")
+
+    def describe_source(self, system: System, options: Mapping[str, Any]) -> list[str]:
+        """Name the image, and that of a rolling upgrade."""
+        choices = _choose_images(system, own_options(options, self.name))
+        labels = ("image", "next image")
+        return [f"{label}: {describe_image(*choice)}" for label, choice in zip(labels, choices, strict=False)]
 
     def lacking(self, options: Mapping[str, Any]) -> Mapping[str, str]:
         reasons = dict(lacking(own_options(options, self.name), self.system))
@@ -105,19 +114,29 @@ class DockerEnvironment(Environment):
                     yield cluster
 
 
+def _choose_images(system: System, options: Mapping[str, Any]) -> list[tuple[System, str]]:
+    """The arguments of `Images.of_product` for the first image, and for that of a rolling upgrade if it has one."""
+    first = str(options.get("image", ""))
+    version = str(options.get("upgrade_to", ""))
+    second = str(options.get("upgrade_image", ""))
+    if not version and not second:
+        return [(system, first)]
+    if not second and first in (OFFICIAL, RECIPE):
+        second = first
+    newer = system.at(version) if version else system
+    return [(system, first), (newer, second)]
+
+
 def _find_upgrade_image(images: Images, system: System, options: Mapping[str, Any], first: Image) -> Image:
     """The image that a rolling upgrade installs; `first` if the options ask for no other.
 
     Raises:
         InfrastructureError: It is unavailable, or the upgrade would change nothing.
     """
-    version = str(options.get("upgrade_to", ""))
-    chosen = str(options.get("upgrade_image", ""))
-    if not version and not chosen:
+    choices = _choose_images(system, options)
+    if len(choices) == 1:
         return first
-    if not chosen and options.get("image") in (OFFICIAL, RECIPE):
-        chosen = options["image"]
-    second = images.of_product(system.at(version) if version else system, chosen)
+    second = images.of_product(*choices[1])
     if second.digest == first.digest and not options.get("upgrade_server"):
         raise InfrastructureError(f"{first.name} and {second.name} are the same image, so there is nothing to upgrade.")
     return second

@@ -11,6 +11,7 @@ An image that is on this machine is not pulled again. A fall-back is not remembe
 from __future__ import annotations
 
 import logging
+import re
 import tempfile
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -18,7 +19,7 @@ from typing import Final
 
 from docker import DockerClient
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.base.errors import InfrastructureError, find_meant
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker.images import (
     BuildProgress,
@@ -34,6 +35,13 @@ from splitbrain.harness.interfaces.progress import Tell
 from splitbrain.harness.interfaces.system import Recipe, System
 
 LOG: Final = logging.getLogger("image")
+IMAGE_NAME: Final = re.compile(
+    r"(?:(?:[\w.-]+|\[[\da-fA-F:]+\])(?::\d+)?/)?"  # the registry
+    r"[a-z\d][a-z\d._/-]*"
+    r"(?::\w[\w.-]*)?"  # the tag
+    r"(?:@\w+:[\da-fA-F]+)?"  # the digest
+)
+"""Matches all that Docker accepts as the name or the id of an image, and a little more."""
 
 
 @dataclass
@@ -66,7 +74,10 @@ class Images:
             raise InfrastructureError(f"{reason}.")
         if chosen not in ("", OFFICIAL, RECIPE):
             if problem := self._obtain(chosen):
-                raise InfrastructureError(f"The image {chosen} is not on this machine and cannot be pulled: {problem}.")
+                sentence = f"The image {chosen} is not on this machine and cannot be pulled: {problem}."
+                if meant := find_meant(chosen, (OFFICIAL, RECIPE)):
+                    sentence += f" Did you mean {meant!r}?"
+                raise InfrastructureError(sentence)
             return self._inspect(chosen)
         recipe = product.recipe()
         official = product.image.format(version=product.version)
@@ -82,7 +93,8 @@ class Images:
         if chosen == OFFICIAL or recipe is None or self.given_up():
             raise InfrastructureError(_describe_missing(product, official, problem))
         reason = f"{official} cannot be pulled: {problem}"
-        LOG.warning("Testing our own build of %s %s, because %s.", product.name, product.version, reason)
+        # Only the first warning of each template is shown, and an upgrade has two images.
+        LOG.warning("%s", f"Testing our own build of {product.name} {product.version}, because {reason}.")
         try:
             return replace(self._from_recipe(product, recipe), fall_back=reason)
         except InfrastructureError as error:
@@ -128,7 +140,9 @@ class Images:
 
 
 def why_no_image(product: System, chosen: str) -> str:
-    """Why `--image official` or `--image recipe` is impossible for a product; "" for any other case."""
+    """Why this value of `--image` cannot work for a product on any machine; "" if it may."""
+    if chosen and not IMAGE_NAME.fullmatch(chosen):
+        return f"{chosen!r} is not the name of an image, which is NAME or NAME:TAG, with NAME in lower case"
     if chosen == OFFICIAL and not product.image:
         return f"{product.name} has no official image; leave out --image, or name an image"
     if chosen == RECIPE and product.recipe() is None:
@@ -136,6 +150,22 @@ def why_no_image(product: System, chosen: str) -> str:
             return f"{product.name} has no recipe; leave out --image, or name an image"
         return f"{product.name} {product.version} has no recipe; these versions have one: {', '.join(product.versions)}"
     return ""
+
+
+def describe_image(product: System, chosen: str) -> str:
+    """Say which image `Images.of_product` will take, without asking an engine or a registry."""
+    if chosen not in ("", OFFICIAL, RECIPE):
+        return chosen
+    official = product.image.format(version=product.version)
+    own = f"our own build of {product.name} {product.version}".rstrip()
+    has_recipe = product.recipe() is not None
+    if has_recipe and (chosen == RECIPE or not official):
+        return own
+    if has_recipe and chosen != OFFICIAL:
+        return f"{official}, or {own} if that cannot be pulled"
+    if official:
+        return f"{official}, which must be on this machine or in a registry"
+    return "none; name one with --image"
 
 
 def _describe_missing(product: System, official: str, problem: str) -> str:

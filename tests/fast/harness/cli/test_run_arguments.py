@@ -246,3 +246,26 @@ def test_the_help_of_etcd_has_its_own_defaults_and_options(capsys: Output) -> No
     stated = stated_defaults(help_of(capsys, "etcd --help"))
     assert (stated["--on"], stated["--nodes"], stated["--read"]) == ("docker", "3", "linearizable")
     assert "--replication" not in stated
+
+
+@pytest.mark.parametrize(
+    ("words", "code", "said"),
+    [
+        ("mysql", 0, "image: mysql:8.4.2, or our own build of mysql 8.4.2 if that cannot be pulled"),
+        ("mysql --image recipe", 0, "image: our own build of mysql 8.4.2"),
+        ("mysql@8.0", 0, "image: mysql:8.0, which must be on this machine"),
+        ("mysql@8.0 --upgrade-to 8.4", 0, "next image: mysql:8.4.2, or our own build"),
+        ("mysql --image Host.example:5000/a/b_c:V1.2@sha256:1f", 0, "image: Host.example:5000/a/b_c:V1.2@sha256:1f"),
+        ("mysql --image Foo/BAR::x", 254, "is not the name of an image"),
+        ("mysql@8.0.29", 254, "too old"),
+        ("mysql --faults mysql-fail-over --nodes 1", 254, "needs --nodes 2 or more"),
+        ("kubernetes --image official", 254, "no official image; leave out --image, or name an image.\n"),
+    ],
+)
+def test_a_dry_run_names_the_image_and_refuses_what_cannot_work(
+    words: str, code: int, said: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(DockerEnvironment, "preflight", lambda *_: None)
+    monkeypatch.setattr(DockerEnvironment, "lacking", lambda *_: {})
+    assert main(["run", *words.split(), "--dry"]) == code
+    assert said in capsys.readouterr().err

@@ -63,6 +63,12 @@ def test_an_upgrade_goes_only_as_far_as_the_makers_allow(reach, old, new, object
     ("fields", "words"),
     [
         ({"system": "etcd@3.4", "options": {"upgrade_to": "3.6"}}, "from 3.4.23 to 3.6.17"),
+        ({"system": "etcd@3.6", "options": {"upgrade_to": "etcd@3.7"}}, "write --upgrade-to 3.7."),
+        ({"system": "postgres@17", "options": {"upgrade_to": "18"}}, "does not run pg_upgrade"),
+        ({"system": "mysql@8.0", "options": {"upgrade_to": "9.1"}}, "one release series, or from 8.0 to 8.4"),
+        ({"system": "mysql@5.7", "options": {"upgrade_to": "8.0"}}, "5.7 is too old"),
+        ({"system": "mysql@8.4.2", "options": {"upgrade_to": "8.4.5", "image": "recipe"}}, "8.4.5 has no recipe"),
+        ({"system": "mongodb@6.0", "options": {"upgrade_to": "8.0"}}, "or from 7.0 to 8.0"),
         ({"system": "etcd@3.6", "on": "local", "options": {"upgrade_to": "3.7"}}, "needs --on docker"),
         ({"system": "etcd@3.6", "on": "running", "options": {"upgrade_to": "3.7"}}, "that splitbrain has started"),
         ({"options": {"server": "a {data}", "client": "c", "upgrade_to": "2"}}, "--upgrade-server"),
@@ -73,6 +79,13 @@ def test_an_upgrade_that_cannot_be_made_is_refused(fields, words):
     with pytest.raises(PlanError) as refusal:
         resolve({**fields, "nemesis": []})
     assert words in str(refusal.value)
+
+
+@pytest.mark.parametrize(
+    ("system", "new"), [("mysql@8.0", "8.4"), ("mysql-group@8.0.40", "8.4"), ("mongodb@7.0", "8.0")]
+)
+def test_the_step_to_the_next_long_lived_series_is_allowed(system, new):
+    assert resolve({"system": system, "options": {"upgrade_to": new}, "nemesis": []}).plan.upgrade_options
 
 
 def test_the_command_that_repeats_a_run_names_the_upgrade():

@@ -13,6 +13,7 @@ import pytest
 from rich.console import Console
 
 from splitbrain.harness.history.op import NEMESIS
+from splitbrain.harness.history.upgrades import make_upgrade_event
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.log_tails import following_logs
 from splitbrain.reports.terminal.console import Screen
@@ -314,3 +315,24 @@ def test_a_pipe_that_closes_does_not_stop_the_run() -> None:
         panel.phase("main")
         feed(panel, clock, list(busy_history(300).events), clock.now_ns)
     assert panel.counts["ok"] > 200
+
+
+@pytest.mark.parametrize("quiet", [False, True])
+def test_a_pipe_gets_the_warnings_about_what_is_tested_but_not_those_of_drivers(quiet: bool) -> None:
+    screen = console()
+    with LivePanel(PLAN, FakeClock(), quiet=quiet, console=screen) as panel:
+        panel.phase("provision")
+        panel.warn("image: Testing our own build")
+        panel.phase("main")
+        panel.warn("driver: connection lost")
+    assert "Testing our own build" in output_of(screen)
+    assert "connection lost" not in output_of(screen)
+
+
+def test_each_upgraded_node_gets_one_line() -> None:
+    screen = console()
+    with LivePanel(PLAN, FakeClock(), console=screen) as panel:
+        panel.event(make_upgrade_event("n2", "before", "3.6"))
+        panel.event(make_upgrade_event("n2", "stopping"))
+        panel.event(make_upgrade_event("n2", "started", "3.7"))
+    assert output_of(screen).splitlines()[1:] == ["   0.0 s  upgrade       n2 starts version 3.7"]

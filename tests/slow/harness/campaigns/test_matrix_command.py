@@ -102,7 +102,7 @@ def test_the_shards_of_a_table_share_out_its_rows(matrix) -> None:
 def test_a_dry_table_runs_nothing(tmp_path, capsys) -> None:
     assert main(["run", "leader-follower", "--matrix", "--dry", "--store", str(tmp_path / "store")]) == 0
     out = capsys.readouterr().out
-    assert "quorum with the leader cut off" in out and "holds" in out
+    assert "quorum with the leader cut off" in out and "must hold" in out
     assert not (tmp_path / "store").exists()
 
 
