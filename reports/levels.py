@@ -208,8 +208,8 @@ def _describe_damage(verdict: Verdict) -> str:
     if verdict.per_key:
         return f"{counts.get('anomalies', 1)} of {counts.get('keys', 1)} keys"
     if "acknowledged_writes" in counts:
-        at_least = "at least " if counts.get("lost_is_lower_bound") else ""
-        return at_least + _format_share(counts, "acknowledged_writes", "writes")
+        share = _format_share(counts, "acknowledged_writes", "writes")
+        return share.replace(" ", "+ ", 1) if counts.get("lost_is_lower_bound") else share  # "at least" would not fit
     if not counts:
         # Without anomalies, it is a session guarantee that would hold by itself.
         return counted(len(verdict.anomalies), "anomaly", "anomalies") if verdict.anomalies else "with another one"

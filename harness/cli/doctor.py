@@ -6,7 +6,8 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.base import registry
+from splitbrain.harness.base.errors import InfrastructureError, UsageError
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import all_environments
@@ -40,6 +41,8 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """Print what works, with remedies. Returns 255 if an environment is named and cannot work, else 0."""
+    if argv and argv[0].partition("@")[0] in registry.names("systems"):
+        raise UsageError(f"doctor examines environments; `splitbrain run {argv[0]} --dry` checks a system.")
     parser = build_parser()
     given = parser.parse_args(argv)
     if given.environment and given.on not in (None, given.environment):

@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.base.output import one_line
 from splitbrain.harness.interfaces.arguments import Parser
+from splitbrain.harness.interfaces.fail_over import find_fail_over
 
 THINGS: Final = ("systems", "workloads", "faults", "checkers", "models", "environments")
 
 
 def build_parser() -> Parser:
     """The parser of `splitbrain list`."""
-    parser = Parser(prog="splitbrain list", description="List what is installed, with one line about each.")
+    parser = Parser(
+        prog="splitbrain list",
+        description="List what is installed, with one line about each.",
+        epilog="`splitbrain list mysql` lists the versions and workloads of one system.",
+    )
     parser.add_argument("what", choices=THINGS, nargs="?", help="(default: the systems)")
     return parser
 
@@ -25,6 +30,9 @@ def main(argv: Sequence[str]) -> int:
     """Print a table; returns 0."""
     if argv and argv[0] == "runs":
         raise UsageError("Stored runs are listed by `splitbrain runs list`.")
+    if len(argv) == 1 and argv[0] in registry.names("systems"):
+        sys.stdout.writelines(one_line(line) + "\n" for line in _describe_system(argv[0]))
+        return 0
     given = build_parser().parse_args(argv)
     group = given.what or "systems"
     names = registry.names(group)
@@ -36,6 +44,37 @@ def main(argv: Sequence[str]) -> int:
     if given.what is None:
         sys.stdout.write(f"\nAlso: splitbrain list {'|'.join(THINGS[1:])}\n")
     return 0
+
+
+def _describe_system(name: str) -> Iterator[str]:
+    """Lines about a system's versions and workloads."""
+    system = registry.load("systems", name)
+    yield f"{name}: {registry.summary(system)}"
+    if system.version:
+        yield f"default    {system.version}"
+    if system.versions:
+        yield f"recipes    {', '.join(system.versions)}"
+    if system.image:
+        oldest = f", from {system.oldest_version} on" if system.oldest_version else ""
+        yield f"official   {system.image.format(version='VERSION')} for {name}@VERSION{oldest}"
+    workloads = [workload for workload in registry.names("workloads") if _supports(name, workload)]
+    yield f"workloads  {', '.join(workloads)}"
+    if fail_over := find_fail_over(name):
+        yield f"fail-over  --faults {fail_over}"
+
+
+def _supports(system: str, workload: str) -> bool:
+    """Whether the system's clients can do all that the workload asks with its default options."""
+    import msgspec
+
+    from splitbrain.harness.runs.resolve import fill_in_options, find_misfit, select
+
+    try:
+        selection = select({"system": system, "workload": workload})
+    except PlanError:  # a plug-in that cannot be loaded
+        return False
+    plan = msgspec.structs.replace(selection.plan, options=fill_in_options(selection))
+    return not find_misfit(plan, selection.system, selection.workload)
 
 
 def _describe_role_and_cost(checker: str) -> str:

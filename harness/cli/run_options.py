@@ -17,7 +17,9 @@ from splitbrain.harness.faults import targets
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser, flag
+from splitbrain.harness.interfaces.fail_over import find_fail_over
 from splitbrain.harness.interfaces.protocols import Option
+from splitbrain.harness.interfaces.upgrades import UPGRADE_TO
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import THRESHOLDS
 from splitbrain.harness.products.client_programs import CLIENT
@@ -119,6 +121,8 @@ def _add_load(parser: Parser, defaults: Plan) -> None:
 
 def _add_faults(parser: Parser, defaults: Plan, *, has_episodes: bool) -> None:
     kinds = "aimed episodes" if has_episodes else format_value(defaults.nemesis)
+    fail_over = find_fail_over(defaults.system)
+    others = f"{fail_over} to change the leader, or none" if fail_over else "or none"
     group = parser.add_argument_group("faults")
     add = group.add_argument
     add(
@@ -126,7 +130,7 @@ def _add_faults(parser: Parser, defaults: Plan, *, has_episodes: bool) -> None:
         "--faults",
         type=arguments.names,
         metavar="KINDS",
-        help=f"what to inject (default: {kinds}), or none; see `splitbrain list faults`",
+        help=f"what to inject (default: {kinds}), {others}; see `splitbrain list faults`",
     )
     add("--target", metavar="NODES", help=f"such as leader, n1,n2 or leader:PROGRAM (default: {defaults.target})")
     _add_time(group, "--interval", "interval_s", "average pause between faults", defaults)
@@ -227,6 +231,8 @@ def _advise_on_option(option: str, selection: Selection) -> str:
         return ""
     if names := find_environments_with(name):
         return f"{option} needs --on {' or --on '.join(names)}."
+    if name == UPGRADE_TO.name:
+        return f"{option} needs a product with versions, as in `splitbrain run etcd@3.6 {option} 3.7`."
     owners = []
     if systems := _find_plugins_with("systems", name):
         owners.append(f"of {', '.join(systems)}")

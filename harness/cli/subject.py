@@ -15,6 +15,7 @@ from typing import Final
 from splitbrain.harness.base import registry, system_files
 from splitbrain.harness.base.errors import UsageError, nearest
 
+NICKNAMES: Final = {"k8s": "kubernetes", "mongo": "mongodb", "pg": "postgres", "zk": "zookeeper"}
 SWITCHES: Final = frozenset(
     {
         "-h",
@@ -130,8 +131,17 @@ def _refuse_other_than_scenario(word: str) -> None:
         return
     if os.sep in word or os.path.lexists(f"{word}.py"):
         _require_file(path)
-    name = word.partition("@")[0]
-    raise UsageError(f"There is no system or file {word!r}.{nearest(name, registry.names('systems'))}")
+    raise UsageError(f"There is no system or file {word!r}.{_suggest_system(word)}")
+
+
+def _suggest_system(word: str) -> str:
+    """A hint for a misspelt system, a nickname, or the name of an image such as mysql:8.4."""
+    systems = registry.names("systems")
+    name, separator, version = word.replace(":", "@", 1).partition("@")
+    name = NICKNAMES.get(name, name)
+    if name in systems:
+        return f" Did you mean {name + separator + version!r}?"
+    return nearest(name, systems)
 
 
 def _require_file(path: Path) -> None:

@@ -399,19 +399,24 @@ def _check_numbers(plan: Plan) -> None:
             )
 
 
+def find_misfit(plan: Plan, system: System, workload: Workload) -> str:
+    """A sentence if the system's clients cannot do what the workload needs; else ""."""
+    missing = sorted(workload.find_needed(plan) - system.operations)
+    if missing:
+        return f"The {plan.workload} workload needs the operation {missing[0]}, which {plan.system} doesn't support."
+    if workload.reads_ranges and not system.reads_ranges:
+        return f"The {plan.workload} workload needs range reads, which {plan.system} doesn't support."
+    return ""
+
+
 def _check_fit(test: Test) -> None:
     """Refuse a test whose system, workload, checkers and faults don't go together."""
     from splitbrain.workloads.protocol import Streamed
 
     plan = test.plan
     workload = test.workload
-    missing = sorted(workload.find_needed(plan) - test.system.operations)
-    if missing:
-        raise PlanError(
-            f"The {plan.workload} workload needs the operation {missing[0]}, which {plan.system} doesn't support."
-        )
-    if workload.reads_ranges and not test.system.reads_ranges:
-        raise PlanError(f"The {plan.workload} workload needs range reads, which {plan.system} doesn't support.")
+    if misfit := find_misfit(plan, test.system, workload):
+        raise PlanError(misfit)
     if plan.stop_on_violation and not isinstance(workload, Streamed):
         raise PlanError(f"The {plan.workload} workload is only judged after the run: leave out --stop-on-violation.")
     if plan.stop_on_violation and plan.checkers:

@@ -190,7 +190,7 @@ def _draw_node(row: NodeRow, axis: Axis) -> Iterator[Markup]:
             end = x > 0.8
             yield element(
                 "text",
-                f"−{count_text(mark.count) if mark.count else '?'}",
+                f"−{count_text(mark.count)}" if mark.count else "deleted",
                 x=share(x),
                 dx=-5 if end else 5,
                 y=13,

@@ -28,6 +28,7 @@ from splitbrain.harness.archive.store import Run, default_store
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import flat
 from splitbrain.harness.interfaces.environment_kind import environment_traits
+from splitbrain.harness.interfaces.fail_over import find_fail_over
 from splitbrain.harness.interfaces.upgrades import parse_version
 from splitbrain.reports.levels import weakest_broken
 from splitbrain.reports.story import Story
@@ -349,6 +350,9 @@ class _Block:
         rows = [("splitbrain show --web" if is_latest else f"splitbrain show {path} --web", "the page")]
         if self.result.outcome == "violation" and not self.story.tried:
             rows.append(("splitbrain shrink" if is_latest else f"splitbrain shrink {path}", "smaller"))
+        if fail_over := self._find_untried_fail_over():
+            system = shlex.quote(inert(str(self.result.plan["system"]), 100))
+            rows.append((f"splitbrain run {system} --faults {fail_over}", "change the leader"))
         if environment_traits(self.result.plan.get("on")).is_simulated:
             again = [(f"splitbrain replay {path}", "")]
         else:
@@ -357,6 +361,16 @@ class _Block:
             again.append((f"splitbrain check {path}", ""))
         yield from self._command_lines("next", rows)
         yield from self._command_lines("again", again)
+
+    def _find_untried_fail_over(self) -> str:
+        """The fault without which the system's leader never changes, if a valid run did not have it; else ""."""
+        assert self.result is not None
+        plan = self.result.plan
+        if self.result.outcome != "valid" or environment_traits(plan.get("on")).attaches:
+            return ""
+        fail_over = find_fail_over(str(plan.get("system")))
+        was_tried = any(fault.kind == fail_over for fault in self.result.faults)
+        return "" if was_tried else fail_over
 
     def _command_lines(self, label: str, rows: Sequence[tuple[str, str]]) -> Iterator[Text]:
         line = self._label(label)

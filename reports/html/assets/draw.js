@@ -306,7 +306,7 @@ function drawMessages(state, ctx) {
 
 function drawMark({ palette, model }, ctx, { form, count }, x, middle) {
   if (form === "deleted") {
-    const text = `−${count ? countText(count) : "?"}`;
+    const text = count ? `−${countText(count)}` : "deleted";
     ctx.font = `600 ${SANS}`;
     ctx.textAlign = "left";
     ctx.fillStyle = palette.surface;

@@ -92,7 +92,7 @@ def test_it_fits_sixty_columns(matrix) -> None:
 
 def test_a_dry_table_lists_the_promises() -> None:
     lines = [line.split() for line in printed(table(runs=0)).splitlines()]
-    assert ["the", "named", "row", "kill", "partition", "holds", "may", "·"] in lines
+    assert ["the", "named", "row", "kill", "partition", "must", "may", "·"] in lines
     assert "Nothing was run. 2 rows: 2 guarantees must hold, 2 may break" in printed(table(runs=0))
 
 

@@ -63,6 +63,7 @@ def test_the_initial_value_can_be_given(tmp_path):
         (["check"], "which history?"),
         (["run", "--workload", "regster"], "Did you mean 'register'"),
         (["show", "nowhere"], "not a run directory"),
+        (["doctor", "mysql"], "`splitbrain run mysql --dry`"),
         (["list", "wokloads"], "workloads"),
         (["hunt", "--jobs", "257"], "can be at most 256 processes, not '257'"),
     ],
@@ -124,6 +125,13 @@ def test_list_describes_everything_registered_in_a_line_of_words(group, capsys):
     assert [name for name, _ in rows] == registry.names(group)
     for name, summary in rows:
         assert len(summary.split()) > 1 and "`" not in summary and "(" not in summary[:1], name
+
+
+def test_list_names_the_versions_and_workloads_of_a_system(capsys):
+    assert main(["list", "mysql"]) == 0
+    rows = dict(line.split(maxsplit=1) for line in capsys.readouterr().out.splitlines())
+    assert rows["recipes"] == "8.4.2"
+    assert "txn" in rows["workloads"] and "watch" not in rows["workloads"]
 
 
 def test_list_shows_plugins_that_say_nothing_or_cannot_be_loaded(monkeypatch, capsys):

@@ -107,6 +107,9 @@ def test_the_repeat_command_names_the_system_first() -> None:
         ("--xyzzy 5", "unknown option --xyzzy. See --help."),
         ("my_db", "There is no system or file 'my_db'. Known: "),
         ("etcd --replication async", "--replication is no option of etcd with the workload register, but of "),
+        ("k8s", "Did you mean 'kubernetes'?"),
+        ("mysql:8.4", "Did you mean 'mysql@8.4'?"),
+        ("--upgrade-to 2", "needs a product with versions"),
         ("--steps 3", "but of --workload "),
         ("--jobs 2", "add --runs N"),
         ("--runs 2 --twice", "leave out --runs"),
@@ -269,3 +272,9 @@ def test_a_dry_run_names_the_image_and_refuses_what_cannot_work(
     monkeypatch.setattr(DockerEnvironment, "lacking", lambda *_: {})
     assert main(["run", *words.split(), "--dry"]) == code
     assert said in capsys.readouterr().err
+
+
+def test_the_help_names_the_fail_over_and_what_an_upgrade_takes(capsys: Output) -> None:
+    words = " ".join(help_of(capsys, "mysql --help").split())
+    assert "mysql-fail-over to change the leader" in words
+    assert "--upgrade-to VERSION" in words
