@@ -115,7 +115,7 @@ def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = 
             raise PlanError(f"The {plan.on} environment cannot inject {name}{control}.")
         if name == "partition" and plan.nodes == 1 and plan.faults is None:
             raise PlanError("A single node cannot be cut off from others, so partition cannot be injected.")
-        if plan.nodes == 1 and name == find_fail_over(plan.system):
+        if plan.nodes == 1 and plan.faults is None and name == find_fail_over(plan.system):
             raise PlanError(f"The fault {name} promotes another node, so it needs --nodes 2 or more.")
     if plan.traces_files and (CRASH_POINTS in lacking or CRASH_POINTS not in offered):
         reason = lacking.get(CRASH_POINTS, "it cannot trace the servers")
