@@ -57,6 +57,11 @@ def main(argv: Sequence[str]) -> int:
     for sentence in resolve_name(kind.clean)(request):
         sys.stdout.write(f"{sentence}\n")
         removed += 1
+    for run_id in sorted(request.skipped):
+        sys.stdout.write(
+            f"The run {run_id} was left alone: it is alive, or was started in another container or on another machine."
+            f" To remove it: splitbrain cleanup --run {run_id} --everything\n"
+        )
     if not kind.is_remote:
-        sys.stdout.write(f"{removed} removed.\n" if removed else "Nothing was left behind.\n")
+        sys.stdout.write(f"{removed} removed.\n" if removed or request.skipped else "Nothing was left behind.\n")
     return 0

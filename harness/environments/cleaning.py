@@ -19,7 +19,9 @@ def clean_docker(request: CleanupRequest) -> Iterable[str]:
     try:
         from splitbrain.harness.environments.docker.leftovers import remove_leftovers
 
-        yield from remove_leftovers(run_id=request.run_id, everything=request.everything, images=request.images)
+        yield from remove_leftovers(
+            run_id=request.run_id, everything=request.everything, images=request.images, on_skip=request.skipped.add
+        )
     finally:  # even if no Docker engine answers
         yield from clean_local(request)
 

@@ -10,7 +10,7 @@ Code asks for a property, such as `is_simulated`, and never compares an environm
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -94,12 +94,14 @@ class CleanupRequest:
         everything: Also what belongs to live runs.
         images: Also the images that were built.
         options: The options that the user gave to a remote environment, such as its machines.
+        skipped: The environment adds the ids of the runs that it left alone, because they may be alive.
     """
 
     run_id: str | None
     everything: bool
     images: bool
     options: Mapping[str, Setting]
+    skipped: set[str] = field(default_factory=set)
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ removed through the ledger (`environments.ledger`).
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
@@ -26,13 +26,19 @@ from splitbrain.harness.environments.docker.volume import release
 THREADS: Final = 16
 
 
-def remove_leftovers(run_id: str | None = None, everything: bool = False, images: bool = False) -> list[str]:
+def remove_leftovers(
+    run_id: str | None = None,
+    everything: bool = False,
+    images: bool = False,
+    on_skip: Callable[[str], None] = lambda _run: None,
+) -> list[str]:
     """Remove leftovers; returns one sentence for each thing that was removed.
 
     Args:
         run_id: Remove only what belongs to this run.
         everything: Include runs whose harness may still be alive.
         images: Also remove the images that we built, unless a container uses them.
+        on_skip: Gets the id of each run that is left alone because its harness may still be alive.
 
     Raises:
         InfrastructureError: The engine does not answer, or something could not be removed.
@@ -40,7 +46,11 @@ def remove_leftovers(run_id: str | None = None, everything: bool = False, images
     removed: list[str] = []
     with connect() as client, ThreadPoolExecutor(THREADS) as threads:
         for run, owner in sorted(_find_runs(client)):
-            if run_id in (None, run) and (everything or not is_alive(owner)):
+            if run_id not in (None, run):
+                continue
+            if is_alive(owner) and not everything:
+                on_skip(run)
+            else:
                 release(run)
                 removed += [f"{thing}, of the run {run}" for thing in remove_run(client, run, owner, threads)]
         if images:

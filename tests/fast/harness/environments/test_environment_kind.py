@@ -1,5 +1,6 @@
 """Environments are plug-ins: code asks for their properties, not for their names."""
 
+from contextlib import nullcontext
 from pkgutil import resolve_name
 
 import pytest
@@ -7,6 +8,8 @@ import pytest
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.cli import cleanup, matrix
+from splitbrain.harness.environments import ledger
+from splitbrain.harness.environments.docker import leftovers
 from splitbrain.harness.interfaces.environment_kind import (
     CleanupRequest,
     EnvironmentKind,
@@ -74,3 +77,17 @@ def test_a_broken_plug_in_does_not_affect_other_environments(broken: object, mon
 def test_cleanup_refuses_options_that_it_would_ignore(words: list[str], message: str) -> None:
     with pytest.raises(UsageError, match=message):
         cleanup.main([*words, "--run", "run-7"])
+
+
+def test_cleanup_names_a_run_whose_harness_cannot_be_seen(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(leftovers, "connect", nullcontext)
+    monkeypatch.setattr(
+        leftovers, "_find_runs", lambda _client: {("run-7", "elsewhere/1/1"), ("run-8", "elsewhere/2/1")}
+    )
+    monkeypatch.setattr(ledger, "remove_leftovers", lambda _run_id, _everything: [])
+    assert cleanup.main(["--run", "run-7"]) == 0
+    skipped, summary = capsys.readouterr().out.splitlines()
+    assert skipped.endswith("splitbrain cleanup --run run-7 --everything")
+    assert summary == "0 removed."
