@@ -13,18 +13,20 @@ Limits: a fault that left no trace in the product counts as long as its evidence
 
 from __future__ import annotations
 
+import math
 import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import pairwise
 from typing import Final
 
 import numpy as np
 import numpy.typing as npt
 
 from splitbrain.checkers.coverage import FIX_ERRORS, Activity, count_errors
-from splitbrain.checkers.exits import describe_exit_status, find_excuse, may_stay_down
+from splitbrain.checkers.exits import describe_exit, describe_exit_status, find_excuse, may_stay_down
 from splitbrain.checkers.statistics import OUTAGE_S
 from splitbrain.checkers.wording import format_count, format_times
 from splitbrain.harness.history import History, Operations
@@ -37,7 +39,7 @@ from splitbrain.harness.history.op import FINAL_READS, LEADER_SEEN, NOT_WELL
 from splitbrain.harness.history.operations import INFO, NEVER, OK
 from splitbrain.harness.history.profile import learn_profile
 from splitbrain.harness.history.result import Claim, Gap
-from splitbrain.harness.history.returns import HARMLESS_READS, FinalAnswers, find_final_answers, find_lapsed
+from splitbrain.harness.history.returns import HARMLESS_READS, FinalAnswers, find_final_answers, find_lapsed, take_turns
 from splitbrain.harness.history.servers import FILE, RUNNING, ServerExit, Servers
 from splitbrain.harness.history.upgrades import NodeUpgrade, find_upgrades
 from splitbrain.harness.plan import Plan
@@ -52,6 +54,8 @@ PATIENCE_S: Final = 10.0
 """How long an outage may last at the end of a run, or during faults that spare a majority."""
 UNPROVEN_SHARE_MAX: Final = 0.1
 """The share of faults that may lack evidence: overlapping faults can hide each other's."""
+REFUSALS_MIN: Final = 5
+"""How many operations must go wrong at the nodes of one version before they count as shut out by the other."""
 FINAL_READ_FUNCTIONS: Final = ("read", "txn", "contains", "drain")
 """Operations that must succeed among the final reads. Others may be refused, as when a queue is empty."""
 TIMEOUT: Final = re.compile("timeout|timed out", re.IGNORECASE)
@@ -158,6 +162,11 @@ class RecordedRun:
     def find_marker(self, f: str) -> int | None:
         """The index of the controller's event `f`, or None."""
         return next((op.index for op in self.history.fault_events if op.f == f), None)
+
+    def select_node(self, node: str) -> Rows:
+        """The operations that this node answered or refused."""
+        codes = [code for code in np.unique(self.operations.node).tolist() if self.operations.names[code] == node]
+        return np.isin(self.operations.node, codes)
 
     def find_answering(self, rows: Rows) -> list[str]:
         """The nodes that answered one of these operations with a success."""
@@ -517,6 +526,55 @@ def _need_service_with_mixed_versions(run: RecordedRun) -> Iterator[Gap]:
     mixed = (operations.invoke_ns > min(starts_ns)) & (operations.response_ns < max(starts_ns))
     if not np.any(run.served & mixed):
         yield Gap("No operation succeeded while the nodes ran different versions.", "Raise --time-limit.")
+    elif _have_nodes_served_side_by_side(run, min(starts_ns)):
+        yield from _find_versions_apart(run)
+
+
+def _have_nodes_served_side_by_side(run: RecordedRun, until_ns: int) -> bool:
+    """If only a leader answers, the answers cannot show whether the versions understand each other."""
+    if run.servers is not None and run.servers.only_leader_answers:
+        return False
+    rows = run.served & (run.operations.response_ns < until_ns)
+    successes = [run.history.events[index] for index in run.operations.completion[rows].tolist()]
+    return take_turns([op for op in successes if op.node])
+
+
+def _find_versions_apart(run: RecordedRun) -> Iterator[Gap]:
+    """Versions that cannot talk still serve, on the side that has the leader. So both must serve in one mix."""
+    operations = run.operations
+    replaced = sorted((each.started_ns, each.node) for each in run.upgrades.values() if each.started_ns is not None)
+    at_new_version = np.zeros(len(operations), dtype=bool)
+    shut_out = ""
+    for (begin_ns, node), (end_ns, _) in pairwise(replaced):
+        at_new_version |= run.select_node(node)
+        in_mix = (operations.invoke_ns > begin_ns) & (operations.invoke_ns < end_ns) & (operations.node != 0)
+        sides = {"new": in_mix & at_new_version, "old": in_mix & ~at_new_version}
+        idle = [version for version, rows in sides.items() if not np.any(run.served & rows)]
+        if not idle:
+            return
+        if len(idle) == 1 and np.count_nonzero(sides[idle[0]] & _select_undisturbed(run, node)) >= REFUSALS_MIN:
+            shut_out = idle[0]
+    detail = "The old and the new version never served side by side"
+    if shut_out:
+        advice = "Look at the logs: the versions may not understand each other."
+        yield Gap(f"{detail}: without any fault, the nodes of the {shut_out} version served nothing.", advice)
+    else:
+        yield Gap(f"{detail}.", is_tolerated=True, caveat="the versions were not seen to work together")
+
+
+def _select_undisturbed(run: RecordedRun, node: str) -> Rows:
+    """The operations that began outside all faults, after this node had come back and before the next one stopped."""
+    invoke_ns = run.operations.invoke_ns
+    back_ns = run.upgrades[node].answered_ns
+    if back_ns is None:
+        return np.zeros(len(invoke_ns), dtype=bool)
+    rows: Rows = invoke_ns > back_ns
+    for upgrade in run.upgrades.values():
+        if upgrade.stopping_ns is not None and upgrade.stopping_ns > back_ns:
+            rows &= invoke_ns < upgrade.stopping_ns
+    for fault in run.faults:
+        rows &= (invoke_ns < fault.start_ns) | (invoke_ns > (fault.stop_ns or math.inf))
+    return rows
 
 
 def _describe_upgrade(run: RecordedRun) -> str:
@@ -573,6 +631,15 @@ def _need_a_healthy_cluster(run: RecordedRun) -> Iterator[Gap]:
         yield Gap("The cluster served again, but did not report itself healthy.", is_tolerated=True)
     else:
         yield Gap("The cluster did not recover.", advice)
+
+
+def _need_every_part_at_work(run: RecordedRun) -> Iterator[Gap]:
+    if run.servers is None or not run.servers.stalled:
+        return
+    detail = f"The cluster served at the end, but {run.servers.stalled}."
+    if run.exits:
+        detail += f" The last exit was on {describe_exit(run.exits[-1])}"
+    yield Gap(detail, "Look at the servers' logs.")
 
 
 def _find_silent_nodes(run: RecordedRun) -> list[str]:
@@ -668,7 +735,7 @@ NEEDS: Final[Mapping[str, tuple[Need, ...]]] = {
     "nodes": (_need_several_nodes,),
     "sessions": (_need_hops,),
     "upgrade": (_need_every_node_upgraded, _need_service_with_mixed_versions),
-    "recovery": (_need_the_whole_history, _need_final_reads, _need_a_healthy_cluster),
+    "recovery": (_need_the_whole_history, _need_final_reads, _need_a_healthy_cluster, _need_every_part_at_work),
     "servers": (_need_watched_servers, _need_every_log),
 }
 

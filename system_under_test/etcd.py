@@ -183,7 +183,9 @@ class Etcd(sb.KeyValue, sb.Elastic):
         "3.7.4": sb.go_module("go.etcd.io/etcd/server/v3@v3.7.4", **GO_PROGRAMS),
     }
     # https://etcd.io/docs/latest/upgrades/
-    upgrades = sb.Upgrades(reach="next-minor", needs={"3.6": "3.5.32", "3.7": "3.6.11"})
+    upgrades = sb.Upgrades(
+        reach="next-minor", needs={"3.6": "3.5.32", "3.7": "3.6.11"}, version_command=("etcd", "--version")
+    )
     # What must be installed for --on local and --on ssh. Only the fault etcd-defragment needs etcdctl too.
     executables = ["etcd"]
     uses_libc_clock = False  # it is written in Go, so libfaketime cannot shift its clock

@@ -174,7 +174,7 @@ class Galera(family.MysqlClients):
     summary = "MariaDB in a cluster where every node takes writes"
     version = "10.11"
     image = "mariadb:{version}"
-    upgrades = sb.Upgrades(reach="same-minor", lacks="mariadb-upgrade")
+    upgrades = sb.Upgrades(reach="same-minor", lacks="mariadb-upgrade", version_command=("mariadbd", "--version"))
     versions = family.MARIADB_VERSIONS
     executables = ["mariadbd", "mariadb-install-db", "rsync", PROVIDER]
 

@@ -29,6 +29,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.system_under_test import etcd
 from splitbrain.system_under_test.kubernetes_client import (
     NAMESPACE,
+    NODES,
     READ,
     KubernetesClient,
     Session,
@@ -50,6 +51,10 @@ LEASE = sb.Option(
 LEASE_PATH = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
 GIVING_UP = (1, 255)
 """The exit statuses of a program that gives up, after an error or a fatal line in its log. A panic exits with 2."""
+PROBE = "splitbrain-probe"
+"""The Node that shows at the end of a run whether a manager works."""
+PROBE_S = 20.0
+"""How long an API server may take to create or show that Node."""
 ASK_S = 0.8
 """How long a program may take to answer the harness, which itself waits for a second."""
 
@@ -187,6 +192,13 @@ def find_missing(api: HTTPConnectionPool, *, is_new: bool) -> str:
     return ""
 
 
+def has_working_manager(node: sb.Node) -> bool:
+    """Create the Node `PROBE` at this API server unless it exists, and say whether it has a pod network yet."""
+    with open_api(node, PROBE_S) as api:
+        ask(api, "POST", NODES, {"metadata": {"name": PROBE}}, unless=(HTTPStatus.CONFLICT,))
+        return "podCIDR" in ask(api, "GET", f"{NODES}/{PROBE}")["spec"]
+
+
 class Kubernetes(sb.KeyValue):
     """etcd, an API server and a controller manager on each node."""
 
@@ -202,7 +214,7 @@ class Kubernetes(sb.KeyValue):
             on=etcd.Etcd.versions["3.5.16"],
         ),
     }
-    upgrades = sb.Upgrades(reach="next-minor")
+    upgrades = sb.Upgrades(reach="next-minor", version_command=("kube-apiserver", "--version"))
     programs = ("etcd", "apiserver", "manager")
     uses_libc_clock = False
 
@@ -268,6 +280,12 @@ class Kubernetes(sb.KeyValue):
             version = ask(api, "GET", "/version")["gitVersion"].removeprefix("v")
             missing = status.missing or find_missing(api, is_new=not node.members.formed)
         return dataclasses.replace(status, missing=missing, version=version)
+
+    async def find_stalled(self, cluster: Cluster) -> str:
+        """Most workloads need no manager, and one that keeps exiting is restarted. So give them something to do."""
+        nodes = self.members_of(cluster).nodes
+        answers = await asyncio.gather(*(call(has_working_manager, node) for node in nodes), return_exceptions=True)
+        return "" if True in answers else "no manager gave a new Node its pod network"
 
     async def situation(self, cluster: Cluster) -> Situation:
         """Find both leaders. Each program is asked by itself, since a fault may have hit only the other."""

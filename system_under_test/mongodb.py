@@ -169,7 +169,9 @@ class Mongodb(sb.KeyValue):
     data = "/data/db"
     versions = {"8.3.7": sb.conda("mongodb=8.3.7", "bin/mongod", "lib/*.so*")}
     # The feature compatibility version stays the old one, as in the manual until every member is replaced.
-    upgrades = sb.Upgrades(reach="same-major", jumps={"6.0": "7.0", "7.0": "8.0"})
+    upgrades = sb.Upgrades(
+        reach="same-major", jumps={"6.0": "7.0", "7.0": "8.0"}, version_command=("mongod", "--version")
+    )
     executables = ["mongod"]
 
     ports = {"client": 27017}

@@ -277,7 +277,7 @@ class Mariadb(SemiSynchronous):
     summary = "a fork of MySQL, with one primary and semi-synchronous replicas"
     version = "10.11"
     image = "mariadb:{version}"
-    upgrades = sb.Upgrades(reach="same-minor", lacks="mariadb-upgrade")
+    upgrades = sb.Upgrades(reach="same-minor", lacks="mariadb-upgrade", version_command=("mariadbd", "--version"))
     versions = family.MARIADB_VERSIONS
     executables = ["mariadbd", "mariadb-install-db"]
     promises = list_promises(fail_over="mariadb-fail-over")

@@ -25,7 +25,7 @@ MYSQL_VERSIONS = {
 """One image serves both `mysql` and `mysql-group`. Debian has no MySQL."""
 MYSQL_OLDEST = "8.0.30"
 """The first version with all our settings; the newest of them is innodb_redo_log_capacity."""
-MYSQL_UPGRADES = sb.Upgrades(reach="same-minor", jumps={"8.0": "8.4"})
+MYSQL_UPGRADES = sb.Upgrades(reach="same-minor", jumps={"8.0": "8.4"}, version_command=("mysqld", "--version"))
 """The server converts its files when it starts: https://dev.mysql.com/doc/refman/8.4/en/upgrade-paths.html"""
 MYSQL_INSTALL = ("mysqld", "--initialize-insecure")  # root gets no password, and can only log in locally
 MYSQL_SETTINGS = {

@@ -170,7 +170,7 @@ class Nats(sb.KeyValue):
     summary = "a key-value bucket of NATS JetStream, on Raft"
     version = "2.10.27"
     image = "nats:{version}-alpine"
-    upgrades = sb.Upgrades(reach="next-minor")
+    upgrades = sb.Upgrades(reach="next-minor", version_command=("nats-server", "--version"))
     data = "/data"
     versions = {"2.10.27": sb.apt("nats-server", suite="trixie")}
     executables = ["nats-server"]

@@ -309,7 +309,8 @@ class Postgres(PostgresClients):
     summary = "a relational database, with one primary and standbys"
     version = "17"
     image = "postgres:{version}"
-    upgrades = sb.Upgrades(reach="same-major", lacks="pg_upgrade")  # nor can another major version be a standby
+    # Another major version cannot be a standby, either.
+    upgrades = sb.Upgrades(reach="same-major", lacks="pg_upgrade", version_command=("postgres", "--version"))
     data = "/var/lib/postgresql"
     versions = {
         "15": sb.apt("postgresql-15", path="/usr/lib/postgresql/15/bin"),

@@ -196,6 +196,7 @@ class Redis(sb.KeyValue):
     data = "/data"
     versions = {"7.0.15": sb.apt("redis-server")}
     programs = ("server", "sentinel")
+    upgrades = sb.Upgrades(version_command=("redis-server", "--version"))
     executables = ["redis-server"]
 
     ports = {"client": 6379, "sentinel": 26379}

@@ -554,5 +554,10 @@ class SupervisedCluster(Cluster, Generic[NodeType]):
     def install_upgrade(self, node: str) -> None:
         self.by_name[node].install_upgrade()
 
+    def stop_preloading(self, node: str) -> bool:
+        was_preloaded = bool(self.by_name[node].clock_environment)
+        self.by_name[node].clock_environment = {}
+        return was_preloaded
+
     def find_full_disk(self) -> str:
         return next(filter(None, (node.find_full_disk() for node in self.by_name.values())), "")

@@ -57,6 +57,7 @@ class Servers(msgspec.Struct, frozen=True, kw_only=True):
             left out.
         last_lines: The end of the log of each node that is NOT_LISTENING or NOT_SERVING.
         late: The nodes that served none of the final reads, but a read after them.
+        stalled: Which part of the system did no work at the end (`System.find_stalled`); "" if none.
         are_nodes_assumed: Whether the client never said which node answered, so that the history names the one asked.
         leaders: The nodes that were seen to lead, one after another. The harness asks at each fault and at the end.
         only_leader_answers: What the system declares.
@@ -67,6 +68,7 @@ class Servers(msgspec.Struct, frozen=True, kw_only=True):
     states: dict[str, str]
     last_lines: dict[str, str] = {}
     late: tuple[str, ...] = ()
+    stalled: str = ""
     are_nodes_assumed: bool = False
     leaders: tuple[str, ...] = ()
     only_leader_answers: bool = False

@@ -34,6 +34,7 @@ class NodeUpgrade:
     Attributes:
         old, new: The versions; `new` is "" until it is started.
         stopping_ns, started_ns: When the old version was asked to end, and when the new one was started; else None.
+        answered_ns: When the new version first answered; else None.
         step: The last step.
     """
 
@@ -42,6 +43,7 @@ class NodeUpgrade:
     new: str = ""
     stopping_ns: int | None = None
     started_ns: int | None = None
+    answered_ns: int | None = None
     step: str = "before"
 
 
@@ -73,4 +75,6 @@ def find_upgrades(events: Iterable[Op]) -> dict[str, NodeUpgrade]:
             upgrade.new = version
         if upgrade.step == "started":
             upgrade.started_ns = op.time
+        elif upgrade.step in ("confirmed", "refuted"):
+            upgrade.answered_ns = op.time
     return upgrades

@@ -111,8 +111,12 @@ class Clocks(Protocol):
 class MayMissPrograms(Protocol):
     """Clocks that not every program follows."""
 
-    async def why_missed(self) -> str:
-        """Look at the running servers, and say as "problem; remedy" why one keeps the right time; "" if none does."""
+    async def why_missed(self, only: str = "") -> str:
+        """Look at the running servers, and say as "problem; remedy" why one keeps the right time; "" if none does.
+
+        Args:
+            only: The node to look at; "" for all.
+        """
 
 
 class Files(Protocol):
@@ -381,6 +385,14 @@ class Cluster:
     def install_upgrade(self, node: str) -> None:
         """Make a stopped node run the version that the options `upgrade_…` name, from its next start on."""
         raise InfrastructureError(f"{node}: this environment cannot replace a server by another version.")
+
+    async def run_in_upgrade_image(self, command: Sequence[str]) -> str:
+        """The output of a command in `upgrade_image`; "" if it fails, or there is no such image."""
+        return ""
+
+    def stop_preloading(self, node: str) -> bool:
+        """Start a node's programs without libfaketime from now on. Returns whether they had it."""
+        return False
 
     def find_full_disk(self) -> str:
         """A sentence if the machine that holds the nodes' data has run out of space; "" if not, or nobody knows."""

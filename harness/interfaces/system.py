@@ -336,6 +336,13 @@ class System:
         """Ask the nodes, and say in a few words why the cluster is not ready; "" if it is."""
         return self.missing(await self.statuses(self.members_of(cluster)))
 
+    async def find_stalled(self, cluster: Cluster) -> str:
+        """After the final reads, say in a clause which part does no work although clients are served; "" if none.
+
+        It is asked until it says "" or `patience.start_s` is over. It may write, since the history has ended.
+        """
+        return ""
+
     def missing(self, statuses: Mapping[str, Status]) -> str:
         """Say in a few words why a cluster with these statuses is not healthy; "" if it is."""
         missing = [f"{name}: {status.missing}" for name, status in statuses.items() if status.missing]

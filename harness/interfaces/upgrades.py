@@ -7,7 +7,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Literal
 
@@ -29,12 +29,15 @@ class Upgrades:
         needs: By series, the oldest version from which it may be reached: {"3.7": "3.6.11"}.
         jumps: By series, one beyond `reach` to which it may be upgraded all the same: {"8.0": "8.4"}.
         lacks: The step that a further upgrade needs and that splitbrain does not take, such as "pg_upgrade".
+        version_command: Prints the version of the programs in an image. Without it, the version of `--upgrade-image`
+            is known only once a server answers, and an old one that refuses newer files is accused.
     """
 
     reach: Literal["same-minor", "next-minor", "same-major", "any"] = "any"
     needs: Mapping[str, str] = field(default_factory=dict)
     jumps: Mapping[str, str] = field(default_factory=dict)
     lacks: str = ""
+    version_command: Sequence[str] = ()
 
     def find_objection(self, old_version: str, new_version: str) -> str:
         """Say in a clause why this upgrade is not supported; "" if it is, or if a version has no numbers to go by."""

@@ -241,7 +241,13 @@ class Controller:
             else:
                 if self.plan.upgrade_options:
                     self._upgrade = RollingUpgrade(
-                        self.plan, self.system, cluster, fault_nemesis, leaders.situation, recorder.record
+                        self.plan,
+                        self.system,
+                        cluster,
+                        fault_nemesis,
+                        leaders.situation,
+                        recorder.record,
+                        shifts_clocks="clocks" in self.environment.needs and not missed,
                     )
                     await self._upgrade.begin()
                 triggers = self._watch_triggers(faults, leader, leaders, cluster, recorder, interpreter)
@@ -426,8 +432,15 @@ class Controller:
         finally:
             self.watch = None
             if stop.is_set() and not self.abandoned:
-                why = f"{STOPPED}{self.violation}" if self.violation else "the main phase ended early"
-                self.recorder.record(Op(process=NEMESIS, type="info", f=INTERRUPTED, value=why))
+                self.recorder.record(Op(process=NEMESIS, type="info", f=INTERRUPTED, value=self._describe_stop()))
+
+    def _describe_stop(self) -> str:
+        """Why the main phase ended early. Without the prefix `STOPPED`, it counts as the user's interruption."""
+        if self.violation:
+            return f"{STOPPED}{self.violation}"
+        if self._upgrade is not None and not self.interrupted:
+            return f"{STOPPED}the upgrade failed."
+        return "the main phase ended early"
 
     async def _finish(self, cluster: Cluster, interpreter: Interpreter, recorder: Recorder) -> int:
         """Wait until the healed cluster is quiet, and do the final reads. Returns the index of their first event."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Final
@@ -15,7 +16,7 @@ from splitbrain.harness.base.errors import InfrastructureError, StoreError
 from splitbrain.harness.history.answers import MALFORMED
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.history.faults import fault_windows
-from splitbrain.harness.history.op import NEMESIS, NOT_WELL, Op
+from splitbrain.harness.history.op import FINAL_READS, NEMESIS, NOT_WELL, Op
 from splitbrain.harness.history.recorder import Recorder
 from splitbrain.harness.history.returns import FinalAnswers, find_final_answers, find_lapsed
 from splitbrain.harness.history.servers import FILE, NOT_LISTENING, NOT_SERVING, RUNNING, ServerExit, Servers, quote_log
@@ -44,6 +45,7 @@ class ServerWatch:
         self._created_s = asyncio.get_running_loop().time()
         self._origin_s = 0.0
         self._late: list[str] = []
+        self._stalled = ""
         self._leaders: list[str] = []
         self._states: dict[str, str] = {}
         self._last_lines: dict[str, str] = {}
@@ -79,6 +81,8 @@ class ServerWatch:
                     state = await self._wait_for_port(node, deadline_s)
                 self._states[node] = state
         await self._wait_for_service(recorder.events, ask, deadline_s)
+        if RUNNING in self._states.values() and _has_served_at_the_end(recorder.events):
+            await self._wait_until_all_parts_work(deadline_s)
         if self._leaders:
             with suppress(InfrastructureError, TimeoutError):
                 async with asyncio.timeout(LOOK_S):
@@ -97,6 +101,7 @@ class ServerWatch:
             states=self._states,
             last_lines=self._last_lines,
             late=tuple(sorted(self._late)),
+            stalled=self._stalled,
             are_nodes_assumed=self._system.are_nodes_assumed(),
             leaders=tuple(self._leaders),
             only_leader_answers=self._system.only_leader_answers,
@@ -143,6 +148,21 @@ class ServerWatch:
                 return
             await asyncio.sleep(POLL_S)
 
+    async def _wait_until_all_parts_work(self, deadline_s: float) -> None:
+        """Wait for the parts that the final reads do not need, such as a controller. Note one that stays idle."""
+        loop = asyncio.get_running_loop()
+        warning_s = loop.time() + self._system.patience.recover_s
+        while stalled := await self._system.find_stalled(self._cluster):
+            if loop.time() >= deadline_s:
+                self._stalled = passwords.hide(stalled)
+                return
+            if loop.time() >= warning_s:
+                logging.getLogger("servers").warning(
+                    "Waiting up to %.0f s more: %s.", deadline_s - loop.time(), stalled
+                )
+                warning_s = deadline_s
+            await asyncio.sleep(POLL_S)
+
     def _find_owing(self, events: Sequence[Op], answers: FinalAnswers) -> list[str]:
         """The nodes that served no final read, although nothing excuses that."""
         from splitbrain.checkers.exits import may_stay_down
@@ -178,3 +198,13 @@ class ServerWatch:
             noticed_s=round(server_exit.noticed_s - self._origin_s, 9),
             back_s=None if server_exit.back_s is None else round(server_exit.back_s - self._origin_s, 9),
         )
+
+
+def _has_served_at_the_end(events: Sequence[Op]) -> bool:
+    """Whether one of the final reads succeeded."""
+    for op in reversed(events):
+        if op.f == FINAL_READS:
+            break
+        if op.type == "ok":
+            return True
+    return False

@@ -16,6 +16,7 @@ Limits: steps that follow an upgrade, such as raising a feature version, are not
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Final
@@ -24,10 +25,11 @@ from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.history.op import NEMESIS, Op
+from splitbrain.harness.history.servers import ServerExit
 from splitbrain.harness.history.upgrades import NEW, OLD, UPGRADE_OVER, Step, make_upgrade_event
 from splitbrain.harness.interfaces.arguments import flag
 from splitbrain.harness.interfaces.environment_kind import environment_traits
-from splitbrain.harness.interfaces.protocols import Cluster, StopsProcesses
+from splitbrain.harness.interfaces.protocols import Cluster, MayMissPrograms, StopsProcesses
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.interfaces.upgrades import is_version
 from splitbrain.harness.plan import Plan
@@ -39,6 +41,10 @@ SETTLE_S: Final = 2.0
 """How long clients work with each mix of versions at least, unless the run is too short for that."""
 IMAGE_SOURCES: Final = ("", "official", "recipe")
 """Values of `--image` that leave the version to the system."""
+
+DOTTED_NUMBER: Final = re.compile(r"\d+(?:\.\d+)+")
+CLOCK_LOOKS: Final = 3
+"""How often in a row a node must seem out of libfaketime's reach. A process that is just starting may seem so once."""
 
 
 def check_upgrade(test: Resolved) -> None:
@@ -92,6 +98,7 @@ class RollingUpgrade:
         nemesis: Says which nodes its faults occupy, and stands still while a node is replaced.
         situation: Asks the cluster who leads.
         record: Writes an event to the history.
+        shifts_clocks: Whether the run has clock faults, which must reach the new version too.
     """
 
     def __init__(
@@ -102,6 +109,8 @@ class RollingUpgrade:
         nemesis: FaultNemesis,
         situation: Callable[[], Awaitable[Situation]],
         record: Callable[[Op], object],
+        *,
+        shifts_clocks: bool = False,
     ) -> None:
         self._plan = plan
         self._system = system
@@ -109,6 +118,8 @@ class RollingUpgrade:
         self._nemesis = nemesis
         self._situation = situation
         self._record = record
+        self._shifts_clocks = shifts_clocks
+        self._exit_with_preload = ""  # the last lines of a new version that has been started again without libfaketime
         self._wanted = str(plan.options.get("upgrade_to", ""))
         self._reported: dict[str, str] = {}  # by node, before the upgrade; "" if it reports no version
         self._unconfirmed: str | None = None
@@ -121,10 +132,13 @@ class RollingUpgrade:
         Raises:
             SetupError: The servers have a version from which the upgrade is not supported.
         """
+        in_image = await self._ask_upgrade_image()
         for node in self._cluster.nodes:
             reported = await self._system.find_version(self._cluster, node) or ""
             if reported and self._wanted:
                 self._require_support(reported, self._name_new_version())
+            elif reported and in_image and not is_version(reported, in_image):  # two builds may have one version
+                self._require_support(reported, in_image)
             self._reported[node] = reported
         for node, reported in self._reported.items():
             self._record(make_upgrade_event(node, "before", reported or self._name_old_version()))
@@ -169,6 +183,14 @@ class RollingUpgrade:
         if self._unconfirmed is not None:
             await self._confirm(self._unconfirmed)
 
+    async def _ask_upgrade_image(self) -> str:
+        """The version in `--upgrade-image`; "" if it is unknown. An unsupported one may never start to tell it."""
+        command = self._system.upgrades.version_command
+        if not command or not self._plan.options.get("upgrade_image"):
+            return ""
+        number = DOTTED_NUMBER.search(await self._cluster.run_in_upgrade_image(command))
+        return number[0] if number else ""
+
     async def _replace_all(self, release_main_phase: Callable[[], None]) -> None:
         loop = asyncio.get_running_loop()
         pending = list(self._cluster.nodes)
@@ -181,7 +203,7 @@ class RollingUpgrade:
             node = await self._replace_next(pending)
             pending.remove(node)
             while not await self._confirm(node):
-                if self._has_exited(node):
+                if self._has_exited(node) and not await self._retry_without_preload(node):
                     release_main_phase()
                 await asyncio.sleep(POLL_S)
             await asyncio.sleep(min(SETTLE_S, share_s / 2))
@@ -215,6 +237,7 @@ class RollingUpgrade:
         if reported is None:
             return False
         self._unconfirmed = None
+        await self._require_reachable_clock(node)
         before = self._reported[node]
         if reported and self._wanted:
             self._is_refuted = reported == before or not is_version(reported, self._wanted)
@@ -232,13 +255,49 @@ class RollingUpgrade:
         Raises:
             SetupError: The shell could not run the user's second command. No server is to blame for that.
         """
-        exits = [each for each in self._cluster.list_exits() or () if each.node == node]
-        exits = [each for each in exits if each.started_s >= self._started_s]
+        exits = self._list_new_exits(node)
         if exits and exits[0].code in CANNOT_RUN and isinstance(self._system, OwnServer):
             for each in exits:
                 each.is_normal = True
             raise SetupError(f"The new version cannot be run on {node}: {exits[0].last_lines}.")
         return any(not each.is_normal for each in exits)
+
+    def _list_new_exits(self, node: str) -> list[ServerExit]:
+        """The exits of the new version of the node that was replaced last."""
+        exits = self._cluster.list_exits() or ()
+        return [each for each in exits if each.node == node and each.started_s >= self._started_s]
+
+    async def _retry_without_preload(self, node: str) -> bool:
+        """If a new version has exited with libfaketime loaded, start it without. Returns whether it did so.
+
+        Some programs refuse a preloaded library. So only an exit without ours counts against the new version.
+        """
+        if not self._cluster.stop_preloading(node):
+            return False
+        assert self._cluster.processes is not None
+        async with self._nemesis.turn:
+            for each in self._list_new_exits(node):
+                each.is_normal = True
+                self._exit_with_preload = each.last_lines
+            await self._cluster.processes.start(node)
+        return True
+
+    async def _require_reachable_clock(self, node: str) -> None:
+        """Raise SetupError if clock faults would miss the new version, which now answers on this node."""
+        remedy = "Leave out clock faults with --nemesis, or use --clock-method vdso on an x86-64 machine."
+        if self._exit_with_preload:
+            raise SetupError(
+                f"The new version runs on {node} only without libfaketime. {remedy} It said: {self._exit_with_preload}"
+            )
+        clocks = self._cluster.clocks
+        if not self._shifts_clocks or not isinstance(clocks, MayMissPrograms):
+            return
+        for _ in range(CLOCK_LOOKS):
+            reason = await clocks.why_missed(node)
+            if not reason:
+                return
+            await asyncio.sleep(POLL_S)
+        raise SetupError(f"Clock faults would miss the new version on {node}: {reason}.")
 
     def _require_support(self, old: str, new: str) -> None:
         if refusal := _find_refusal(self._system, old, new):

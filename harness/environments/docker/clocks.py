@@ -7,7 +7,7 @@ processor (`clock_methods.py`). The kernel's clock is never changed.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from splitbrain.harness.environments.clock_methods import describe_unreachable
@@ -59,8 +59,8 @@ class DockerFaketimeClocks:
         self._nodes = nodes
         self._is_preloaded = False
 
-    async def preload(self) -> None:
-        """Make the programs load libfaketime from now on, unless it would keep them from starting."""
+    async def preload(self, images: Iterable[str]) -> None:
+        """Make the programs load libfaketime from now on, unless it would keep them from starting in one image."""
         await self._control.everywhere(self._control.nodes, lambda node: self.set_offset_ns(node, 0))
         environment = faketime_clocks.build_environment(
             preload=f"{TOOLS_FOLDER}/preload.so",
@@ -68,16 +68,17 @@ class DockerFaketimeClocks:
             file=OFFSET_FILE,
         )
         first, *_ = self._nodes.values()
-        self._is_preloaded = await first.can_run([f"{TOOLS_FOLDER}/true"], environment)
+        outputs = [await first.try_command(image, [f"{TOOLS_FOLDER}/true"], environment) for image in images]
+        self._is_preloaded = None not in outputs
         if self._is_preloaded:
             for node in self._nodes.values():
                 node.clock_environment = environment
 
-    async def why_missed(self) -> str:
+    async def why_missed(self, only: str = "") -> str:
         if not self._is_preloaded:
             return describe_unreachable("its image has no C library that can load it, such as glibc 2.34")
-        for name, node in self._nodes.items():
-            pids = map(str, await node.processes())
+        for name in [only] if only else self._nodes:
+            pids = map(str, await self._nodes[name].processes())
             if reason := await self._control.check(name, [*FAKETIME_CLOCKS, "check", *pids], repeatable=True):
                 return describe_unreachable(reason)
         return ""

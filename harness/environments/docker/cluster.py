@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import tarfile
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import IO
 
@@ -39,6 +39,9 @@ class DockerCluster(SupervisedCluster[DockerNode]):
     def install_upgrade(self, node: str) -> None:
         super().install_upgrade(node)
         self.by_name[node].use_image(self.upgrade_image.name)
+
+    async def run_in_upgrade_image(self, command: Sequence[str]) -> str:
+        return await self.by_name[self.nodes[0]].try_command(self.upgrade_image.name, command, {}) or ""
 
     def log_tail(self, node: str) -> str:
         return self.by_name[node].log_tail()

@@ -165,14 +165,13 @@ class DockerNode(SupervisedNode):
                 pids += map(int, output.split())
         return sorted(pids)
 
-    async def can_run(self, command: Sequence[str], environment: Mapping[str, str]) -> bool:
-        """Whether a command succeeds in the product's image, with these variables."""
+    async def try_command(self, image: str, command: Sequence[str], environment: Mapping[str, str]) -> str | None:
+        """The output of a command in a new container of an image, with these variables; None if it fails."""
         start = Start(command, environment=environment)
         try:
-            await self._on_thread(self._run_once, self.system.programs[0], start, command, TRIAL_S)
+            return await self._on_thread(self._run_once, self.system.programs[0], start, command, TRIAL_S, image)
         except InfrastructureError:
-            return False
-        return True
+            return None
 
     @property
     def host_of_node(self) -> Host:
@@ -278,11 +277,13 @@ class DockerNode(SupervisedNode):
             title = self.programs[program].title
             raise SetupError(f"{self.name}: {title} cannot be started: {plain(error)}.") from error
 
-    def _create_container(self, program: str, start: Start, command: Sequence[str], *, is_lasting: bool = False) -> str:
-        """Make a container for a program, or for one command in its surroundings."""
+    def _create_container(
+        self, program: str, start: Start, command: Sequence[str], *, is_lasting: bool = False, image: str = ""
+    ) -> str:
+        """Make a container for a program, or for one command in its surroundings. `image` replaces the node's."""
         server = Server(
             node=self._made,
-            image=self._context.image,
+            image=image or self._context.image,
             mounts={self.data: self._volume},
             command=command,
             start=start,
@@ -294,10 +295,10 @@ class DockerNode(SupervisedNode):
         except FAILURES as error:
             raise InfrastructureError(f"{self.name}: cannot create the server's container: {plain(error)}.") from error
 
-    def _run_once(self, program: str, start: Start, command: Sequence[str], timeout_s: float) -> str:
+    def _run_once(self, program: str, start: Start, command: Sequence[str], timeout_s: float, image: str = "") -> str:
         """Run one command to completion in a container of its own."""
         api = self._client.api
-        container = self._create_container(program, start, command)
+        container = self._create_container(program, start, command, image=image)
         try:
             api.start(container)
             status = int(api.wait(container, timeout=int(timeout_s))["StatusCode"])

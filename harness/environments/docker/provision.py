@@ -106,7 +106,7 @@ class Provision:
         for container in containers:
             name = container.node
             self._nodes[name] = DockerNode(test, container, disks.get(name), self._endpoints[name])
-        clocks = await self._prepare_clocks(control, own)
+        clocks = await self._prepare_clocks(control, own, {image.name, upgrade_image.name})
         if own.get("capture"):
             start = ["sh", "-c", START_CAPTURE, "capture", *CAPTURE]
             await control.everywhere(nodes, lambda node: control.check(node, start))
@@ -155,11 +155,11 @@ class Provision:
         if failed_tunnel:
             raise InfrastructureError(failed_tunnel)
 
-    async def _prepare_clocks(self, control: Control, own: Mapping[str, Any]) -> Clocks:
+    async def _prepare_clocks(self, control: Control, own: Mapping[str, Any], images: set[str]) -> Clocks:
         if uses_faketime(own, await self._threads.run(find_architecture)):
             faketime = DockerFaketimeClocks(control, self._nodes)
             if self._needs_clocks:
-                await faketime.preload()
+                await faketime.preload(images)
             return faketime
         clocks = DockerClocks(control)
         if own.get("clocks") == "all":

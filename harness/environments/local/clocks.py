@@ -141,8 +141,9 @@ class LocalFaketimeClocks:
                 file=str(self._files[name]),
             )
 
-    async def why_missed(self) -> str:
-        pids = [pid for node in self._nodes.values() for pid in node.list_processes()]
+    async def why_missed(self, only: str = "") -> str:
+        names = [only] if only else list(self._nodes)
+        pids = [pid for name in names for pid in self._nodes[name].list_processes()]
         try:
             return describe_unreachable(await asyncio.to_thread(faketime_clocks.why_unreachable, pids))
         except OSError as error:

@@ -158,6 +158,7 @@ DAMAGES = {
     "_need_the_whole_history": lambda copy: copy.events.pop(),
     "_need_final_reads": lambda copy: refuse(copy.answers(final=True)),
     "_need_a_healthy_cluster": let_the_cluster_stay_unwell,
+    "_need_every_part_at_work": lambda copy: copy.servers.update(stalled="no manager works"),
     "_need_watched_servers": lambda copy: copy.servers["states"].pop("n2"),
     "_need_every_log": lambda copy: shutil.rmtree(copy.run.path / "nodes" / "n2"),
 }

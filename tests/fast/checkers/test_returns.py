@@ -54,12 +54,23 @@ def tell(readers, refusing=("n2", "n3"), end="fail", error="unavailable", *, is_
     return story
 
 
-def judge(story, monkeypatch, *, back_after_s=1000, first_start_s=0, error="unavailable", are_nodes_assumed=False):
+def judge(
+    story, monkeypatch, *, back_after_s=1000, first_start_s=0, error="unavailable", are_nodes_assumed=False, stalls_s=0
+):
     """Watch servers that serve again after some time. Returns the accused nodes, and the claims by name."""
     written = []
+
+    async def find_stalled(_cluster):
+        return "no manager works" if asyncio.get_running_loop().time() < works_s else ""
+
     system = SimpleNamespace(
-        name="own", patience=Patience(), only_leader_answers=False, are_nodes_assumed=lambda: are_nodes_assumed
+        name="own",
+        patience=Patience(),
+        only_leader_answers=False,
+        are_nodes_assumed=lambda: are_nodes_assumed,
+        find_stalled=find_stalled,
     )
+    works_s = 0
 
     async def state(_node):
         return "running"
@@ -73,11 +84,13 @@ def judge(story, monkeypatch, *, back_after_s=1000, first_start_s=0, error="unav
     )
 
     async def watch():
+        nonlocal works_s
         loop = asyncio.get_running_loop()
         servers = server_watch.ServerWatch(system, cluster)
         await asyncio.sleep(first_start_s)
         servers.begin()
         back_s = loop.time() + back_after_s
+        works_s = loop.time() + stalls_s
 
         async def is_listening(_host, _port):
             return loop.time() >= back_s
@@ -155,3 +168,14 @@ def test_followers_that_pass_writes_on_need_not_serve_reads():
     events = [*story.events, *(replace(op, index=op.index + len(story.events)) for op in tell([]).events)]
     answers = find_final_answers(events)
     assert (list(answers.refusals), find_lapsed(events, answers)) == (["n2", "n3"], [])
+
+
+@pytest.mark.parametrize(("stalls_s", "is_gap"), [(0, False), (150, False), (1000, True)])
+def test_a_part_that_does_no_work_at_the_end_leaves_the_run_untested_unless_it_is_slow(monkeypatch, stalls_s, is_gap):
+    story = Story()
+    story.event(NEMESIS, "info", FINAL_READS)
+    story.read(1, None, node="n1")
+    accused, claims = judge(story, monkeypatch, first_start_s=100, stalls_s=stalls_s)
+    gaps = [gap.detail for gap in claims["recovery"].gaps if not gap.is_tolerated]
+    assert not accused
+    assert gaps == ["The cluster served at the end, but no manager works."] * is_gap

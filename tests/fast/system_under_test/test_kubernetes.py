@@ -127,3 +127,17 @@ def test_both_leaders_are_found_although_programs_are_down_and_caches_are_stale(
     monkeypatch.setattr(kubernetes, "read_lease", lambda node: leases[node.name])
     situation = asyncio.run(SYSTEM.situation(CLUSTER))
     assert (situation.leader, situation.claimants, situation.lease_holder) == ("n2", {"n1"}, "n3")
+
+
+@pytest.mark.parametrize(
+    ("answers", "is_stalled"),
+    [
+        ([(201, {}), (200, {"spec": {}})], True),
+        ([ConnectionRefusedError()], True),
+        ([CONFLICT, (200, {"spec": {"podCIDR": "10.0.0.0/24"}})], False),
+    ],
+)
+def test_only_a_new_pod_network_shows_that_a_manager_works(api: Api, answers: list[Any], *, is_stalled: bool) -> None:
+    api.answers = list(answers)
+    cluster: Any = SimpleNamespace(members=members_at({"n1": ("10.0.0.1", 6443)}, SYSTEM.ports))
+    assert bool(asyncio.run(SYSTEM.find_stalled(cluster))) == is_stalled

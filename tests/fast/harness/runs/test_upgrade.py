@@ -1,6 +1,7 @@
 """Rolling upgrades: which are refused, how nodes are replaced, and what a run must show."""
 
 import asyncio
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
@@ -10,7 +11,7 @@ from splitbrain.checkers.evidence import RecordedRun, weigh_claims
 from splitbrain.checkers.exits import check_servers
 from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.history.circumstances import Situation
-from splitbrain.harness.history.op import NEMESIS
+from splitbrain.harness.history.op import NEMESIS, STOPPED
 from splitbrain.harness.history.servers import ServerExit, Servers
 from splitbrain.harness.history.upgrades import UPGRADE, find_upgrades, make_upgrade_event
 from splitbrain.harness.interfaces.protocols import Cluster, StopsProcesses
@@ -19,6 +20,7 @@ from splitbrain.harness.interfaces.upgrades import Upgrades
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.own_server import OwnServer
 from splitbrain.harness.runs.command import repeat_command
+from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.runs.upgrade import RollingUpgrade
 from splitbrain.reports.story import Known, tell
@@ -173,7 +175,7 @@ def roll(cluster, *, system=None, plan=PLAN, occupied=(), main_s=60.0):
 
     async def run():
         nemesis = SimpleNamespace(turn=asyncio.Lock(), find_occupied=lambda: occupied)
-        upgrade = RollingUpgrade(plan, system or Store(), cluster, nemesis, situation, record)
+        upgrade = RollingUpgrade(plan, system or Store(), cluster, nemesis, situation, record, shifts_clocks=True)
         await upgrade.begin()
         async with upgrade.rolling(announced.append, asyncio.Event()):
             await asyncio.sleep(main_s)
@@ -236,6 +238,71 @@ def test_the_version_that_really_runs_decides_whether_the_upgrade_is_supported()
         roll(cluster)
 
 
+@pytest.mark.parametrize(("output", "is_refused"), [("s3 Version: 0.9.1", True), ("v1.0.0", False), ("", False)])
+def test_an_image_with_an_older_version_is_refused_before_a_node_is_touched(output, *, is_refused):
+    class Images(Nodes):
+        async def run_in_upgrade_image(self, command):
+            return output
+
+    system = Store()
+    system.upgrades = Upgrades(version_command=("store", "--version"))
+    cluster = Images()
+    with pytest.raises(SetupError, match="downgrade") if is_refused else nullcontext():
+        roll(cluster, system=system, plan=replace(PLAN, options={"upgrade_image": "other"}))
+    assert cluster.most_down == (0 if is_refused else 1)
+
+
+@pytest.mark.parametrize(("looks", "is_refused"), [(1, False), (100, True)])
+def test_a_new_version_that_clock_faults_would_miss_ends_the_run(looks, *, is_refused):
+    reasons = ["it is static"] * looks
+
+    class Clocks:
+        async def why_missed(self, only=""):
+            return reasons.pop() if reasons else ""
+
+    cluster = Nodes()
+    cluster.clocks = Clocks()
+    with pytest.raises(SetupError, match="miss the new version on n2: it is static") if is_refused else nullcontext():
+        roll(cluster)
+
+
+class PreloadedNodes(Nodes):
+    """Their new version exits with libfaketime. Without it, it exits with `code_without`, or runs if that is None."""
+
+    def __init__(self, code_without):
+        super().__init__(exit_code=1)
+        self.code_without = code_without
+        self.is_preloaded = True
+
+    def stop_preloading(self, node):
+        was_preloaded = self.is_preloaded
+        self.is_preloaded = False
+        self.exit_code = self.code_without
+        return was_preloaded
+
+
+def test_a_new_version_that_exits_only_with_libfaketime_is_not_accused():
+    cluster = PreloadedNodes(code_without=None)
+    with pytest.raises(SetupError, match="only without libfaketime"):
+        roll(cluster)
+    assert check_servers(Servers(exits=tuple(cluster.exits), states={}, events=None), []) is None
+
+
+def test_a_new_version_that_also_exits_without_libfaketime_is_accused():
+    cluster = PreloadedNodes(code_without=2)
+    roll(cluster)
+    [anomaly] = check_servers(Servers(exits=tuple(cluster.exits), states={}, events=None), []).anomalies
+    assert "code 2" in anomaly.sentence
+
+
+@pytest.mark.parametrize(("interrupts", "is_the_users"), [(0, False), (1, True)])
+def test_an_upgrade_that_fails_is_no_interruption(interrupts, is_the_users):
+    controller = Controller(run=None, plan=PLAN, environment=None, system=Store(), workload=None)
+    controller._upgrade = object()
+    controller.interrupted = interrupts
+    assert controller._describe_stop().startswith(STOPPED) != is_the_users
+
+
 # ── what a run must show ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
@@ -288,6 +355,30 @@ def test_a_run_without_the_events_of_its_upgrade_shows_none():
 
 def test_a_run_must_serve_while_the_versions_are_mixed():
     assert "different versions" in describe_claim(make_history(("confirmed",) * 3, serves=False))
+
+
+@pytest.mark.parametrize(
+    ("serving", "has_fault", "tolerated"),
+    [
+        (("n1 n2 n3", "n1 n2", "n1 n2"), False, []),
+        (("n1 n2 n3", "n1", "n1 n2"), False, [False]),  # the leader came first
+        (("n1 n2 n3", "n3", "n3"), False, [False]),  # the leader comes last
+        (("n1 n2 n3", "n2 n3", "n1 n2"), False, [False]),  # the version with a majority serves
+        (("n1 n2 n3", "n2 n3", "n1 n2"), True, [True]),
+        (("n3", "n3", "n3"), False, []),  # followers never serve
+    ],
+)
+def test_both_versions_must_serve_in_one_mix(serving, has_fault, tolerated):
+    story = Story()
+    for replaced, nodes in zip(NODES, serving, strict=True):
+        for node in NODES * 6:
+            story.write(1, 7, node=node, end="ok" if node in nodes else "fail")
+        if has_fault and replaced == "n1":
+            story.fault("start")
+        for step in ("stopping", "started", "confirmed"):
+            story.event(NEMESIS, "info", UPGRADE, make_upgrade_event(replaced, step, "1.1").value)
+    claim = next(each for each in weigh_claims(RecordedRun(story.history(), PLAN, None)) if each.name == "upgrade")
+    assert [gap.is_tolerated for gap in claim.gaps] == tolerated
 
 
 @pytest.mark.parametrize(("started_s", "is_new"), [(0.5, False), (1.5, True)])
