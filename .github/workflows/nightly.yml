@@ -146,7 +146,7 @@ jobs:
   products:
     name: the gate, with every product
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
@@ -156,6 +156,8 @@ jobs:
           python-version: "3.11"
       - run: .github/actions/install-micromamba.sh
       - run: sudo env "PATH=$PATH" SPLITBRAIN_PRODUCTS=all bash .ci/run
+      # The long tests with containers, which the job `torture` cannot run.
+      - run: sudo env "PATH=$PATH" make torture ARGS=tests/system
 
   images:
     name: official image · ${{ matrix.product }}

@@ -19,7 +19,7 @@ from __future__ import annotations
 import os
 import secrets
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -177,3 +177,10 @@ def seeds(request: pytest.FixtureRequest) -> Iterator[Seeds]:
     fresh = Seeds(FIRST, count, count if HISTORIES else amount.least, until, amount.each)
     yield fresh
     request.node.user_properties.append(("compared", fresh.row()))
+
+
+def gate_or_torture(cases: Iterable[Any], in_gate: Collection[Any]) -> list[Any]:
+    """The cases of a test that takes long. Those in `in_gate` always run, and the others only under torture."""
+    cases = list(cases)
+    assert all(case in cases for case in in_gate), in_gate
+    return [pytest.param(case, marks=() if case in in_gate else pytest.mark.torture) for case in cases]

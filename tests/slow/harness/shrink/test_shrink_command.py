@@ -14,6 +14,7 @@ from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink import edits
 from splitbrain.harness.shrink.candidates import Candidates, choose_anomalies
 from splitbrain.harness.testing import run_plan
+from tests.support.torture import gate_or_torture
 
 BUGGY = {
     "without a fault": "--bug cas-outside-log --keys 1 --rate 1500 -c 8 --time-limit 0.3 --nemesis none",
@@ -22,7 +23,7 @@ BUGGY = {
 }
 
 
-@pytest.fixture(scope="module", params=BUGGY)
+@pytest.fixture(scope="module", params=gate_or_torture(BUGGY, ["with a fault"]))
 def shrunk(request, tmp_path_factory):
     store = tmp_path_factory.mktemp("store")
     words = f"run --seed 2 --nodes 3 --quiet-period 0.3 {BUGGY[request.param]}".split()

@@ -17,6 +17,7 @@ from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
 from tests.support import ROOT
 from tests.support.somebodys_machines import somebodys_machines
+from tests.support.torture import gate_or_torture
 
 EXAMPLES = ROOT / "examples" / "any-language"
 SPLITBRAIN = (sys.executable, "-c", "import sys; from splitbrain.harness.cli import main; sys.exit(main())")
@@ -31,7 +32,7 @@ STORES = {
 }
 
 
-@pytest.mark.parametrize("language", STORES)
+@pytest.mark.parametrize("language", gate_or_torture(STORES, ["go", "python"]))
 @pytest.mark.parametrize("fixed", ["", "1"], ids=["with its bug", "fixed"])
 def test_the_bug_of_a_store_is_found_by_a_command(language: str, fixed: str, tmp_path: Path) -> None:
     folder = tmp_path / "examples"

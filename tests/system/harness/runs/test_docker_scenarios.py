@@ -10,6 +10,7 @@ import pytest
 
 from splitbrain.harness.cli import main
 from tests.support import ROOT
+from tests.support.torture import gate_or_torture
 
 pytestmark = pytest.mark.docker
 
@@ -23,7 +24,7 @@ def play(path: Path, on: str, store: Path, capsys: pytest.CaptureFixture[str]) -
     return dict(result)
 
 
-@pytest.mark.parametrize("path", SCENARIOS, ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", gate_or_torture(SCENARIOS, SCENARIOS[:2]), ids=lambda path: path.stem)
 @pytest.mark.real_time
 def test_a_story_has_the_same_outcomes_and_verdict_on_containers_as_simulated(
     path: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]

@@ -23,6 +23,7 @@ from splitbrain.harness.faults.catalogue import general_faults
 from splitbrain.harness.faults.targets import ROLES
 from tests.support.containers import made_by
 from tests.support.fault_evidence import assert_faults_are_proven
+from tests.support.torture import gate_or_torture
 
 pytestmark = [pytest.mark.docker, pytest.mark.loop]
 
@@ -33,6 +34,8 @@ SHORT: Final = (
 )
 TARGETS: Final = {"corrupt": "all"}
 """The fault itself limits the damage to a minority."""
+IN_GATE: Final = ("clock", "corrupt", "disk-full", "kill", "latency", "membership", "partition", "pause", "power")
+"""test_docker_every_fault.py proves the others in the gate too, on one cluster."""
 AT_ONCE: Final = 3
 RUN_S: Final = 150
 
@@ -74,7 +77,7 @@ def missing() -> dict[str, str]:
     return {finding.capability: finding.detail for finding in examine_docker() if not finding.available}
 
 
-@pytest.mark.parametrize("kind", general_faults())
+@pytest.mark.parametrize("kind", gate_or_torture(general_faults(), IN_GATE))
 @pytest.mark.real_time
 def test_a_run_under_one_fault_proves_it_and_keeps_every_promise(
     kind: str, runs: Runs, missing: dict[str, str]
