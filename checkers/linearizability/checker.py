@@ -176,7 +176,7 @@ class Linearizability:
             return True
         declared = model(wanted) if isinstance(wanted, str) else wanted
 
-        def object_for(key: str) -> Any:
+        def object_for(key: str) -> object:
             call = Call(
                 invoke=0, response=1, status=OK, f=declared.fs[0], key=key, argument=(), result=(), error="", process=0
             )

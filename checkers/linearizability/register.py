@@ -199,10 +199,10 @@ class RegisterColumns:
 
     def failures_behind(self, rows: NDArray[np.intp], own: NDArray[np.intp]) -> NDArray[np.intp]:
         """Find failed writes among the register's `own` rows that would have written a value that `rows` saw."""
-        aborted = own[self.aborted[own] & (self.kind[own] == NO_STEP)]
-        if not len(aborted):
-            return aborted
-        return aborted[np.isin(self.intended[aborted], self.expected[rows])]
+        aborted: NDArray[np.intp] = own[self.aborted[own] & (self.kind[own] == NO_STEP)]
+        if len(aborted):
+            aborted = aborted[np.isin(self.intended[aborted], self.expected[rows])]
+        return aborted
 
     def key(self, place: int) -> Any:
         """The key of a register."""
