@@ -78,6 +78,11 @@ def tag_of(client: DockerClient, name: str, base: str, packed: bytes) -> str:
     return f"{name}:{hashlib.sha256(str(client.images.get(base).id).encode() + packed).hexdigest()[:16]}"
 
 
+def is_our_tag(tag: str) -> bool:
+    """Whether `tag_of` made this tag."""
+    return re.fullmatch(r"splitbrain-.+:[0-9a-f]{16}", tag) is not None
+
+
 def find_base(client: DockerClient, named: str | None, given_up: GivenUp, tell: Tell = say_nothing) -> str:
     """Return the base image to build on, pulling it if necessary.
 

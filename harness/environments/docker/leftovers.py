@@ -19,7 +19,7 @@ from docker import DockerClient
 
 from splitbrain.harness.environments.docker.containers import OWNER_LABEL, RUN_LABEL, remove_run
 from splitbrain.harness.environments.docker.engine import connect
-from splitbrain.harness.environments.docker.images import IMAGE_LABEL
+from splitbrain.harness.environments.docker.images import IMAGE_LABEL, is_our_tag
 from splitbrain.harness.environments.docker.owner import is_alive
 from splitbrain.harness.environments.docker.volume import release
 
@@ -70,7 +70,8 @@ def _remove_images(client: DockerClient) -> Iterator[str]:
     """Remove the newest first, so that children go before their parents. Images in use are kept."""
     images = client.images.list(filters={"label": IMAGE_LABEL})
     for image in sorted(images, key=lambda image: str(image.attrs.get("Created")), reverse=True):
-        for tag in image.tags:
+        # An image that a user built from one of ours inherits the label, but not the name.
+        for tag in filter(is_our_tag, image.tags):
             try:
                 client.images.remove(tag)
             except docker.errors.APIError as error:

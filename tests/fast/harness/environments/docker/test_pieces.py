@@ -271,26 +271,32 @@ def test_every_file_of_the_node_image_is_there_and_sent() -> None:
     assert there == set(node_image.FILES)
 
 
+NODE_TAG = "splitbrain-node:0123456789abcdef"
+USED_TAG = "splitbrain-etcd:0123456789abcdef"
+STORE_TAG = "splitbrain-store:0123456789abcdef"
+
+
 class Album:
-    """An engine with images that were built here, of which one is in use."""
+    """An engine with images that were built here, of which one is in use; and a user's image built from one."""
 
     def __init__(self) -> None:
-        self.images, self.left = self, {"node:1": "2026-01-01", "used:1": "2026-01-02", "store:1": "2026-01-03"}
+        self.images = self
+        self.left = {NODE_TAG: "2026-01-01", USED_TAG: "2026-01-02", STORE_TAG: "2026-01-03", "mine:1": "2026-01-04"}
 
     def list(self, filters: dict[str, str]) -> list[SimpleNamespace]:
         assert filters == {"label": images.IMAGE_LABEL}
         return [SimpleNamespace(tags=[tag], attrs={"Created": created}) for tag, created in self.left.items()]
 
     def remove(self, tag: str) -> None:
-        if tag == "used:1":
+        if tag == USED_TAG:
             raise docker.errors.APIError("conflict", response=SimpleNamespace(status_code=409, reason="", url=""))
         del self.left[tag]
 
 
-def test_images_are_removed_children_first_and_those_in_use_are_left() -> None:
+def test_images_are_removed_children_first_and_those_in_use_or_of_a_user_are_left() -> None:
     album = Album()
-    assert list(leftovers._remove_images(album)) == ["store:1", "node:1"]
-    assert set(album.left) == {"used:1"}
+    assert list(leftovers._remove_images(album)) == [STORE_TAG, NODE_TAG]
+    assert set(album.left) == {USED_TAG, "mine:1"}
 
 
 # ── owners ───────────────────────────────────────────────────────────────────────────────────────────────────────────
