@@ -96,6 +96,11 @@ time_t time(time_t *result)
     return now.tv_sec;
 }
 
+int timespec_get(struct timespec *now, int base)
+{
+    return base == TIME_UTC && clock_gettime(CLOCK_REALTIME, now) == 0 ? base : 0;
+}
+
 static long long read_ns(clock_function clock)
 {
     struct timespec now;
