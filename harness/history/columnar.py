@@ -74,7 +74,7 @@ _KEY, _VALUE, _TIME, _VERSION, _SESSION = (attrgetter(name) for name in ("key", 
 _TAGS: Final[dict[type, int]] = {int: NUMBER, type(None): ABSENT, msgspec.UnsetType: SILENT}
 _EXAMPLES: Final[dict[int, Any]] = {ABSENT: None, NUMBER: 1, PAIR: [1, 2], SILENT: msgspec.UNSET}
 """One value for each tag. All values of a tag are equally well-formed, so checking this one is enough."""
-_NEED_A_CLOSER_LOOK: Final = ("add", "increment", "broadcast", "echo", "send", "poll")
+_NEED_A_CLOSER_LOOK: Final = ("put", "add", "increment", "broadcast", "echo", "send", "poll")
 _ADAPTED: Final = ("kafka", *EVENTUAL_MODELS)
 UNUSED: Final = "unused"
 _UNUSED, _VERSIONS = (UNUSED, UNUSED), ("generation", "log_index")

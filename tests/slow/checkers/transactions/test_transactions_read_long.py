@@ -24,7 +24,8 @@ def write_history(path, random, events):
     lines = [msgspec.json.encode(header)] if random.random() < 0.8 else []
     for op in events:
         if random.random() < 0.1:
-            lines.append(msgspec.json.encode(Op(process=NEMESIS, type="info", f="start-partition", value={"id": "p"})))
+            fault = Op(process=NEMESIS, type="info", f="start-partition", value={"fault": "p"})
+            lines.append(msgspec.json.encode(fault))
         steps = [[f, keys[key], value] for f, key, value in op.value]
         lines.append(msgspec.json.encode(msgspec.structs.replace(op, index=-1, time=op.index * 10, value=steps)))
     cut = random.random() < 0.1
