@@ -120,6 +120,7 @@ def test_simulated_runs_share_a_process_and_each_real_run_gets_a_fresh_one(tmp_p
     assert len({result.facts for result in results.values()}) == 3
 
 
+@pytest.mark.torture
 def test_a_client_that_never_awaits_is_reported_as_a_hang(tmp_path, capsys):
     (tmp_path / "stuck.py").write_text(
         "import asyncio, time\n"
