@@ -234,7 +234,9 @@ def _need_service(run: RecordedRun) -> Iterator[Gap]:
     end_ns = int(max(operations.invoke_ns[main].max(), last_answer_ns))
     served_ns = np.sort(responses_ns[run.served[main] & (responses_ns >= 0)])
     pauses_s = np.diff(np.concatenate([[begin_ns], served_ns, [end_ns]])) / 1e9
-    down_s = float(pauses_s[pauses_s >= OUTAGE_S].sum())
+    idle_s = _measure_idle_s(operations.invoke_ns[main], responses_ns, np.concatenate([[begin_ns], served_ns]))
+    outages_s = pauses_s - idle_s  # a workload may rest between bursts, which is no outage
+    down_s = float(outages_s[outages_s >= OUTAGE_S].sum())
     length_s = (end_ns - begin_ns) / 1e9
     whole = f"of the {length_s:.1f} s before the final reads"
     advice = ADVICE_MILDER_FAULTS if run.faults else FIX_ERRORS
@@ -243,6 +245,25 @@ def _need_service(run: RecordedRun) -> Iterator[Gap]:
     elif down_s > DOWN_SHARE_MAX * length_s:
         yield Gap(f"The cluster was unavailable for {down_s:.1f} {whole}.", advice)
     yield from _find_outage_of_a_majority(run, end_ns)
+
+
+def _measure_idle_s(
+    invokes_ns: npt.NDArray[np.int64], responses_ns: npt.NDArray[np.int64], moments_ns: npt.NDArray[np.int64]
+) -> npt.NDArray[np.float64]:
+    """For each moment, the seconds until a client next waits for the cluster; 0 if one does, or none will.
+
+    Args:
+        invokes_ns: When each operation began.
+        responses_ns: When each ended; -1 if it never did.
+        moments_ns: The moments to measure from.
+    """
+    invokes_ns = np.sort(invokes_ns)
+    begun = np.searchsorted(invokes_ns, moments_ns, side="right")
+    ended = np.searchsorted(np.sort(responses_ns[responses_ns >= 0]), moments_ns, side="right")
+    is_idle = (begun == ended) & (begun < len(invokes_ns))
+    idle_s = np.zeros(len(moments_ns))
+    idle_s[is_idle] = (invokes_ns[begun[is_idle]] - moments_ns[is_idle]) / 1e9
+    return idle_s
 
 
 def _find_outage_of_a_majority(run: RecordedRun, end_ns: int) -> Iterator[Gap]:

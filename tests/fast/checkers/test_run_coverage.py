@@ -348,3 +348,14 @@ def test_empty_polls_do_not_hide_a_dead_cluster():
     reason = lacks("operations", story)
     assert "No operation succeeded in the last 20" in reason
     assert "None of the 1 final reads succeeded." in lacks("recovery", story)
+
+
+def test_a_workload_that_rests_between_bursts_meets_no_outage():
+    story = Story()
+    for _ in range(5):
+        for _ in range(10):
+            story.write(1, len(story.events))
+        story.wait(2)
+    story.event(NEMESIS, "info", FINAL_READS)
+    story.read(1, None)
+    assert "unavailable" not in lacks("operations", story)
