@@ -279,10 +279,9 @@ def _is_shown(ops: Ops, anomaly: Anomaly) -> bool:
             if _owns_revision(culprit):
                 least += 1
             return bool(_revision_of(culprit) == revision and revision < least)
-        case "divergent-event" if _disagree(witnesses, revision):
-            return True
         case "revision-goes-back" | "divergent-event" | "invented-event" | "partial-transaction":
-            return _KnownRevisions(ops).lacks_writer(revision)
+            # If two reports of the revision disagree, no write can have made both.
+            return _disagree(ops, revision) or _KnownRevisions(ops).lacks_writer(revision)
         case "vanished-key" | "resurrected-key" | "wrong-previous" | "missing-event":
             return _KnownRevisions(ops).contradicts(culprit, anomaly.key, revision)
         case "lost-event" | "resume-gap":
@@ -295,15 +294,15 @@ def _is_shown(ops: Ops, anomaly: Anomaly) -> bool:
     return False
 
 
-def _disagree(witnesses: Ops, revision: int) -> bool:
-    """Whether the witnesses show two changes of one key at a revision, or two acknowledged writes."""
+def _disagree(ops: Ops, revision: int) -> bool:
+    """Whether the operations show two changes of one key at a revision, or two acknowledged writes."""
     states: dict[str, bytes] = {}
-    for change in _list_changes(*witnesses):
+    for change in _list_changes(*ops):
         if change.revision != revision or change.key is None:
             continue
         if states.setdefault(change.key, change.state) != change.state:
             return True
-    owners = [op for op in select(witnesses, *WRITES) if _revision_of(op) == revision and _owns_revision(op)]
+    owners = [op for op in select(ops, *WRITES) if _revision_of(op) == revision and _owns_revision(op)]
     return len(owners) > 1
 
 
