@@ -111,6 +111,7 @@ class Half(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._early: list[tuple[Kind, bytes]] = []
         self._open_directions = 2
+        self._has_read_all = False
 
     async def connect(self, target: dict[str, Any]) -> None:
         """Connect, and catch up with the frames that have arrived meanwhile."""
@@ -154,8 +155,11 @@ class Half(asyncio.Protocol):
         self._relay.send(Kind.DATA, self._number, data)
 
     def eof_received(self) -> bool:
-        self._relay.send(Kind.END, self._number)
-        self._end_direction()
+        # A transport that is paused and resumed after the end of its input reports that end again.
+        if not self._has_read_all:
+            self._has_read_all = True
+            self._relay.send(Kind.END, self._number)
+            self._end_direction()
         return True  # the other direction stays open
 
     def pause_writing(self) -> None:
