@@ -85,7 +85,7 @@ class EtcdLock(Etcd):
             guarantees="linearizability unique-ids",
             reason="a lease can run out before its holder knows, and etcd still takes the holder's writes",
             faults="partition kill pause etcd-lock-pause",
-            anomalies="duplicate-id lost-update conflicting-updates stale-read non-linearizable",
+            anomalies="duplicate-id lost-increment lost-update conflicting-updates stale-read non-linearizable",
             fencing=["off"],
         ),
         workloads=["ids"],
