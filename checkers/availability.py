@@ -110,7 +110,8 @@ class Availability:
         return _INFO
 
     def check(self, history: History, budget: Budget) -> Verdict:
-        operations, windows = history.operations, fault_windows(history.fault_events)
+        operations = history.operations
+        windows = fault_windows(history.fault_events)
         if not len(operations):
             reason = "there are no client operations"
             return Verdict(self.info.name, "unknown", "No client sent an operation.", reason=reason)
@@ -141,7 +142,8 @@ class Availability:
         }
         certificate = {"outages_s": outages[:LISTED_MAX], "faults": faults[:LISTED_MAX]}
         answer: Answer = "invalid" if anomalies else "valid"
-        text, shown = _summary(measures, len(windows)), tuple(anomalies[:ANOMALIES_MAX])
+        text = _summary(measures, len(windows))
+        shown = tuple(anomalies[:ANOMALIES_MAX])
         return Verdict(self.info.name, answer, text, shown, counts, measures, certificate=certificate)
 
     def _check_success_share(
@@ -229,10 +231,12 @@ def fault_measures(history: History, windows: Sequence[FaultWindow]) -> list[dic
     if not len(spans) or not windows:
         return []
     served = (operations.status == OK) & (operations.invoke_ns >= 0) & (operations.response_ns >= 0)
-    begun, ended = operations.invoke_ns[served], operations.response_ns[served]
+    begun = operations.invoke_ns[served]
+    ended = operations.response_ns[served]
     successes = np.sort(ended)
     order = np.argsort(begun, kind="stable")
-    begun, soonest = begun[order], np.minimum.accumulate(ended[order][::-1])[::-1]
+    begun = begun[order]
+    soonest = np.minimum.accumulate(ended[order][::-1])[::-1]
 
     busy = asked_ns(operations, history)
 
@@ -291,7 +295,8 @@ def _dip(successes: Any, start_ns: int, stop_ns: int) -> float | None:
     first, middle, last = (int(index) for index in np.searchsorted(successes, edges))
     if middle == first or stop_ns <= start_ns:
         return None
-    before, during = (middle - first) / before_ns, (last - middle) / (stop_ns - start_ns)
+    before = (middle - first) / before_ns
+    during = (last - middle) / (stop_ns - start_ns)
     return max(0.0, 1 - during / before)
 
 

@@ -127,7 +127,8 @@ def divided(history: History, parts: int) -> list[History]:
 
 
 def _part(history: History, rows: Iterable[int], faults: Iterable[Op]) -> History:
-    operations, events = history.operations, history.events
+    operations = history.operations
+    events = history.events
     members = {op.index: op for op in faults}
     for row in rows:
         for index in (int(operations.invoke[row]), int(operations.completion[row])):

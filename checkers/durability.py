@@ -248,14 +248,17 @@ class _Judge:
 
 def _accesses_by_key(history: History) -> dict[int, list[Access]]:
     """Parse reads, writes and compare-and-sets. A failed compare-and-set that returned the current value is a read."""
-    o, keys = history.operations, defaultdict[int, list[Access]](list)
+    o = history.operations
+    keys = defaultdict[int, list[Access]](list)
     values = list(o.values)
     columns = (o.key, o.f, o.status, o.argument, o.result, o.invoke, o.response, o.generation, o.log_index)
     rows = zip(*(column.tolist() for column in columns), strict=True)
     for row, (key, f, status, argument, result, invoke, response, generation, index) in enumerate(
         with_checkpoints(rows)
     ):
-        f, argument, result = o.fs[f], values[argument], values[result]
+        f = o.fs[f]
+        argument = values[argument]
+        result = values[result]
         common = row, invoke, response, (generation, index) if generation >= 0 else None
         if f == "read" and status == OK:
             keys[key].append(Access(*common, True, OK, result, token_of(result)))
@@ -306,7 +309,8 @@ def _are_versions_consistent(accesses: Sequence[Access]) -> bool:
     written = [write.version for write in writes if write.version is not None]
     if None in versions or len(versions) < len(pairs) or len(set(written)) < len(written):
         return False
-    write_counts, version_counts = Counter(write.token for write in writes), Counter(token for _, token in pairs)
+    write_counts = Counter(write.token for write in writes)
+    version_counts = Counter(token for _, token in pairs)
     return all(count == 1 or write_counts[token] != 1 for token, count in version_counts.items())
 
 
@@ -333,7 +337,8 @@ def _find_write_deadlines(accesses: Sequence[Access], initial: Token) -> dict[To
 def _versions_follow_real_time(accesses: Sequence[Access], written_by: dict[Token, int]) -> bool:
     """Whether versions grow along real time: what had certainly been written before a write was invoked is older."""
     shown = sorted(_shown_versions(accesses, written_by))
-    newest, index = (-1, -1), 0
+    newest = (-1, -1)
+    index = 0
     for invoke, version in sorted(_written_versions(accesses)):
         while index < len(shown) and shown[index][0] < invoke:
             newest = max(newest, shown[index][1])
@@ -392,7 +397,8 @@ def _explain(operations: Operations, loss: Lost) -> Anomaly:
         f"acknowledged{at}, then lost. All later reads return older values, at best "
         f"{format_plain(final.value)}{_describe_version(final)}{source}."
     )
-    ops, certificate = (write.invoke, final.invoke), {"write": write.invoke, "final": final.invoke, "by": by}
+    ops = (write.invoke, final.invoke)
+    certificate = {"write": write.invoke, "final": final.invoke, "by": by}
     return Anomaly("lost-write", "durability", sentence, key, ops, final.invoke, "", "lost-write", certificate)
 
 

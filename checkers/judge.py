@@ -206,7 +206,8 @@ def failed_result(plan: Plan, outcome: Outcome, reason: str, repeat: str) -> Res
         repeat: The command that repeats the run.
     """
     title = f"{short_name(plan.system)} / {plan.workload} on {plan.on}"
-    headline, data = "The run failed before it recorded anything.", msgspec.to_builtins(plan.masked())
+    headline = "The run failed before it recorded anything."
+    data = msgspec.to_builtins(plan.masked())
     return Result(outcome, headline, title, Counts(0, 0, 0, 0), (), reason=reason, plan=data, repeat=repeat)
 
 

@@ -138,7 +138,8 @@ class LogPattern:
                 text = line.decode("utf-8", "backslashreplace").strip()[:LINE_SHOWN_MAX]
                 sentence = f"Node {relative.parts[0]} wrote in {relative}, line {number:,}: {text}"
                 certificate = {"file": str(relative), "line": number, "pattern": self.pattern, "healthy": self.healthy}
-                node, rule = relative.parts[0], "log-pattern"
+                node = relative.parts[0]
+                rule = "log-pattern"
                 anomalies.append(Anomaly("log-line", rule, sentence, node, rule=rule, certificate=certificate))
         return ""
 

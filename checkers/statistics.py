@@ -56,8 +56,10 @@ class Statistics:
 
     def check(self, history: History, budget: Budget) -> Verdict:
         operations = history.operations
-        counts, measures = _counts(operations), _latencies(operations)
-        ok, total = int(np.count_nonzero(operations.status == OK)), len(operations)
+        counts = _counts(operations)
+        measures = _latencies(operations)
+        ok = int(np.count_nonzero(operations.status == OK))
+        total = len(operations)
         if total:
             measures["ok_share"] = ok / total
         spans = unserved_ns(operations, history)
@@ -138,7 +140,9 @@ def asked_ns(operations: Operations, history: History) -> list[tuple[int, int]]:
 def _merge_intervals(began: Times, ended: Times) -> list[tuple[int, int]]:
     """Merge intervals that overlap or are less than IDLE_S apart."""
     order = np.argsort(began, kind="stable")
-    starts, reach = began[order], np.maximum.accumulate(ended[order])
+    starts = began[order]
+    reach = np.maximum.accumulate(ended[order])
     pauses = np.flatnonzero(starts[1:] - reach[:-1] >= IDLE_S * 1e9)
-    first, last = np.concatenate(([0], pauses + 1)), np.concatenate((pauses, [len(starts) - 1]))
+    first = np.concatenate(([0], pauses + 1))
+    last = np.concatenate((pauses, [len(starts) - 1]))
     return [(int(starts[i]), int(reach[j])) for i, j in zip(first, last, strict=True)]

@@ -44,7 +44,8 @@ def without_explained(history: History, verdict: Verdict) -> Verdict:
 
 def _explains(history: History, verdict: Verdict, anomaly: Anomaly) -> int | None:
     """The first write of an unknown value that may explain an anomaly."""
-    events, rows = history.events, history.operations
+    events = history.events
+    rows = history.operations
     if not verdict.per_key:
         return next(iter(history.unknown), None)
     end = int(rows.response[rows.invoke.searchsorted(anomaly.ops)].max(initial=0)) if anomaly.ops else NEVER

@@ -39,7 +39,8 @@ def median_interval(sample: Sequence[float], confidence: float = 0.95) -> Median
     count = len(ordered)
     assert count, "the median of nothing"
     # The number of values below the true median is binomial(count, 1/2). Move inwards while its tail is small enough.
-    rank, below = 0, 0.0
+    rank = 0
+    below = 0.0
     while rank < (count - 1) // 2 and below + comb(count, rank) / 2**count <= (1 - confidence) / 2:
         below += comb(count, rank) / 2**count
         rank += 1

@@ -38,7 +38,8 @@ class RotatingKeys:
     def take(self, random: Random) -> tuple[str, RotatingKeys]:
         """Pick a live key. Returns it and the updated rotation."""
         i = random.randrange(len(self.live))
-        key, left = self.live[i], self.left[i] - 1
+        key = self.live[i]
+        left = self.left[i] - 1
         if left > 0:
             return key, RotatingKeys(self.live, (*self.left[:i], left, *self.left[i + 1 :]), self.limit, self.made)
         live = (*self.live[:i], f"k{self.made}", *self.live[i + 1 :])

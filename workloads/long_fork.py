@@ -44,9 +44,11 @@ class Groups:
         keys = [f"g{after.group}-{number}" for number in range(self.size)]
         # Write with probability (writes left) / (operations left), which shuffles the group's writes and reads.
         if ctx.random.randrange(2 * self.size - after.writes - after.reads) < self.size - after.writes:
-            steps, after = [["w", keys[after.writes], 1]], replace(after, writes=after.writes + 1)
+            steps = [["w", keys[after.writes], 1]]
+            after = replace(after, writes=after.writes + 1)
         else:
-            steps, after = [["r", key, None] for key in keys], replace(after, reads=after.reads + 1)
+            steps = [["r", key, None] for key in keys]
+            after = replace(after, reads=after.reads + 1)
         return Op(process=ctx.process(thread), time=ctx.time_ns, f="txn", value=steps), after
 
     def update(self, ctx: Context, event: Op) -> Generator:

@@ -86,9 +86,11 @@ class WatchOps:
         thread = next((thread for thread in ctx.free if thread in threads), None)
         if thread is None:
             return BUSY, self
-        stream, after = self.streams.get(thread), self
+        stream = self.streams.get(thread)
+        after = self
         if stream is None:
-            fields, after = self._write(ctx.random), replace(self, writes=self.writes + 1)
+            fields = self._write(ctx.random)
+            after = replace(self, writes=self.writes + 1)
         elif stream.is_open and not self.is_final and ctx.random.random() < NEW_STREAM_SHARE:
             starts = [None, max(1, stream.position - ctx.random.randrange(50))]
             if self.starts != "usual":
@@ -117,7 +119,8 @@ class WatchOps:
         return replace(state, compactable=event.version[1]) if is_compactable else state
 
     def _after_watching(self, worker: int, event: Op) -> WatchOps:
-        stream, changes = self.streams[worker], []
+        stream = self.streams[worker]
+        changes = []
         word, _, detail = (event.error or "").partition(": ")
         if event.type == "ok" and event.f == "watch":
             start = event.value.get("from") or (event.version or (0, 0))[1] + 1

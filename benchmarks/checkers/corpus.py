@@ -55,7 +55,8 @@ def main() -> int:
     began = time.perf_counter()
     with ThreadPoolExecutor(given.jobs) as workers:
         found = dict(zip(paths, workers.map(lambda path: check(path, given.verify), paths), strict=True))
-    wall_s, used = time.perf_counter() - began, resource.getrusage(resource.RUSAGE_CHILDREN)
+    wall_s = time.perf_counter() - began
+    used = resource.getrusage(resource.RUSAGE_CHILDREN)
     busy_s = used.ru_utime + used.ru_stime
     print(f"{len(paths)} files, {given.jobs} at a time: {wall_s:.1f} s, {busy_s:.1f} s of processor time")
     for path, (seconds, _) in sorted(found.items(), key=lambda row: -row[1][0])[:SLOWEST]:

@@ -41,7 +41,9 @@ Answer = Callable[[str, Any], tuple[str, Any]]
 
 def made(ask: Ask, answer: Answer, operations: int, clients: int, seed: int = 1) -> list[Op]:
     """Events; every operation takes effect at its end."""
-    random, events, running = Random(seed), [], {}
+    random = Random(seed)
+    events = []
+    running = {}
     for number in range(2 * operations):
         process = number % clients if number < clients else random.randrange(clients)
         if process in running:
@@ -91,7 +93,9 @@ def pool(put: str, take: str, newest: bool, share: float) -> tuple[Ask, Answer]:
 def members() -> tuple[Ask, Answer]:
     """A set: new elements are added, asked for a few times, and mostly removed."""
     inside: set[int] = set()
-    numbers, recent, removed = iter(range(1 << 60)), deque([0], 50), set()
+    numbers = iter(range(1 << 60))
+    recent = deque([0], 50)
+    removed = set()
 
     def ask(random: Random) -> tuple[str, Any]:
         kind = random.random()
@@ -217,7 +221,8 @@ CASES = {
 
 def spoiled(events: list[Op]) -> list[Op]:
     """The same with the answers of two operations of one kind exchanged, late in the history."""
-    events, first = list(events), None
+    events = list(events)
+    first = None
     for place in range(len(events) * 3 // 4, len(events)):
         op = events[place]
         if op.type != "ok" or op.value is None or op.f in ("enqueue", "push", "add", "remove"):
@@ -249,7 +254,8 @@ def measure(checker: Any, path: Path) -> str:
     judged_s = time.process_time() - start
     problems = verify(history, verdict, checker)
     assert not problems, problems[:3]
-    verify_s, peak_mb = time.process_time() - start - judged_s, resource.getrusage(resource.RUSAGE_SELF).ru_maxrss >> 10
+    verify_s = time.process_time() - start - judged_s
+    peak_mb = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss >> 10
     return (
         f"{operations:>11,}{verdict.answer:>9}{read_s:>8.2f}{judged_s - read_s:>9.2f}"
         f"{operations / judged_s:>11,.0f}{verify_s:>10.2f}{peak_mb:>7,}"

@@ -40,7 +40,10 @@ from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.reader import read_history
 
-SESSIONS, KEYS, LAG, WRITES = 50, 200, 20, 0.4
+SESSIONS = 50
+KEYS = 200
+LAG = 20
+WRITES = 0.4
 SHAPES = ((5, 1), (50, 1), (50, 100))
 """The numbers of sessions and keys in the grids."""
 HEADER = Header(splitbrain=1, model="session")
@@ -63,8 +66,10 @@ class Store:
 
     def answer(self, begun: Op, index: int) -> Op:
         """Carry an operation out; a read sees the log as it was up to LAG entries ago."""
-        key, session = begun.key, int(begun.process)
-        node, when = f"n{1 + session % 5}", index * 1000
+        key = begun.key
+        session = int(begun.process)
+        node = f"n{1 + session % 5}"
+        when = index * 1000
         if begun.f == "write":
             self.place += 1
             self.replaced.append((key, self.newest.get(key, (0, None))))
@@ -86,10 +91,14 @@ class Store:
 def generate(operations: int, seed: int = 1, stale: float = 0.0) -> Iterator[Op]:
     """Yield a history with versions. `stale` is the share of reads that may be behind their session."""
     store = Store(seed, stale)
-    random, index, written = store.random, 0, 0
-    free, running = list(range(SESSIONS)), list[Op]()
+    random = store.random
+    index = 0
+    written = 0
+    free = list(range(SESSIONS))
+    running = list[Op]()
     for _ in range(operations):
-        session, key = free.pop(int(random() * len(free))), f"k{int(random() * KEYS)}"
+        session = free.pop(int(random() * len(free)))
+        key = f"k{int(random() * KEYS)}"
         if random() < WRITES:
             written += 1
             begun = Op(index, index * 1000, session, "invoke", "write", key, written)
@@ -133,7 +142,8 @@ def named(checker: Any) -> str:
 def row(name: str, history: History, checker: Any) -> None:
     """Measure one checker and print its row."""
     verdict, check_s = timed(lambda: checker.check(history, Budget(600)))
-    rate, recheck = len(history.operations) / check_s, time_recheck(history, verdict, checker)
+    rate = len(history.operations) / check_s
+    recheck = time_recheck(history, verdict, checker)
     print(f"{name:<58}{check_s:>8.2f}{rate:>12,.0f}{recheck:>10}  {verdict.answer}", flush=True)
 
 
@@ -166,14 +176,16 @@ class Log:
     """A log without versions. `stale` selects, by number, the reads that may be behind their session."""
 
     def __init__(self, sessions: int, keys: int, stale: Callable[[int], bool], seed: int = 1) -> None:
-        self.random, self.stale = Random(seed).random, stale
+        self.random = Random(seed).random
+        self.stale = stale
         self.length = 0
         self.written: list[list[tuple[int, int | None]]] = [[(0, None)] for _ in range(keys)]
         self.known = [0] * sessions
 
     def apply(self, one: Running) -> None:
         """Apply an operation. A read lags by up to LAG entries, and a stale read by up to 20 times as many."""
-        of_key, session = self.written[int(one.op.key)], int(one.op.process)
+        of_key = self.written[int(one.op.key)]
+        session = int(one.op.process)
         one.done = True
         if one.op.f == "write":
             self.length += 1
@@ -189,14 +201,20 @@ class Log:
 
     def events(self, operations: int) -> Iterator[Op]:
         """Yield a history with up to eight concurrent operations."""
-        random, free, running = self.random, list(range(len(self.known))), list[Running]()
+        random = self.random
+        free = list(range(len(self.known)))
+        running = list[Running]()
         index = number = written = 0
         while number < operations or running:
             if number < operations and free and len(running) < 8 and random() < 0.5:
-                session, key = free.pop(int(random() * len(free))), int(random() * len(self.written))
-                f, value = "read", None
+                session = free.pop(int(random() * len(free)))
+                key = int(random() * len(self.written))
+                f = "read"
+                value = None
                 if random() < WRITES:
-                    f, value, written = "write", written + 1, written + 1
+                    f = "write"
+                    value = written + 1
+                    written = written + 1
                 running.append(Running(Op(index, index * 1000, session, "invoke", f, key, value), number))
                 number += 1
                 yield running[-1].op
@@ -234,7 +252,8 @@ def stale_reads() -> Iterator[tuple[str, Callable[[int], bool]]]:
 
 def cells(history: History, checkers: Sequence[Any]) -> str:
     """Format each checker's operations per second (a star means invalid), and the re-check of the last one."""
-    operations, rates = len(history.operations), []
+    operations = len(history.operations)
+    rates = []
     for checker in checkers:
         verdict, check_s = timed(partial(checker.check, history, Budget(600)))
         rates.append(f"{operations / check_s:,.0f}{'*' if verdict.answer == 'invalid' else ''}")
@@ -255,9 +274,12 @@ def apart(sessions: int, keys: int, operations: int) -> Iterator[Op]:
                 if all(needs[at] <= took[mine][at] for at in range(sessions) if at != other):
                     took[mine][other] += 1
                     holds[mine][key] = value
-        key, f, argument = int(random() * keys), "read", None
+        key = int(random() * keys)
+        f = "read"
+        argument = None
         if random() < WRITES:
-            f, argument = "write", number
+            f = "write"
+            argument = number
             written[mine].append((key, number, list(took[mine])))
             took[mine][mine] += 1
             holds[mine][key] = number

@@ -28,7 +28,10 @@ from splitbrain.checkers.transactions.reading import read_transactions
 from splitbrain.harness.randomness.streams import Streams
 
 LENGTHS = (10_000, 100_000, 500_000, 1_000_000, 2_000_000)
-CLIENTS, KEYS, APPENDS_PER_KEY, STEPS_MAX = 10, 10, 32, 4
+CLIENTS = 10
+KEYS = 10
+APPENDS_PER_KEY = 32
+STEPS_MAX = 4
 RECHECK_LENGTH = 100_000
 HEADING = (
     f"{'transactions':>12}{'file MB':>9}{'read s':>8}{'check s':>9}{'txn/s':>10}{'MB':>7}{'re-check s':>12}  answer"
@@ -74,7 +77,8 @@ class Store:
 
 def lines(length: int) -> Iterator[bytes]:
     """Yield the lines of a history with `length` transactions."""
-    store, encode = Store(length), msgspec.json.encode
+    store = Store(length)
+    encode = msgspec.json.encode
     clients: list[tuple[list[list[Any]], bool] | None] = [None] * CLIENTS
     asked = done = index = 0
     yield b'{"splitbrain":1,"model":"list-append"}\n'
@@ -109,7 +113,8 @@ def measure(path: Path) -> str:
     read_s = time.process_time() - start
     verdict = Transactions().check(history, Budget(600))
     total_s = time.process_time() - start
-    length, peak_mb = len(history.table), resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
+    length = len(history.table)
+    peak_mb = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
     recheck = ""
     if length <= RECHECK_LENGTH:
         problems = verify(history, verdict, Transactions())

@@ -26,7 +26,8 @@ from splitbrain.harness.archive import index
 from splitbrain.harness.archive.record import Configuration, Found, Record
 from splitbrain.harness.runs import overview
 
-NIGHTS, ADDED = 30, 100
+NIGHTS = 30
+ADDED = 100
 COMBINATIONS = [
     (Configuration("leader-follower", workload, "sim", {"replication": replication}), fault)
     for workload in ("register", "session", "queue", "lock")
@@ -64,9 +65,11 @@ def measure(what: str, times: int = 1) -> Iterator[None]:
     def processor_s() -> float:
         return time.process_time() + sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
 
-    used, began = processor_s(), time.perf_counter()
+    used = processor_s()
+    began = time.perf_counter()
     yield
-    used_ms, wall_ms = 1000 * (processor_s() - used) / times, 1000 * (time.perf_counter() - began) / times
+    used_ms = 1000 * (processor_s() - used) / times
+    wall_ms = 1000 * (time.perf_counter() - began) / times
     print(f"{what:<36}{used_ms:9,.1f} ms of processor {wall_ms:9,.1f} ms of wall time")
 
 

@@ -28,7 +28,9 @@ from splitbrain.harness.runs.pages import write_history_page
 from splitbrain.reports.story import Known, tell
 
 OPERATIONS = (10_000, 1_000_000)
-CLIENTS, KEYS, RATE = 50, 200, 5_000
+CLIENTS = 50
+KEYS = 200
+RATE = 5_000
 FRAMES = 240
 
 
@@ -37,14 +39,18 @@ def write_history(path: Path, count: int, seed: int = 1) -> None:
     chance = np.random.default_rng(seed)
     took = (chance.lognormal(1.0, 0.7, count) * 1e6).astype(np.int64)
     client = chance.integers(0, CLIENTS, count)
-    free_ns, events, last = [0] * CLIENTS, [], [None] * KEYS
+    free_ns = [0] * CLIENTS
+    events = []
+    last = [None] * KEYS
     gap_ns = int(1e9 / RATE)
-    kinds, keys = chance.integers(0, 4, count).tolist(), chance.integers(0, KEYS, count).tolist()
+    kinds = chance.integers(0, 4, count).tolist()
+    keys = chance.integers(0, KEYS, count).tolist()
     luck = chance.random(count).tolist()
     for number, (who, length) in enumerate(zip(client.tolist(), took.tolist(), strict=True)):
         start = max(number * gap_ns, free_ns[who] + 1000)
         free_ns[who] = start + length
-        key, kind = keys[number], kinds[number]
+        key = keys[number]
+        kind = kinds[number]
         f = ("read", "read", "write", "cas")[kind]
         value = None if kind < 2 else number if kind == 2 else [last[key], number]
         how = "info" if luck[number] < 1e-4 else "fail" if luck[number] < 0.01 else "ok"
@@ -87,7 +93,8 @@ def make_page(folder: Path, count: int) -> tuple[Path, float]:
     result = Result(
         "violation", "Made up.", f"{count:,} operations", counts, (verdict,), duration_ns=end_ns, faults=faults
     )
-    page, begin = folder / f"{count}.html", time.process_time()
+    page = folder / f"{count}.html"
+    begin = time.process_time()
     write_history_page(page, [str(folder / "history.jsonl")], result, tell(result, Known(history)), history)
     return page, time.process_time() - begin
 

@@ -43,7 +43,8 @@ async def timed(times: int, work: Callable[[], Awaitable[object]]) -> list[float
 
 async def up_and_down(nodes: list[str], rounds: int) -> None:
     """Time starting and removing a cluster. It counts as started when every server process runs."""
-    up, down = [], []
+    up = []
+    down = []
     for number in range(rounds):
         context = DockerEnvironment(None).cluster(SYSTEM, nodes, OPTIONS, f"benchmark-{os.getpid()}-{number}")
         began = time.perf_counter()
@@ -73,13 +74,16 @@ async def commands(control: Control, node: str) -> None:
 
 async def faults(cluster: DockerCluster) -> None:
     """Time partitions, probes and process faults."""
-    net, processes = cluster.net, cluster.processes
+    net = cluster.net
+    processes = cluster.processes
     assert net is not None
     assert processes is not None
     first, second, *_ = cluster.nodes
     isolating = [link for other in cluster.nodes[1:] for link in ((first, other), (other, first))]
     show("net: a probe that gets through", await timed(50, lambda: net.reaches(first, second)))
-    cut, silent, heal = [], [], []
+    cut = []
+    silent = []
+    heal = []
     for _ in range(5):
         cut += await timed(1, lambda: net.cut(isolating))
         silent += await timed(1, lambda: net.reaches(first, second))
@@ -88,7 +92,8 @@ async def faults(cluster: DockerCluster) -> None:
     show("net: a probe that does not get through", silent)
     show("net: heal", heal)
     for verb, after in (("pause", "resume"), ("kill", "start")):
-        inject, undo = [], []
+        inject = []
+        undo = []
         for _ in range(10):
             inject += await timed(1, lambda verb=verb: getattr(processes, verb)(first))
             undo += await timed(1, lambda after=after: getattr(processes, after)(first))

@@ -82,7 +82,8 @@ def main():
         report = make_hunt(PLAN, given.rounds, jobs)
         print(f"{jobs} jobs  {report.rounds / report.seconds:6.1f} rounds/s")
     found, seconds = time_shrinking()
-    before, after = found.before, found.after
+    before = found.before
+    after = found.after
     print(
         f"shrunk  {before.operations} operations, {before.faults} faults → {after.operations}, {after.faults}"
         f" in {found.runs} runs and {seconds:.1f} processor seconds"

@@ -73,7 +73,8 @@ async def through_futures(ops: int, workers: int) -> float:
     tasks = [loop.create_task(work(number)) for number in range(workers)]
     await asyncio.sleep(0)
     began = time.process_time()
-    left, free = ops, list(range(workers))
+    left = ops
+    free = list(range(workers))
     while left or len(free) < workers:
         while free and left:
             inboxes[free.pop()].set_result(None)

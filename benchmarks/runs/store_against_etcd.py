@@ -145,7 +145,8 @@ async def compare(clients: list[int], seconds: float, rounds: int) -> None:
             for _ in range(rounds):
                 for contender in (store, other):
                     latencies = sorted(await load(contender, count, seconds))
-                    middle, tail = latencies[len(latencies) // 2], latencies[len(latencies) * 99 // 100]
+                    middle = latencies[len(latencies) // 2]
+                    tail = latencies[len(latencies) * 99 // 100]
                     figures[contender.name].append((len(latencies) / seconds, middle * 1e3, tail * 1e3))
             medians = {
                 name: [statistics.median(column) for column in zip(*rows, strict=True)]

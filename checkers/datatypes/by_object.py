@@ -125,7 +125,8 @@ class Objects:
         from splitbrain.checkers.linearizability.by_model import decide_object
         from splitbrain.checkers.linearizability.objects import object_of
 
-        decided, anomalies = self.decided, self.anomalies
+        decided = self.decided
+        anomalies = self.anomalies
         try:
             target = object_of(model(self.model), calls, header)
             for decision in decide_object(target, budget.spent):
@@ -133,7 +134,8 @@ class Objects:
                     order = [target.calls[step].invoke for step in decision]
                     self._record(calls, Ruling(order=order, unknowable=ruling.unknowable))
                 elif isinstance(decision, Anomaly):
-                    self.anomalies, self.decided = [*anomalies, record_proven(decision)], decided + 1
+                    self.anomalies = [*anomalies, record_proven(decision)]
+                    self.decided = decided + 1
                 else:
                     self.undecided = self.undecided or ruling.inapplicable
         except (TypeError, ValueError, LookupError):  # the model cannot handle one of the values

@@ -76,7 +76,10 @@ def by_key(history: History, fs: frozenset[str] | None = None) -> dict[Hashable,
 def _chunks(history: History) -> Iterator[Sequence[Call]]:
     """Build the calls in chunks, since converting whole columns to Python integers takes much memory."""
     rows = history.operations
-    fs, keys, values, names = rows.fs, rows.keys, list(rows.values), rows.names
+    fs = rows.fs
+    keys = rows.keys
+    values = list(rows.values)
+    names = rows.names
     columns = (rows.invoke, rows.response, rows.status, rows.f, rows.key, rows.argument, rows.result, rows.process)
     for start in range(0, len(rows), _CHUNK):
         checkpoint()

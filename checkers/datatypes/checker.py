@@ -47,7 +47,8 @@ class Structure:
         from splitbrain.checkers.linearizability.entering import entered
 
         anomalies: list[Anomaly] = []
-        orders, undecided = [], ""
+        orders = []
+        undecided = ""
         undecided_keys = []
         keys = by_key(history)
         for calls in keys.values():

@@ -63,7 +63,8 @@ class Bounds:
         known = list(changes)
         begun = sorted((begin, amount) for begin, _, amount in known)
         ended = sorted((end, amount) for _, end, amount in known)
-        self._begun, self._ended = [begin for begin, _ in begun], [end for end, _ in ended]
+        self._begun = [begin for begin, _ in begun]
+        self._ended = [end for end, _ in ended]
         self._sure = list(accumulate((amount for _, amount in ended), initial=start))
         # Prefix sums of the decreases and of the increases, by invocation and by response. The difference between the
         # two is the sum of the changes that are still open.
@@ -83,7 +84,8 @@ class Bounds:
             end: The event of its completion.
             own: The amount by which the operation itself changed the counter.
         """
-        ended_before, begun = bisect_left(self._ended, begin), bisect_left(self._begun, end)
+        ended_before = bisect_left(self._ended, begin)
+        begun = bisect_left(self._begun, end)
         sure = self._sure[ended_before] + own
         (low_begun, low_ended), (high_begun, high_ended) = self._open
         return (
@@ -129,7 +131,8 @@ class CounterBounds:
         keys = by_key(history, FS)
         start = history.header.initial or 0
         anomalies: list[Anomaly] = []
-        undecided, reads = "" if keys else "the history has no counter", 0
+        undecided = "" if keys else "the history has no counter"
+        reads = 0
         for calls in keys.values():
             adds = [call for call in calls if call.f != "read" and (call.ok or call.indeterminate)]
             numbers = [call.argument for call in adds]
@@ -364,7 +367,8 @@ class _Numbered:
         return maybe_retried(self._anomaly("counted-twice", "counter-many", (call,), sentence, value=value))
 
     def _out_of_bounds(self, call: Call, bounds: Bounds) -> Anomaly:
-        number, limits = self._number(call), self._range(call, bounds)
+        number = self._number(call)
+        limits = self._range(call, bounds)
         name = "lost-increment" if number < limits[0] else "counted-twice"
         anomaly = self._anomaly(name, "counter-bounds", (call,), _explain_bounds(call, number, limits))
         return maybe_retried(anomaly) if number > limits[1] else anomaly
@@ -381,7 +385,8 @@ def _judge_unnumbered(calls: Sequence[Call], start: int) -> Decision:
         return _Unnumbered(adds, reads, start, amounts.pop() if amounts else 1).judge()
     bounds = _bounds_of(adds, start)
     for read in reads:
-        number, limits = _number(read, start), bounds.at(read.invoke, read.response)
+        number = _number(read, start)
+        limits = bounds.at(read.invoke, read.response)
         if not limits[0] <= number <= limits[1]:
             wrong = violation("out-of-bounds", "counter-range", [], read, _explain_bounds(read, number, limits))
             return wrong.maybe_retried() if number > limits[1] else wrong
@@ -404,7 +409,8 @@ class _Unnumbered:
     """
 
     def __init__(self, adds: Sequence[Call], reads: Sequence[Call], start: int, amount: int) -> None:
-        self.start, self.amount = start, amount
+        self.start = start
+        self.amount = amount
         self.adds = [call for call in adds if call.argument]
         idle = [call for call in adds if call.ok and not call.argument]  # adds of 0 fit at any level
         self.reads = sorted([*reads, *idle], key=attrgetter("invoke")) if idle else list(reads)
@@ -427,7 +433,9 @@ class _Unnumbered:
         Returns:
             The index of the first read that does not fit, or -1.
         """
-        adds, reads, levels = self.adds, self.reads, self.levels
+        adds = self.adds
+        reads = self.reads
+        levels = self.levels
         # Sorted by event; the code is 3 * index + what happens: an add ends (0), a read ends (1), a read begins (2).
         events = [(call.response, 3 * index) for index, call in enumerate(adds) if call.response != NEVER]
         events += [(call.response, 3 * index + 1) for index, call in enumerate(reads)]
@@ -477,7 +485,8 @@ class _Unnumbered:
 
     def _explain(self, failed: int) -> Violation | None:
         """Find the latest other read, or else the start, such that the adds in between do not fit."""
-        read, level = self.reads[failed], self.levels[failed]
+        read = self.reads[failed]
+        level = self.levels[failed]
         before = sorted(call.invoke for call in self.adds if call.response < read.invoke)
         ends = sorted(call.response for call in self.adds)
         begun = sum(call.invoke < read.response for call in self.adds)

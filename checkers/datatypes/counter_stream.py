@@ -93,7 +93,8 @@ class _Counter:
     """One counter. Its first increment shows whether increments return nothing (`silent`); until then, track both."""
 
     def __init__(self, key: Any, initial: int) -> None:
-        self.key, self.initial = key, initial
+        self.key = key
+        self.initial = initial
         self.broken = False
         self.undecided = "" if type(initial) is int else "counters do not start with a whole number"
         self.silent: bool | None = None
@@ -193,7 +194,8 @@ class _Numbered:
 
     def __init__(self, initial: int, begun: list[int]) -> None:
         self.top = 2 * initial + 1
-        self._initial, self._open = initial, begun
+        self._initial = initial
+        self._open = begun
         self._returned: set[int] = set()
         self._missing: dict[int, int] = {}  # numbers that no increment returned → the event that first needed them
         self._tops: dict[int, int] = {}  # the highest rank when each increment under way began, in their order

@@ -187,9 +187,11 @@ class OneLock:
 
     def _place_refusals(self, chain: Sequence[Placed]) -> list[Anomaly]:
         """Put every refusal at the earliest position that explains it, and report those that have none."""
-        anomalies, placed = [], list(chain)
+        anomalies = []
+        placed = list(chain)
         refused = sorted(self.refused, key=attrgetter("response"))
-        invokes, responses = [call.invoke for call in refused], [call.response for call in refused]
+        invokes = [call.invoke for call in refused]
+        responses = [call.response for call in refused]
         # A position is the number of steps of the chain that have happened. Real time bounds it for each refusal.
         lowest = np.searchsorted([call.response for call in first_to_end([call for _, call in chain])], invokes)
         highest = np.searchsorted(np.maximum.accumulate([call.invoke for _, call in chain]), responses)
@@ -216,7 +218,8 @@ class OneLock:
 
     def _first_position(self, call: Call, least: int, most: int) -> int | None:
         """The first number of steps of the chain after which the call would be refused."""
-        steps, acquires = least, self.acquires
+        steps = least
+        acquires = self.acquires
         if call.f == "acquire":
             steps |= 1  # it is held after an odd number of steps
             return steps if steps <= most else None

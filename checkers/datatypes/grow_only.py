@@ -274,7 +274,8 @@ class GrowOnlyObject:
         for read in self.reads:
             checkpoint()
             for token, position in read.positions.items():
-                insert, element = self.inserts.get(token), read.elements[position]
+                insert = self.inserts.get(token)
+                element = read.elements[position]
                 if token not in reported and (insert is None or insert.invoke > read.call.response):
                     reported.add(token)
                     yield self._describe_unexpected(read.call, element, insert, self.failed.get(token))
@@ -295,7 +296,8 @@ class GrowOnlyObject:
 
     def _find_missing(self) -> Iterator[Anomaly]:
         """Report each element that is missing from a read that had to show it, at the first such read."""
-        known, reads = self._first_witnesses(), self.reads
+        known = self._first_witnesses()
+        reads = self.reads
         begun = [read.call.invoke for read in reads]
         for token, witness in known.items():
             checkpoint()
@@ -358,7 +360,8 @@ class GrowOnlyObject:
         calls = sorted((call for calls in self.repeats.values() for call in calls if call.ok), key=attrgetter("invoke"))
         repeats = [Placed(first.get(token_of(call.argument), last), call) for call in calls]
         by_end = sorted((entry.call.response, entry.rank) for entry in (*placed, *repeats)) if repeats else []
-        ends, highest = [end for end, _ in by_end], list(accumulate((rank for _, rank in by_end), max))
+        ends = [end for end, _ in by_end]
+        highest = list(accumulate((rank for _, rank in by_end), max))
         ranked = []
         for rank, call in repeats:
             before = bisect_left(ends, call.invoke)
@@ -473,7 +476,8 @@ class GrowOnlyObject:
 
     def _describe_inversion(self, higher: Call, lower: Call) -> Anomaly:
         """`higher` was over before `lower` began, yet some read shows `lower` without `higher` before it."""
-        first, second = token_of(higher.argument), token_of(lower.argument)
+        first = token_of(higher.argument)
+        second = token_of(lower.argument)
         showing = (read for read in self.reads if second in read.positions)
         read = next(
             read.call

@@ -59,7 +59,8 @@ class _LazyOrder:
     """Builds `order`, a list of invocations, by placing each operation as late as possible."""
 
     def __init__(self, calls: Sequence[Call], kinds: Sequence[int], held: bool) -> None:
-        self._calls, self._kinds = calls, kinds
+        self._calls = calls
+        self._kinds = kinds
         self._held = held
         self._open: tuple[list[tuple[int, int]], list[tuple[int, int]]] = ([], [])
         self._tries: list[int] = []
@@ -68,9 +69,12 @@ class _LazyOrder:
 
     def run(self) -> int:
         """Place all operations. Returns the index of the first that cannot be placed, or -1."""
-        calls, kinds, done = self._calls, self._kinds, self._done
+        calls = self._calls
+        kinds = self._kinds
+        done = self._done
         ending = sorted((call.response, index) for index, call in enumerate(calls) if call.response != NEVER)
-        begun, count = 0, len(calls)
+        begun = 0
+        count = len(calls)
         for moment, index in ending:
             while begun < count and calls[begun].invoke < moment:
                 if kinds[begun] != TRY:
@@ -115,7 +119,8 @@ def _find_unbalanced_interval(
     calls: Sequence[Call], kinds: Sequence[int], held: bool, culprit: int
 ) -> Violation | None:
     """Find the shortest interval that ends with the culprit and has too many operations of its kind."""
-    until, kind = calls[culprit].response, kinds[culprit]
+    until = calls[culprit].response
+    kind = kinds[culprit]
     if kind == TRY:
         return None
     same_kind = [

@@ -111,10 +111,13 @@ def pool_of(calls: Sequence[Call], noun: str, put: str, take: str) -> Pool | Vio
     """
     pool = Pool(noun)
     numbers: dict[Hashable, int] = {}
-    puts, empties, wildcards = pool.puts, pool.empties, pool.wildcards
+    puts = pool.puts
+    empties = pool.empties
+    wildcards = pool.wildcards
     takes: list[Call] = []
     for call in calls:
-        status, f = call.status, call.f
+        status = call.status
+        f = call.f
         if f == put:
             if status != FAIL:
                 value = token_of(call.argument)
@@ -147,11 +150,13 @@ def pool_of(calls: Sequence[Call], noun: str, put: str, take: str) -> Pool | Vio
 
 def _fill_intervals(pool: Pool, take_of: Sequence[Call | None]) -> None:
     """Fill the pool's lists, dropping indeterminate puts whose value was never taken."""
-    calls, pool.puts = pool.puts, []
+    calls = pool.puts
+    pool.puts = []
     for put, take in zip(calls, take_of, strict=True):
         if take is None and put.status == INFO:
             continue
-        begun, ended = put.invoke, put.response
+        begun = put.invoke
+        ended = put.response
         pool.puts.append(put)
         pool.takes.append(take)
         pool.put_from.append(begun)
@@ -160,7 +165,8 @@ def _fill_intervals(pool: Pool, take_of: Sequence[Call | None]) -> None:
             pool.take_from.append(NEVER)
             pool.take_until.append(NEVER)
         else:
-            taken_from, taken_until = take.invoke, take.response
+            taken_from = take.invoke
+            taken_until = take.response
             pool.put_until.append(ended if ended < taken_until else taken_until)
             pool.take_from.append(taken_from if taken_from > begun else begun)
             pool.take_until.append(taken_until)
@@ -217,7 +223,9 @@ def _find_empty_moments(
 def _find_cover(call: Call, spans: Sequence[tuple[int, int, int]]) -> list[int]:
     """Find the fewest values whose spans together cover a call, greedily."""
     chain: list[int] = []
-    reached, at, best = call.invoke, 0, (-1, -1)
+    reached = call.invoke
+    at = 0
+    best = (-1, -1)
     while reached <= call.response:
         while at < len(spans) and spans[at][0] < reached:
             best = max(best, spans[at][1:])

@@ -76,13 +76,19 @@ class _ExitOrder:
 
     def build(self) -> Violation | None:
         """Remove the values one by one. Returns a violation if none can leave next."""
-        pool, gone, order = self.pool, self._gone, self.order
+        pool = self.pool
+        gone = self._gone
+        order = self.order
         taken = [value for value, take in enumerate(pool.takes) if take is not None]
         by_put = sorted(range(len(pool)), key=pool.put_until.__getitem__)
         by_take = sorted(taken, key=pool.take_until.__getitem__)
         begun_take = sorted(taken, key=pool.take_from.__getitem__)
-        put_from, put_until, take_from, take_until = pool.put_from, pool.put_until, pool.take_from, pool.take_until
-        values, taken_count = len(pool), len(taken)
+        put_from = pool.put_from
+        put_until = pool.put_until
+        take_from = pool.take_from
+        take_until = pool.take_until
+        values = len(pool)
+        taken_count = len(taken)
         at_put = at_take = open_puts = open_takes = removed = 0
         seen = bytearray(values)  # 1: its enqueue may come first; 2: its dequeue may; 3: both
         while removed < taken_count:
@@ -90,7 +96,9 @@ class _ExitOrder:
                 at_put += 1
             while gone[by_take[at_take]]:
                 at_take += 1
-            put_limit, take_limit, before = put_until[by_put[at_put]], take_until[by_take[at_take]], len(order)
+            put_limit = put_until[by_put[at_put]]
+            take_limit = take_until[by_take[at_take]]
+            before = len(order)
             while open_puts < values and put_from[open_puts] <= put_limit:
                 seen[open_puts] += 1
                 if seen[open_puts] == 3:
@@ -112,7 +120,8 @@ class _ExitOrder:
 
     def _use_wildcard(self, value: int, other: int) -> bool:
         """Let an indeterminate dequeue take the value before the other one leaves, if possible."""
-        pool, used = self.pool, len(self.takers)
+        pool = self.pool
+        used = len(self.takers)
         if pool.takes[value] is not None or used == len(pool.wildcards):
             return False
         taker = pool.wildcards[used]
@@ -127,9 +136,12 @@ class _ExitOrder:
     def _describe_inversion(self, value: int, other: int) -> Violation:
         """Report that `other` overtook `value`, which blocks both pointers."""
         pool = self.pool
-        put, first, take = pool.puts[value], pool.puts[other], pool.takes[other]
+        put = pool.puts[value]
+        first = pool.puts[other]
+        take = pool.takes[other]
         assert take is not None
-        overtaken, taken = format_value(put.argument), format_value(first.argument)
+        overtaken = format_value(put.argument)
+        taken = format_value(first.argument)
         start = (
             f"{overtaken} was in the queue before p{first.process} began to put in {taken}, but p{take.process} took "
             f"{taken}"
@@ -161,17 +173,21 @@ def _build_order(
     if cuts:
         piece = [bisect_left(cuts, moment) for moment in pool.take_from]
         exits = sorted(exits, key=piece.__getitem__)
-    entered, when = [], -1
+    entered = []
+    when = -1
     for value in exits:
         when = max(when, pool.put_from[value], cuts[piece[value] - 1] if piece[value] else -1)
         entered.append(when)
     order: Order = []
-    at, at_piece, when = 0, 0, -1
+    at = 0
+    at_piece = 0
+    when = -1
     for position, value in enumerate(exits):
         its_piece = piece[value]
         if its_piece > at_piece:
             order += [call.invoke for _, call in moments[at_piece:its_piece]]
-            when, at_piece = max(when, cuts[its_piece - 1]), its_piece
+            when = max(when, cuts[its_piece - 1])
+            at_piece = its_piece
         taker = pool.takes[value] or takers.get(value)
         begun = NEVER if taker is None else taker.invoke
         when = max(when, begun, entered[position])

@@ -32,17 +32,21 @@ def inversions(placed: Iterable[Placed]) -> Iterator[tuple[Placed, Placed]]:
     """Yield (higher, lower) for each call that began after one of a higher rank had ended; the earliest such one."""
     earliest: Placed | None = None
     higher_end = rank_end = NEVER  # the earliest end among higher ranks, and within this rank
-    rank, first = -1, None
+    rank = -1
+    first = None
     for entry in sorted(placed, key=itemgetter(0), reverse=True):
         call_rank, call = entry
         if call_rank != rank:
             if rank_end < higher_end:
-                earliest, higher_end = first, rank_end
-            rank, rank_end = call_rank, NEVER
+                earliest = first
+                higher_end = rank_end
+            rank = call_rank
+            rank_end = NEVER
         if higher_end < call.invoke and earliest is not None:
             yield earliest, entry
         if call.response < rank_end:
-            first, rank_end = entry, call.response
+            first = entry
+            rank_end = call.response
 
 
 def order(placed: Sequence[Placed]) -> list[int]:

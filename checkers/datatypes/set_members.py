@@ -30,7 +30,8 @@ from splitbrain.checkers.json_values import Truth, changed, denies, token_of
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER
 
-_begin, _end = attrgetter("invoke"), attrgetter("response")
+_begin = attrgetter("invoke")
+_end = attrgetter("response")
 Moment = tuple[int, int, int]
 """The sort key of an operation: (event at which it takes effect, tie-breaker within its element, invocation)."""
 
@@ -42,7 +43,8 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
     elements: dict[Hashable, _Element] = {}
     simple = True
     for call in calls:
-        f, status = call.f, call.status
+        f = call.f
+        status = call.status
         if f not in _FS:
             return None
         if status == FAIL or (f == "contains" and status == INFO):
@@ -81,21 +83,25 @@ class _Element:
 
     def record(self, call: Call) -> bool:
         """Record a call. Returns False if the rules no longer apply, as after a second add."""
-        f, unchanged = call.f, call.ok and changed(call.argument, call.result) is False
+        f = call.f
+        unchanged = call.ok and changed(call.argument, call.result) is False
         if f == "contains" or unchanged:
             if type(call.result) not in (bool, Truth):
                 return False
             (self.inside if (f == "add") != call.result else self.outside).append(call)
             return True
         if f == "add":
-            first, self.add = self.add is None, call
+            first = self.add is None
+            self.add = call
         else:
-            first, self.remove = self.remove is None, call
+            first = self.remove is None
+            self.remove = call
         return first
 
     def judge(self) -> list[Moment] | Violation | None:
         """Return a moment for each operation, or a violation; None if a remove may have had nothing to remove."""
-        remove, added = self.remove, NEVER if self.add is None else self.add.response
+        remove = self.remove
+        added = NEVER if self.add is None else self.add.response
         blind = remove is not None and remove.ok and changed(remove.argument, remove.result) is None
         blind = blind and remove is not None and remove.invoke < added
         witnesses = [*self.inside, remove] if remove is not None and remove.ok and not blind else self.inside

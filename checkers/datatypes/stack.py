@@ -118,7 +118,8 @@ def _peel(line: _Positions) -> list[tuple[int, int, int]]:
                 continue
             other = first.pop(value)
             removed.append((value, other, position) if end & 1 else (value, position, other))
-            after, before = line.put_until[value] + 1, line.take_from[value]
+            after = line.put_until[value] + 1
+            before = line.take_from[value]
             if after < before:
                 freed = layers.lift(after, before)
                 for newly in freed:
@@ -163,7 +164,8 @@ class _IntervalIndex:
         return hits
 
     def _in_cell(self, names: list[int], position: int) -> list[int]:
-        hits, remaining = [], []
+        hits = []
+        remaining = []
         for name in names:
             begins, ends = self._intervals[name & 1]
             if self._reported[name]:
@@ -195,7 +197,8 @@ def _nest(
     nesting = Nesting(line.length + 1, line.positions([moment for moment, _ in moments]))
     for value, push, pop in removed:
         nesting.put(value, push, pop, line.take_from[value])
-    entries, events = [], [*line.events.tolist(), NEVER]
+    entries = []
+    events = [*line.events.tolist(), NEVER]
     for name, position in nesting.sequence():
         call = moments[-1 - name][1] if name < 0 else (pool.takes if name & 1 else pool.puts)[name >> 1]
         if call is not None:
@@ -245,7 +248,8 @@ def _describe(pool: Pool, values: Sequence[int]) -> str:
             take = pool.takes[low]
             is_above = pool.put_until[low] < pool.put_from[high]
             if take and is_above and pool.put_until[high] < take.invoke < take.response < pool.take_from[high]:
-                lower, higher = names[values.index(low)], names[values.index(high)]
+                lower = names[values.index(low)]
+                higher = names[values.index(high)]
                 return f"p{take.process} took {lower} out of the stack while {higher} lay on it."
     listed = ", ".join(names[:-1][:5]) + (f", {len(names) - 6} more" if len(names) > 6 else "")
     return f"No order of what was done with {listed} and {names[-1]} is last in, first out."

@@ -58,7 +58,8 @@ class Layers:
             for position in freed:
                 self._no_long_span[position] = 1
             return self._filter_free(freed)
-        short_counts, freed = self._short_counts, []
+        short_counts = self._short_counts
+        freed = []
         for position in range(begin, end):
             short_counts[position] -= 1
             if not short_counts[position]:
@@ -67,11 +68,16 @@ class Layers:
 
     def _filter_free(self, positions: Iterable[int]) -> list[int]:
         """Keep the positions that no span of any kind covers."""
-        short_counts, no_long_span, edge, last = self._short_counts, self._no_long_span, self._edge, self._last
+        short_counts = self._short_counts
+        no_long_span = self._no_long_span
+        edge = self._edge
+        last = self._last
         return [p for p in positions if no_long_span[p] and not short_counts[p] and (p < edge or p == last)]
 
     def _lift_to_the_end(self, begin: int) -> list[int]:
-        lifted, begins, edge = self._lifted, self._begins, self._edge
+        lifted = self._lifted
+        begins = self._begins
+        edge = self._edge
         lifted[begin] = lifted.get(begin, 0) + 1
         if begin != edge:
             return []
@@ -82,7 +88,8 @@ class Layers:
         return self._filter_free(range(edge, self._edge))
 
     def _lift_long(self, begin: int, end: int) -> list[int]:
-        first, last = begin // BLOCK, (end - 1) // BLOCK
+        first = begin // BLOCK
+        last = (end - 1) // BLOCK
         if first == last:
             return self._lift_within(first, begin - first * BLOCK, end - first * BLOCK)
         freed = self._lift_within(first, begin - first * BLOCK, BLOCK)

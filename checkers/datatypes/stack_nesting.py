@@ -29,7 +29,9 @@ class Nesting:
         self._words = [0] * ((length >> _BITS) + 1)
         self._summary = 0
         self._last: dict[int, int] = {}
-        self._names, self._moments, self._next = [0], [-1], [-1]
+        self._names = [0]
+        self._moments = [-1]
+        self._next = [-1]
         self._end = length
         after = 0
         for number, moment in enumerate(fixed):
@@ -54,13 +56,15 @@ class Nesting:
         node = self._insert(node, 2 * value, push)
         if push == before or push not in self._last:
             self._mark_last(push, node)
-        inside, node = node, self._insert(node, 2 * value + 1, pop)
+        inside = node
+        node = self._insert(node, 2 * value + 1, pop)
         if pop == before or self._last.get(pop, inside) == inside:
             self._mark_last(pop, node)
 
     def sequence(self) -> list[tuple[int, int]]:
         """List (entry, moment) in order."""
-        entries, node = [], self._next[0]
+        entries = []
+        node = self._next[0]
         while node >= 0:
             entries.append((self._names[node], self._moments[node]))
             node = self._next[node]

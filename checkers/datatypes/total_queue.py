@@ -128,7 +128,8 @@ class _Queue:
                 empties.append(call)
             elif call.status == OK:
                 self.dequeues_of.setdefault(token_of(call.result), []).append(call)
-        begun, next_empty = [call.invoke for call in empties], [*first_to_end(empties), None]
+        begun = [call.invoke for call in empties]
+        next_empty = [*first_to_end(empties), None]
         self.missing: list[_Missing] = []
         for element, enqueues in self.enqueues_of.items():
             if len(enqueues) > (taken := len(self.dequeues_of.get(element, ()))):

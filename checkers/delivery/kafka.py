@@ -39,7 +39,8 @@ from splitbrain.harness.history.operations import FAIL, NEVER, OK
 from splitbrain.harness.history.verdict import USUAL_SEVERITY, Anomaly, AnomalyKind, Verdict
 
 _WITH_STEPS: Final = frozenset({"send", "poll", "txn"})
-_offset, _committed = itemgetter(0), attrgetter("committed")
+_offset = itemgetter(0)
+_committed = attrgetter("committed")
 Positions = dict[str, tuple[int, Call | None]]
 """For each key, a reader's last offset, and the call that moved the reader there."""
 
@@ -358,7 +359,8 @@ class _Analysis:
         log = self.logs[message.key]
         other = log.slots.setdefault(offset, message)
         if message.offset is None:
-            message.offset, message.witness = offset, call
+            message.offset = offset
+            message.witness = call
             if other is message:
                 return
         if (offset, message) in log.conflicts:
@@ -531,12 +533,15 @@ class _Analysis:
             if message.is_lost or message.writer is None:
                 continue
             message.is_lost = True
-            name, why, proof = "lost-write", "its send was acknowledged", None
+            name = "lost-write"
+            why = "its send was acknowledged"
+            proof = None
             if not message.writer.ok or message.writer.response > acknowledged_by:
                 proof = self._ending.get(message.committed)
                 why = "it was read"
                 if message.reader is None:
-                    name, why = "torn-transaction", "another message of its transaction was read"
+                    name = "torn-transaction"
+                    why = "another message of its transaction was read"
             self._report(
                 name, [message.writer, proof, *ops], f"{did} and never got {message}, although {why}.", message
             )

@@ -86,7 +86,8 @@ class _Measurement:
     least_k: dict[int, int | None] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        o, s = self.history.operations, self.samples
+        o = self.history.operations
+        s = self.samples
         self.begin_ns = o.invoke_ns[s.reads.row]
         ends_ns = _write_ends_ns(self.history, s)
         first = s.missed.first
@@ -154,7 +155,8 @@ class _Measurement:
         """Measure k, gamma and delta of the keys without versions, and fill in the gamma of their reads."""
         counts: dict[str, int] = {}
         measures: dict[str, float] = {}
-        gammas, deltas = [0], [0]
+        gammas = [0]
+        deltas = [0]
         ordered = _are_times_monotonic(self.history)
         for key, (by_index, by_time, rows) in self.samples.zones.items():
             if self.budget.spent():
@@ -181,10 +183,12 @@ class _Measurement:
 
     def _parts(self) -> Iterator[Verdict]:
         """Yield the measures for every node that answered, and for every fault."""
-        o, rows = self.history.operations, self.samples.reads.row
+        o = self.history.operations
+        rows = self.samples.reads.row
         nodes = o.node[rows]
         groups = [(f"node {o.names[code]}", nodes == code) for code in np.unique(nodes) if o.names[code] is not None]
-        begins, ends = o.invoke[rows], o.response[rows]
+        begins = o.invoke[rows]
+        ends = o.response[rows]
         fault_free = np.ones(len(rows), np.bool_)
         for window in fault_windows(self.history.fault_events):
             last = window.stop_index if window.stop_index is not None else np.iinfo(np.int64).max
@@ -224,10 +228,13 @@ class _Measurement:
         return "" if self.timed or self.delta_ms_max is None else "the history has no times."
 
     def _explain(self, position: int) -> Anomaly:
-        s, o = self.samples, self.history.operations
-        read, exact = int(s.reads.row[position]), bool(s.exact[position])
+        s = self.samples
+        o = self.history.operations
+        read = int(s.reads.row[position])
+        exact = bool(s.exact[position])
         first, newest = (int(s.writes.row[column[position]]) for column in (s.missed.first, s.missed.newest))
-        k, key = int(s.missed.k[position]), o.keys[o.key[read]]
+        k = int(s.missed.k[position])
+        key = o.keys[o.key[read]]
         node = o.names[o.node[read]]
         value = format_plain(o.values[o.result[read]]) + _describe_version(self.history, read, exact)
         missed = format_plain(o.values[o.argument[newest]]) + _describe_version(self.history, newest, exact)
@@ -239,7 +246,8 @@ class _Measurement:
             f"{'write was' if k == 2 else 'writes were'} complete{gap}; the newest is {missed}."
         )
         ops = tuple(sorted({int(o.invoke[row]) for row in (read, first, newest)}))
-        culprit, bounds = int(o.invoke[read]), {"k_max": self.k_max, "delta_ms_max": self.delta_ms_max}
+        culprit = int(o.invoke[read])
+        bounds = {"k_max": self.k_max, "delta_ms_max": self.delta_ms_max}
         delta_ns = int(self.delta_ns[position])
         certificate = {"read": culprit, "k": k, "delta_ns": delta_ns, "exact": exact, "bounds": bounds}
         return Anomaly("stale-read", "staleness", sentence, key, ops, culprit, "", "too-stale", certificate)
@@ -280,7 +288,8 @@ def _percentile(values: Column, percent: int) -> int:
 
 
 def _format_summary(counts: dict[str, int], measures: dict[str, float], timed: bool, exact: bool) -> str:
-    stale, reads = counts["stale_reads"], counts["reads"]
+    stale = counts["stale_reads"]
+    reads = counts["reads"]
     if not stale:
         return f"None of {reads:,} reads missed a completed write{'' if exact else ', as far as is certain'}."
     least = "" if exact else "at least "
@@ -292,5 +301,6 @@ def _format_summary(counts: dict[str, int], measures: dict[str, float], timed: b
 
 def _describe_version(history: History, row: int, exact: bool) -> str:
     o = history.operations
-    generation, index = int(o.generation[row]), int(o.log_index[row])
+    generation = int(o.generation[row])
+    index = int(o.log_index[row])
     return f" (version {format_version((generation, index))})" if exact and generation >= 0 else ""

@@ -62,7 +62,8 @@ def count(reads: Reads, writes: Writes) -> Missed:
     if not len(writes.row) or not reads_count:
         return missed
     _, levels = np.unique(np.concatenate([writes.level, reads.level]), return_inverse=True)
-    write_level, read_level = levels[: len(writes.row)], levels[len(writes.row) :]
+    write_level = levels[: len(writes.row)]
+    read_level = levels[len(writes.row) :]
     top = newest(writes.key, writes.over, write_level, reads.key, reads.moment)
     stale = np.flatnonzero(top > read_level)
     if not len(stale):
@@ -70,7 +71,9 @@ def count(reads: Reads, writes: Writes) -> Missed:
     span = int(levels.max()) + 2
     by_level = np.argsort(writes.key * span + write_level, kind="stable")
     ranked = (writes.key * span + write_level)[by_level]
-    key, level, moment = reads.key[stale], read_level[stale], reads.moment[stale]
+    key = reads.key[stale]
+    level = read_level[stale]
+    moment = reads.moment[stale]
     missed.newest[stale] = by_level[np.searchsorted(ranked, key * span + top[stale])]
     threshold = np.searchsorted(ranked, key * span + level, side="right")
     missed.first[stale] = _first_to_end(writes, by_level)[threshold]
@@ -94,7 +97,8 @@ def _count_newer(writes: Writes, by_level: Column, key: Column, moment: Column, 
     span = int(max(writes.over.max(), moment.max())) + 1
     by_end = np.argsort(writes.key * span + writes.over)
     sort_keys = (writes.key * span + writes.over)[by_end]
-    low, high = np.searchsorted(sort_keys, key * span), np.searchsorted(sort_keys, key * span + moment)
+    low = np.searchsorted(sort_keys, key * span)
+    high = np.searchsorted(sort_keys, key * span + moment)
     return _count_at_least(rank[by_end], low, high, threshold)
 
 
@@ -108,10 +112,13 @@ def _count_at_least(sequence: Column, low: Column, high: Column, threshold: Colu
     for bit in range(max(int(sequence.max()), int(threshold.max())).bit_length() - 1, -1, -1):
         ones = (sequence >> bit) & 1
         zeros = np.concatenate([[0], np.cumsum(1 - ones)])
-        low_zeros, high_zeros = zeros[low], zeros[high]
-        low_ones, high_ones = zeros[-1] + low - low_zeros, zeros[-1] + high - high_zeros
+        low_zeros = zeros[low]
+        high_zeros = zeros[high]
+        low_ones = zeros[-1] + low - low_zeros
+        high_ones = zeros[-1] + high - high_zeros
         wants_one = (threshold >> bit) & 1 == 1
         counted += np.where(wants_one, 0, high_ones - low_ones)
-        low, high = np.where(wants_one, low_ones, low_zeros), np.where(wants_one, high_ones, high_zeros)
+        low = np.where(wants_one, low_ones, low_zeros)
+        high = np.where(wants_one, high_ones, high_zeros)
         sequence = np.concatenate([sequence[ones == 0], sequence[ones == 1]])
     return counted + high - low

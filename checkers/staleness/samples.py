@@ -46,7 +46,8 @@ class Samples:
 def samples_of(history: History) -> Samples:
     """Collect the reads and writes of a history, and count what each read missed."""
     t = trace_of(history)
-    numbers, traced = np.flatnonzero(t.source != UNKNOWN), np.flatnonzero(t.source >= 0)
+    numbers = np.flatnonzero(t.source != UNKNOWN)
+    traced = np.flatnonzero(t.source >= 0)
     first_read = np.full(len(t), NEVER)
     np.minimum.at(first_read, t.source[traced], t.response[traced])
     over = np.where(t.response != NEVER, t.response, first_read)
@@ -72,11 +73,13 @@ def _zones(t: ReadTrace, numbers: Column) -> Iterator[tuple[int, tuple[Done, Don
     numbers = numbers[np.argsort(t.key[numbers], kind="stable")]
     starts = np.searchsorted(t.key[numbers], unversioned)
     for key, members in zip(unversioned.tolist(), np.split(numbers, starts[1:]), strict=True):
-        rows, reads = t.row[members], t.reads[members]
+        rows = t.row[members]
+        reads = t.reads[members]
         # Value 0 is the initial one; the others are numbered in order of their writes.
         value = np.unique(np.append(-1, np.where(reads, t.source[members], members)), return_inverse=True)[1][1:]
         ended = t.response[members] != NEVER
         by_index = Done(reads, value, t.invoke[members], np.where(ended, t.response[members], FOREVER))
-        begin_ns, end_ns = o.invoke_ns[rows], np.where(ended, o.response_ns[rows], FOREVER)
+        begin_ns = o.invoke_ns[rows]
+        end_ns = np.where(ended, o.response_ns[rows], FOREVER)
         timed = bool(np.all(begin_ns >= 0) and np.all(end_ns >= 0))
         yield key, (by_index, Done(reads, value, begin_ns, end_ns) if timed else None, rows[reads])

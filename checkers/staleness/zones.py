@@ -67,7 +67,8 @@ class Zones:
     def of(cls, done: Done) -> Zones:
         """Compute the zones. The initial value counts as written before everything else."""
         count = 1 + int(done.value.max(initial=0))
-        f, s = np.full(count, FOREVER), np.full(count, -FOREVER)
+        f = np.full(count, FOREVER)
+        s = np.full(count, -FOREVER)
         wrote = np.full(count, -FOREVER)
         np.minimum.at(f, done.value, done.end)
         np.maximum.at(s, done.value, done.begin)
@@ -112,7 +113,8 @@ class Zones:
         That is the greatest min(begin - f(u), s(u) - f(value)) of other values u.
         """
         order = np.argsort(self.f, kind="stable")
-        f, s = self.f[order], self.s[order]
+        f = self.f[order]
+        s = self.s[order]
         newest = np.maximum.accumulate(s)
         before = np.append(-FOREVER, newest[:-1])
         newest_value = order[np.maximum.accumulate(np.where(s > before, np.arange(len(s)), 0))]
@@ -122,7 +124,8 @@ class Zones:
             others = np.where(newest_value[index] == value, second[index], newest[index])
             return begin - f[index], others - self.f[value]
 
-        low, high = np.zeros(len(begin), np.int64), np.full(len(begin), len(f))
+        low = np.zeros(len(begin), np.int64)
+        high = np.full(len(begin), len(f))
         while np.any(low < high):  # bisect for the first index at which the growing term reaches the falling one
             middle = (low + high) // 2
             falls, grows = terms(np.minimum(middle, len(f) - 1))
@@ -139,12 +142,10 @@ class Zones:
         conflicting = self._overlap(self.s, np.arange(len(self.f))) > 0  # shifting reads creates no new conflict
         index = np.cumsum(conflicting) - 1
         reads = conflicting[self.value]
-        f, wrote, begin, value = (
-            self.f[conflicting],
-            self.wrote[conflicting],
-            self.begin[reads],
-            index[self.value[reads]],
-        )
+        f = self.f[conflicting]
+        wrote = self.wrote[conflicting]
+        begin = self.begin[reads]
+        value = index[self.value[reads]]
 
         def enough(shift: int) -> bool:
             s = wrote.copy()
@@ -155,7 +156,8 @@ class Zones:
 
     def _bisect(self, enough: Callable[[int], bool]) -> int:
         """Find the smallest sufficient shift, to within PRECISION_NS."""
-        low, high = 0, 2 * int(max(abs(self.begin).max(initial=1), abs(self.wrote[1:]).max(initial=1))) + 2
+        low = 0
+        high = 2 * int(max(abs(self.begin).max(initial=1), abs(self.wrote[1:]).max(initial=1))) + 2
         while high - low > PRECISION_NS:
             checkpoint()
             middle = (low + high) // 2

@@ -58,7 +58,8 @@ def check_stream(path: Path, changes: Mapping[str, Any] | None = None, budget: B
         problem = f"it is of the model {model}, and only {', '.join(MODELS)} can be" if model else "no --model is given"
         raise StreamError(problem)
     checker = MODELS[model](stream.header)
-    tally, unread = _Tally(stream.header), ""
+    tally = _Tally(stream.header)
+    unread = ""
     for events in stream:
         if budget is not None and budget.spent():
             unread = f"the budget of {budget.seconds:g} s was spent after {tally.events:,} events"
@@ -66,7 +67,8 @@ def check_stream(path: Path, changes: Mapping[str, Any] | None = None, budget: B
         for op in events:
             checker.event(op)
             tally.take(op)
-    info, verdicts = checker.info, checker.verdicts()
+    info = checker.info
+    verdicts = checker.verdicts()
     if stream.header.order == "session":
         verdicts = [without_time(verdict) for verdict in verdicts]
         if isinstance(checker, StreamingRegister):

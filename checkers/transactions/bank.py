@@ -63,7 +63,8 @@ class Bank:
     def check(self, history: History, budget: Budget) -> Verdict:
         reads = [call for call in calls_of(history) if call.f == "read" and call.ok]
         reads = [call for call in reads if isinstance(call.result, dict)]
-        total, first = self.total, None
+        total = self.total
+        first = None
         if total is None and isinstance(history.header.initial, dict):
             total = _sum_balances(history.header.initial)
         if total is None:

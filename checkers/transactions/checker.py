@@ -156,7 +156,9 @@ class _Judge:
     def __init__(self, name: str, header: Header, table: Table, level: Level, budget: Budget) -> None:
         if level.allows_phantoms and table.scans:
             table = allow_phantoms(Facts(table, header.initial))
-        self.name, self.table, self.budget = name, table, budget
+        self.name = name
+        self.table = table
+        self.budget = budget
         self.asked, self.level = level, replace(level, allows_phantoms=False)  # the reads that remain allow none
         self.real_time = header.order != "session"
         self.facts = Facts(table, header.initial)
@@ -188,7 +190,8 @@ class _Judge:
                 self._check_order(result)
             if result.why_not == TIME_IS_UP and facts.repeats:
                 result.why_not = self.registers.advise(TIME_IS_UP)
-        anomalies, why_not = _merge_repeated(_sort_worst_first(result.anomalies)), result.why_not
+        anomalies = _merge_repeated(_sort_worst_first(result.anomalies))
+        why_not = result.why_not
         counts = {"anomalies": total + len(anomalies), **counts}
         if anomalies:
             # The level tells the verifier that no anomaly may rely on a phantom.

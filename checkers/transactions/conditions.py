@@ -112,7 +112,8 @@ class Conditions:
         names = {number: statement for statement, number in self._numbers.items()}
         component, known = self._find_components()
         free = {number for number, (a, b) in self._arcs.items() if component.get(a, -1) != component.get(b, -2)}
-        self.true, solved = set(), {}
+        self.true = set()
+        solved = {}
         for numbers in self._split_into_parts(component, free):
             key = tuple(numbers)
             true = self._solved.get(key)
@@ -137,8 +138,10 @@ class Conditions:
         known = _find_known_arcs(self.precedence, nodes)
         sources, targets = (np.concatenate([arcs[:, side], known[side]]) for side in (0, 1))
         order = np.argsort(sources, kind="stable")
-        sources, targets = sources[order], targets[order]
-        starts, ends = np.searchsorted(sources, nodes), np.searchsorted(sources, nodes, side="right")
+        sources = sources[order]
+        targets = targets[order]
+        starts = np.searchsorted(sources, nodes)
+        ends = np.searchsorted(sources, nodes, side="right")
         component: dict[int, int] = {}
         parts = tarjan(starts.tolist(), ends.tolist(), np.searchsorted(nodes, targets).tolist())
         for number, members in enumerate(parts):
@@ -234,12 +237,15 @@ def _try_current_order(conditions: Sequence[Sequence[int]], holds: Callable[[int
 
 def _find_known_arcs(precedence: Precedence, nodes: Ints) -> tuple[Ints, Ints]:
     """Return arcs among `nodes` whose transitive closure is their known order."""
-    chain, own = precedence.chain[nodes], precedence.own[nodes]
-    on_chain, unchained = np.flatnonzero(chain >= 0), np.flatnonzero(chain < 0)
+    chain = precedence.chain[nodes]
+    own = precedence.own[nodes]
+    on_chain = np.flatnonzero(chain >= 0)
+    unchained = np.flatnonzero(chain < 0)
     line = on_chain[np.lexsort((own[on_chain], chain[on_chain]))]
     length = int(precedence.own.max(initial=0)) + 2
     codes = chain[line] * length + own[line]
-    sources, targets = [], []
+    sources = []
+    targets = []
     for number in range(precedence.width):
         # Link each node to its first successor among the nodes of this chain.
         after = precedence.first_after(nodes, number)

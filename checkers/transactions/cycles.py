@@ -41,7 +41,8 @@ from splitbrain.harness.history.levels import (
 if TYPE_CHECKING:
     import networkx as nx  # slow to import, and only needed after a violation
 
-SO, RT = 4, 5
+SO = 4
+RT = 5
 EXACT_MAX: Final = 12_000
 STARTS_MAX: Final = 64
 PRODUCT_MAX: Final = 100_000
@@ -303,7 +304,8 @@ def remove_barriers(links: Sequence[Link], rows: list[int]) -> Cycle:
     """Translate a cycle from nodes to rows. Nodes beyond `rows` are barriers; each run of them becomes one RT link."""
     count = len(rows)
     turn = next(i for i, link in enumerate(links) if link.source < count)
-    source, translated = -1, []
+    source = -1
+    translated = []
     for node, target, kind, first, then in (*links[turn:], *links[:turn]):
         source = node if node < count else source
         if target < count:

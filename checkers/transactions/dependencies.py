@@ -23,7 +23,11 @@ from numpy.typing import NDArray
 from splitbrain.checkers.transactions.facts import UNSEEN, Facts, concat_ranges
 from splitbrain.checkers.transactions.table import Ints
 
-WW, WR, RW, THROUGH, UP = 0, 1, 2, 3, 7
+WW = 0
+WR = 1
+RW = 2
+THROUGH = 3
+UP = 7
 """Kinds of edges. THROUGH leads on from a hub; UP is a ww that only holds where no update is lost."""
 SMALL: Final = 8
 
@@ -98,7 +102,8 @@ def _extend_lists(facts: Facts) -> Versions:
     updates = facts.unseen[groups[facts.group[facts.unseen]]]
     key = facts.table.step_key[updates]
     alone = np.bincount(key, minlength=facts.n_keys)[key] == 1
-    updates, key = updates[alone], key[alone]
+    updates = updates[alone]
+    key = key[alone]
     if not len(updates):
         return Versions(facts.order, facts.starts, facts.lengths, facts.is_list, facts.unseen)
     by_key = np.argsort(key, kind="stable")
@@ -151,11 +156,16 @@ def _link_versions(pairs: list[tuple[int, int]]) -> list[int] | None:
 
 def dependencies(facts: Facts, versions: Versions) -> tuple[Edges, int]:
     """Return all edges, and the number of hubs. Hubs are numbered after the transactions."""
-    txn, key_of = facts.table.step_txn.astype(np.int64), facts.table.step_key
-    order, starts, lengths, known = versions.order, versions.starts, versions.lengths, versions.known
+    txn = facts.table.step_txn.astype(np.int64)
+    key_of = facts.table.step_key
+    order = versions.order
+    starts = versions.starts
+    lengths = versions.lengths
+    known = versions.known
     parts = []
     # ww: consecutive list versions. For registers, a wr edge already connects them.
-    earlier, later = order[:-1], order[1:]
+    earlier = order[:-1]
+    later = order[1:]
     adjacent = (key_of[earlier] == key_of[later]) & (txn[earlier] != txn[later]) & facts.is_list[key_of[earlier]]
     parts.append((txn[earlier[adjacent]], txn[later[adjacent]], WW, earlier[adjacent], later[adjacent]))
     # wr: also for keys whose order is unknown
@@ -170,7 +180,8 @@ def dependencies(facts: Facts, versions: Versions) -> tuple[Edges, int]:
     last_version[registers] = facts.last_change[facts.group[version[registers]]]
     depth = np.where(version >= 0, position[last_version] + 1, 0)
     usable = known[key_of[step]] & ((version < 0) | (depth > 0))
-    step, depth = step[usable], depth[usable]
+    step = step[usable]
+    depth = depth[usable]
     key = key_of[step]
     more = depth < lengths[key]
     follower = order[starts[key[more]] + depth[more]]
@@ -188,7 +199,9 @@ Part = tuple[Ints, Ints, int, Ints, Ints]
 
 def _link_unseen(facts: Facts, versions: Versions, last_reads: Ints) -> tuple[list[Part], int]:
     """Return the edges to unread appends, from the writer and the readers of the last version."""
-    txn, key_of, unseen = facts.table.step_txn.astype(np.int64), facts.table.step_key, versions.unseen
+    txn = facts.table.step_txn.astype(np.int64)
+    key_of = facts.table.step_key
+    unseen = versions.unseen
     key = key_of[unseen]
     has = versions.lengths[key] > 0
     last = versions.order[versions.starts[key[has]] + versions.lengths[key[has]] - 1] if has.any() else unseen[:0]
@@ -216,7 +229,8 @@ def _link_unseen(facts: Facts, versions: Versions, last_reads: Ints) -> tuple[li
     hubs = 0
     txns = txn.tolist() if len(all_keys) > 1000 else txn
     for read_from, read_to, write_from, write_to in bounds:
-        readers, writers = last_reads[read_from:read_to].tolist(), by_key[write_from:write_to].tolist()
+        readers = last_reads[read_from:read_to].tolist()
+        writers = by_key[write_from:write_to].tolist()
         hubs += _join(rows, readers, writers, txns, len(facts.table) + hubs)
     columns = np.array(rows, np.int64).reshape(-1, 5).T
     for kind in (RW, THROUGH):

@@ -40,9 +40,11 @@ class DependencyGraph:
 
     def serial(self, order: int) -> tuple[Ints | None, list[Ints]]:
         """Return a serial order that respects the known edges and `order`, or None and the cyclic components."""
-        n, table = len(self.table), self.table
+        n = len(self.table)
+        table = self.table
         start = np.concatenate([table.invoke * UNIT, np.zeros(self.hubs, np.int64)])
-        source, target = self.edges.source, self.edges.target
+        source = self.edges.source
+        target = self.edges.target
         latest = None
         if order == REAL_TIME:
             latest = np.full(n + self.hubs, NEVER)
@@ -57,7 +59,8 @@ class DependencyGraph:
         if order == REAL_TIME:
             earlier, later, moments = barriers(table.invoke[self.rows], table.response[self.rows])
             numbers = np.concatenate([self.rows, n + self.hubs + np.arange(len(moments))])
-            source, target = np.concatenate([source, numbers[earlier]]), np.concatenate([target, numbers[later]])
+            source = np.concatenate([source, numbers[earlier]])
+            target = np.concatenate([target, numbers[later]])
             start = np.concatenate([start, moments * UNIT - 1])
             times = start
         rows, parts = components(source, target, times)

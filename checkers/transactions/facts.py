@@ -160,7 +160,8 @@ class Facts:
 
     def _strip_initial_elements(self) -> None:
         """Strip the initial elements from all reads of lists, and report the reads that lack them."""
-        starts, table = [value if isinstance(value, list) else [] for value in self._initials], self.table
+        starts = [value if isinstance(value, list) else [] for value in self._initials]
+        table = self.table
         if not any(starts):
             return
         codes = np.array([table.code(element, in_list=True) for start in starts for element in start], np.int64)
@@ -174,7 +175,8 @@ class Facts:
         whole = np.setdiff1d(long, np.repeat(long, size[long])[differs])
         short = np.setdiff1d(steps, whole)
         self._report("lost-start", len(short), (StepAnomaly("lost-start", (int(step),)) for step in short))
-        since, length = table.step_from.copy(), table.step_len.copy()
+        since = table.step_from.copy()
+        length = table.step_len.copy()
         since[whole] += size[whole]
         length[whole] -= size[whole]
         length[short] = NO_LIST  # all later checks skip these reads
@@ -232,10 +234,12 @@ class Facts:
         codes, _ = self._encode(table.step_key[steps], values)
         failed = self.status[steps] == FAIL
         order = np.lexsort((failed, codes)) if failed.any() else np.argsort(codes, kind="stable")
-        self._sorted_codes, self._sorted_steps = codes[order], steps[order]
+        self._sorted_codes = codes[order]
+        self._sorted_steps = steps[order]
         same = np.flatnonzero(self._sorted_codes[1:] == self._sorted_codes[:-1])
         same = same[self.status[self._sorted_steps[same + 1]] != FAIL]
-        one, other = self._sorted_steps[same], self._sorted_steps[same + 1]
+        one = self._sorted_steps[same]
+        other = self._sorted_steps[same + 1]
         repeated = same[(table.step_txn[one] != table.step_txn[other]) | self.is_list[table.step_key[one]]]
         again = steps[(values == self.state[table.step_key[steps]]) & ~failed]
         if (len(repeated) or len(again)) and (self.is_list.any() or not self.repeats):
@@ -338,7 +342,9 @@ class Facts:
         self._order_versions(kept, flat_keys)
         depth = np.concatenate([np.zeros(1, np.int64), np.cumsum(kept >= 0)])
         is_prefix = ~diverges
-        steps, keys, base = steps[is_prefix], keys[is_prefix], base[is_prefix]
+        steps = steps[is_prefix]
+        keys = keys[is_prefix]
+        base = base[is_prefix]
         read_depth = depth[starts[keys] + base] - depth[starts[keys]]
         # Skip reads that contain a garbage, aborted or duplicate element: their version is unknown.
         whole = read_depth == base
@@ -354,7 +360,8 @@ class Facts:
         readers = np.repeat(steps, length)
         writes = self.writers(table.step_key[readers], values)
         together = np.lexsort((writes, readers))
-        left, right = together[:-1], together[1:]
+        left = together[:-1]
+        right = together[1:]
         again = right[(writes[right] >= 0) & (writes[left] == writes[right]) & (readers[left] == readers[right])]
         shown = ((int(readers[i]), table.value(int(values[i]))) for i in again.tolist())
         self._report(
@@ -408,7 +415,8 @@ class Facts:
         length = table.step_len[wrong].astype(np.int64)
         keys = np.repeat(table.step_key[wrong], length)
         values = table.elements[concat_ranges(table.step_from[wrong], length)]
-        writes, readers = self.writers(keys, values), np.repeat(wrong, length)
+        writes = self.writers(keys, values)
+        readers = np.repeat(wrong, length)
         self.observed[writes[writes >= 0]] = True
         self._check_writers(writes, readers, values)
 
@@ -464,7 +472,8 @@ class Facts:
         self.place[self.order] = np.arange(len(self.order)) - self.starts[self.table.step_key[self.order]]
         writes = self.grouped_changes[self.is_list[self.table.step_key[self.grouped_changes]]]
         writes = writes[self.status[writes] != FAIL]
-        earlier, later = writes[:-1], writes[1:]
+        earlier = writes[:-1]
+        later = writes[1:]
         # The appends of one transaction must keep their order. Unread ones count as last.
         back = np.flatnonzero(
             (self.group[earlier] == self.group[later])
@@ -502,7 +511,8 @@ class Facts:
         """Report transactions that read two versions of a key."""
         group = self.group[steps]
         in_group = np.argsort(group, kind="stable")
-        earlier, later = in_group[:-1], in_group[1:]
+        earlier = in_group[:-1]
+        later = in_group[1:]
         at = np.flatnonzero((group[earlier] == group[later]) & (versions[earlier] != versions[later]))
         if self.table.scans:  # keys that come and go within one transaction are one phantom
             is_phantom = np.array([any(map(self.table.is_absence, steps[in_group[i : i + 2]])) for i in at], bool)
@@ -534,7 +544,8 @@ class Facts:
         shown = ((int(steps[i]), table.value(int(values[i]))) for i in bad.tolist())
         self._report("garbage-read", len(bad), (StepAnomaly("garbage-read", (step,), value) for step, value in shown))
         good = start | (writes >= 0)
-        steps, writes = steps[good], writes[good]
+        steps = steps[good]
+        writes = writes[good]
         self.observed[writes[writes >= 0]] = True
         failed = np.flatnonzero((writes >= 0) & (self.status[writes] == FAIL))
         pairs = ((int(writes[i]), int(steps[i])) for i in failed.tolist())
@@ -549,12 +560,14 @@ class Facts:
 
     def _check_rows(self) -> None:
         """Report the scans that returned a row outside their range, or one that fails their predicate."""
-        table, findings = self.table, []
+        table = self.table
+        findings = []
         for (txn, place), scan in table.scans.items():
             rows = scan[2] if table.status[txn] == OK and scan[2] else {}
             if strays := {key for key in rows if rows[key] is not None} - select_rows(scan, rows).keys():
                 steps = np.arange(*np.searchsorted(table.step_txn, np.array([txn, txn + 1], np.int32)))
-                steps, key = steps[table.places(steps) == place], min(strays, key=str)
+                steps = steps[table.places(steps) == place]
+                key = min(strays, key=str)
                 step = next(step for step in steps.tolist() if table.keys[table.step_key[step]] == key)
                 findings.append(StepAnomaly("stray-row", (step,), rows[key]))
         self._report("stray-row", len(findings), iter(findings))
@@ -566,10 +579,13 @@ class Facts:
         step, version, _ = self.reads
         group = self.group[step]
         changes = self.has_change[group]
-        step, version, group = step[changes], version[changes], group[changes]
+        step = step[changes]
+        version = version[changes]
+        group = group[changes]
         code = self.table.step_key[step].astype(np.int64) * (len(self.status) + 1) + version + 1
         order = np.lexsort((step, code))
-        left, right = order[:-1], order[1:]
+        left = order[:-1]
+        right = order[1:]
         at = np.flatnonzero((code[left] == code[right]) & (group[left] != group[right]))
         pairs = ((int(step[left[i]]), int(step[right[i]])) for i in at.tolist())
         self._report("lost-update", len(at), (StepAnomaly("lost-update", pair) for pair in pairs))

@@ -63,7 +63,9 @@ def barriers(invoke: Ints, response: Ints) -> tuple[Ints, Ints, Ints]:
     nodes = np.concatenate([np.arange(n), ended])
     is_end = np.arange(len(moments)) >= n
     order = np.argsort(moments)
-    nodes, is_end, moments = nodes[order], is_end[order], moments[order]
+    nodes = nodes[order]
+    is_end = is_end[order]
+    moments = moments[order]
     # A barrier goes between a completion and the next invocation; `number` counts the barriers so far:
     #   events  begin A, begin B, end A | begin C, end B, end C | begin D
     #   number  0        0        0       1        1      1       2
@@ -83,7 +85,8 @@ def sessions(session: NDArray[np.int32], response: Ints) -> tuple[Ints, Ints]:
     """Return an edge to each transaction from the last determinate one before it in its session."""
     order = np.argsort(session, kind="stable")
     last = np.maximum.accumulate(np.where(response[order] != NEVER, np.arange(len(order)), -1))
-    source, target = order[last[:-1]], order[1:]
+    source = order[last[:-1]]
+    target = order[1:]
     linked = (last[:-1] >= 0) & (session[source] == session[target])
     return source[linked], target[linked]
 
@@ -98,7 +101,8 @@ def components(source: Ints, target: Ints, times: Ints) -> tuple[Ints, list[Ints
     order = np.argsort(times, kind="stable")
     position = np.empty(len(order), np.int64)
     position[order] = np.arange(len(order))
-    first, then = position[source], position[target]
+    first = position[source]
+    then = position[target]
     back = first > then
     cover = np.zeros(len(order) + 1, np.int64)
     np.add.at(cover, then[back], 1)
@@ -110,9 +114,11 @@ def components(source: Ints, target: Ints, times: Ints) -> tuple[Ints, list[Ints
     inside &= size[piece[first]] > 1
     cyclic: list[Ints] = []
     ranks = np.arange(len(order))
-    edge_from, edge_to = first[inside], then[inside]
+    edge_from = first[inside]
+    edge_to = then[inside]
     by_source = np.argsort(edge_from, kind="stable")
-    edge_from, edge_to = edge_from[by_source], edge_to[by_source]
+    edge_from = edge_from[by_source]
+    edge_to = edge_to[by_source]
     nodes = np.unique(np.concatenate([edge_from, edge_to]))
     starts = np.searchsorted(edge_from, nodes)
     ends = np.searchsorted(edge_from, nodes, side="right")
@@ -136,7 +142,9 @@ def tarjan(starts: list[int], ends: list[int], targets: list[int]) -> Iterator[l
         starts, ends, targets: The successors of node i are `targets[starts[i] : ends[i]]`.
     """
     n = len(starts)
-    number, low, done = [0] * n, [0] * n, n + 1
+    number = [0] * n
+    low = [0] * n
+    done = n + 1
     position = starts[:]
     stack: list[int] = []
     count = 0
@@ -149,7 +157,8 @@ def tarjan(starts: list[int], ends: list[int], targets: list[int]) -> Iterator[l
         stack.append(root)
         while path:
             node = path[-1]
-            lowest, deeper = low[node], -1
+            lowest = low[node]
+            deeper = -1
             for at in range(position[node], ends[node]):
                 seen_number = number[targets[at]]
                 if not seen_number:

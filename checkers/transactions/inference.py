@@ -48,12 +48,14 @@ class WritersByChain:
     def __init__(self, problem: Problem, precedence: Precedence) -> None:
         chains = precedence.chains
         writes = np.flatnonzero(problem.ok[problem.write_txn])
-        txn, key = problem.write_txn[writes], problem.write_key[writes]
+        txn = problem.write_txn[writes]
+        key = problem.write_key[writes]
         self._width = precedence.width
         self._length = int(chains.place.max(initial=0)) + 2
         code = (key * self._width + chains.of[txn]) * self._length + chains.place[txn]
         order = np.argsort(code)
-        self._codes, self.txn = code[order], txn[order]
+        self._codes = code[order]
+        self.txn = txn[order]
         self._groups = self._codes // self._length
 
     def last_before(self, key: Ints, chain: Ints, place: Ints) -> Ints:
@@ -156,7 +158,8 @@ class Inference:
         only = np.flatnonzero(count[p.option_read] == 1)
         self.writer[p.option_read[only]] = p.option_writer[only]
         real = fresh[self.writer[fresh] != INITIAL]
-        sources, targets = self.precedence.commit(self.writer[real]), p.read_txn[real]
+        sources = self.precedence.commit(self.writer[real])
+        targets = p.read_txn[real]
         self._add(sources, targets)
         if self.visible is not None and self.sees == "everything":
             self.visible.add(sources, targets)
@@ -164,8 +167,10 @@ class Inference:
 
     def _update_last_writers(self) -> tuple[Ints, Ints]:
         """Find the last visible writer for each read and chain. Return the reads and chains where it changed."""
-        p, precedence = self.problem, self.precedence
-        steps, chains = precedence.steps, precedence.chains
+        p = self.problem
+        precedence = self.precedence
+        steps = precedence.steps
+        chains = precedence.chains
         if self.sees == "nothing":
             return p.read_txn[:0], p.read_txn[:0]
         own = np.flatnonzero(chains.of[p.read_txn] >= 0)
@@ -183,10 +188,13 @@ class Inference:
 
     def _order_writers(self, fresh: Ints, changed: tuple[Ints, Ints]) -> None:
         """Apply rules 2 and 3."""
-        p, precedence, width = self.problem, self.precedence, self.precedence.width
+        p = self.problem
+        precedence = self.precedence
+        width = self.precedence.width
         reads = np.concatenate([changed[0], np.repeat(fresh, width)])
         chain = np.concatenate([changed[1], np.tile(np.arange(width), len(fresh))])
-        other, writer = self._last[reads, chain].astype(np.int64), self.writer[reads]
+        other = self._last[reads, chain].astype(np.int64)
+        writer = self.writer[reads]
         applies = self.single[reads] & (other >= 0) & (other != writer)
         if (applies & (writer == INITIAL)).any():
             raise ImpossibleError(np.unique(p.read_txn[reads[applies & (writer == INITIAL)]]))
@@ -197,7 +205,8 @@ class Inference:
 
     def _order_later_writers(self) -> None:
         """Apply rule 3 to the first writer in each chain after the one that was read."""
-        p, precedence = self.problem, self.precedence
+        p = self.problem
+        precedence = self.precedence
         single = np.flatnonzero(self.single)
         writer = self.writer[single]
         known = writer != INITIAL
@@ -217,11 +226,13 @@ class Inference:
 
     def _drop_options(self) -> bool:
         """Apply rule 4. Return whether it ruled out a writer."""
-        p, precedence = self.problem, self.precedence
+        p = self.problem
+        precedence = self.precedence
         ambiguous = np.flatnonzero(~self.single[p.option_read])
         if not len(ambiguous):
             return False
-        reads, writer = p.option_read[ambiguous], p.option_writer[ambiguous]
+        reads = p.option_read[ambiguous]
+        writer = p.option_writer[ambiguous]
         real = writer != INITIAL
         node = precedence.commit(np.maximum(writer, 0))
         ruled_out = real & precedence.precedes(p.read_txn[reads], node)
@@ -240,10 +251,13 @@ class Inference:
 
     def _keep_apart(self) -> None:
         """Apply rule 5."""
-        p, precedence = self.problem, self.precedence
+        p = self.problem
+        precedence = self.precedence
         writes = np.flatnonzero(p.ok[p.write_txn])
-        txn, key = p.write_txn[writes], p.write_key[writes]
-        place, of = precedence.chains.place, precedence.chains.of
+        txn = p.write_txn[writes]
+        key = p.write_key[writes]
+        place = precedence.chains.place
+        of = precedence.chains.of
         for chain in range(precedence.width):
             started = (precedence.past[txn + len(p), chain].astype(np.int64) + 1) // 2
             own = of[txn] == chain

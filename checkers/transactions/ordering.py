@@ -49,7 +49,8 @@ class Order:
 
     def _move_behind(self, source: int, target: int, after: dict[int, list[int]]) -> None:
         """Move `target` behind `source`, along with the nodes between them that must follow `target`."""
-        low, high = self.place[target], self.place[source]
+        low = self.place[target]
+        high = self.place[source]
         region = self.nodes[low : high + 1]
         moved = np.zeros(len(region), bool)
         waiting = [target]
@@ -134,12 +135,14 @@ class Ordering:
 
     def _replay(self) -> None:
         """Replay the history in the current order, and add clauses for everything that goes wrong."""
-        p, place = self.problem, self.order.place
+        p = self.problem
+        place = self.order.place
         writes = self._writes[self.happened[p.write_txn[self._writes]]]
         length = len(place) + 1
         code = p.write_key[writes] * length + place[self.precedence.commit(p.write_txn[writes])]
         order = np.argsort(code)
-        writes, code = writes[order], code[order]
+        writes = writes[order]
+        code = code[order]
         at = np.searchsorted(code, p.read_key * length + place[p.read_txn]) - 1
         has = at >= 0
         has[has] = p.write_key[writes[at[has]]] == p.read_key[has]
@@ -150,7 +153,8 @@ class Ordering:
             if self.conditions.is_exhausted():  # without real time, each read can add thousands of clauses
                 raise self._give_up()
         if self.precedence.split:
-            earlier, later = p.write_txn[writes[:-1]], p.write_txn[writes[1:]]
+            earlier = p.write_txn[writes[:-1]]
+            later = p.write_txn[writes[1:]]
             same = p.write_key[writes[:-1]] == p.write_key[writes[1:]]
             overlap = np.flatnonzero(same & (place[earlier + len(p)] > place[later]))
             for pair in overlap.tolist():
@@ -165,7 +169,8 @@ class Ordering:
     def _constrain_read(self, read: int) -> None:
         """Add the clauses of a read: it has a writer, and no write of another value lies between them."""
         p = self.problem
-        reader, options = int(p.read_txn[read]), self._list_options(read)
+        reader = int(p.read_txn[read])
+        options = self._list_options(read)
         low, high = np.searchsorted(self._write_keys, [p.read_key[read], p.read_key[read] + 1])
         writes = self._writes[low:high]
         others = p.write_txn[writes[(p.write_value[writes] != p.read_value[read]) & (p.write_txn[writes] != reader)]]
@@ -188,7 +193,8 @@ class Ordering:
 
     def _require_writer(self, read: int) -> None:
         """Require that one possible writer is the source of the read, precedes it, and happened."""
-        options, reader = self._list_options(read), int(self.problem.read_txn[read])
+        options = self._list_options(read)
+        reader = int(self.problem.read_txn[read])
         self.conditions.add([self._number("from", read, writer) for writer in options], read)
         for writer in options:
             if writer != INITIAL:
@@ -198,8 +204,10 @@ class Ordering:
 
     def _forbid_between(self, read: int, writer: int, others: Ints) -> None:
         """Require that none of `others` lies between `writer` and the read, if the read chooses that writer."""
-        p, precedence = self.problem, self.precedence
-        reader, commits = int(p.read_txn[read]), precedence.commit(others)
+        p = self.problem
+        precedence = self.precedence
+        reader = int(p.read_txn[read])
+        commits = precedence.commit(others)
         readers = np.full(len(others), reader)
         outside = precedence.precedes(readers, commits)
         if writer != INITIAL:
@@ -246,10 +254,13 @@ class Ordering:
 
     def _find_nearest(self, read: int) -> int:
         """Return the last possible writer that precedes a read, or INITIAL - 1 if none does."""
-        place, reader = self.order.place, self.problem.read_txn[read]
-        best, latest = INITIAL - 1, -2
+        place = self.order.place
+        reader = self.problem.read_txn[read]
+        best = INITIAL - 1
+        latest = -2
         for writer in self._list_options(read):
             at = -1 if writer == INITIAL else int(place[self.precedence.commit_of(writer)])
             if latest < at < place[reader] and (writer == INITIAL or self.happened[writer]):
-                best, latest = writer, at
+                best = writer
+                latest = at
         return best

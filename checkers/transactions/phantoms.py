@@ -20,7 +20,9 @@ from splitbrain.harness.history.operations import FAIL
 def allow_phantoms(facts: Facts) -> Table:
     """Return the table without the absences that some committed state explains. The table must have scans."""
     table = facts.table
-    txns, keys, values = table.step_txn.tolist(), table.step_key.tolist(), table.step_value.tolist()
+    txns = table.step_txn.tolist()
+    keys = table.step_key.tolist()
+    values = table.step_value.tolist()
     writers = defaultdict[tuple[int, int], list[int]](list)
     for step in facts.last_change[facts.has_change].tolist():
         if facts.status[step] != FAIL:

@@ -110,15 +110,18 @@ class Problem:
         in_real_time = level.order == REAL_TIME
         p = self
         values, codes = np.unique(np.concatenate([p.write_value, p.read_value]), return_inverse=True)
-        written, read = codes[: len(p.write_value)], codes[len(p.write_value) :]
-        written_code, read_code = p.write_key * len(values) + written, p.read_key * len(values) + read
+        written = codes[: len(p.write_value)]
+        read = codes[len(p.write_value) :]
+        written_code = p.write_key * len(values) + written
+        read_code = p.read_key * len(values) + read
         options: list[tuple[Ints, Ints]] = []
         is_initial = p.read_value == p.initial[p.read_key]
         for acknowledged in (True, False):
             writes = np.flatnonzero(p.ok[p.write_txn] == acknowledged)
             ended = p.response[p.write_txn[writes]]
             order = np.lexsort((ended, written_code[writes]))
-            writes, ended = writes[order], ended[order]
+            writes = writes[order]
+            ended = ended[order]
             low = np.searchsorted(written_code[writes], read_code)
             high = np.searchsorted(written_code[writes], read_code, side="right")
             if acknowledged and in_real_time:
@@ -136,9 +139,11 @@ class Problem:
         kept = writers != p.read_txn[reads]
         if in_real_time:
             kept &= (writers == INITIAL) | (p.invoke[writers] < p.response[p.read_txn[reads]])
-        reads, writers = reads[kept], writers[kept]
+        reads = reads[kept]
+        writers = writers[kept]
         order = np.lexsort((writers, reads))
-        self.option_read, self.option_writer = reads[order], writers[order]
+        self.option_read = reads[order]
+        self.option_writer = writers[order]
 
 
 def problem_of(facts: Facts, level: Level) -> Problem:
@@ -161,7 +166,8 @@ def problem_of(facts: Facts, level: Level) -> Problem:
     # Equal reads of a key are merged, except at monotonic atomic view: there the second one may have to see more.
     if level.strength != MONOTONIC and len(reads):
         same = np.lexsort((reads, table.step_value[reads], facts.group[reads]))
-        group, value = facts.group[reads[same]], table.step_value[reads[same]]
+        group = facts.group[reads[same]]
+        value = table.step_value[reads[same]]
         first = np.ones(len(same), bool)
         first[1:] = (group[1:] != group[:-1]) | (value[1:] != value[:-1])
         reads = reads[same[first]]
@@ -195,9 +201,13 @@ def _find_latest_overwrite(p: Problem) -> Ints:
     read that begins at 4 gets 2, which rules out the first write.
     """
     writes = np.flatnonzero(p.ok[p.write_txn])
-    ended, began, key = p.response[p.write_txn[writes]], p.invoke[p.write_txn[writes]], p.write_key[writes]
+    ended = p.response[p.write_txn[writes]]
+    began = p.invoke[p.write_txn[writes]]
+    key = p.write_key[writes]
     order = np.lexsort((ended, key))
-    ended, began, key = ended[order], began[order], key[order]
+    ended = ended[order]
+    began = began[order]
+    key = key[order]
     span = int(p.invoke.max(initial=0)) + int(ended.max(initial=0)) + 2
     latest = np.maximum.accumulate(key * span + began)  # a later key begins higher, so that no maximum leaks into it
     at = np.searchsorted(key * span + ended, p.read_key * span + p.invoke[p.read_txn]) - 1
@@ -210,7 +220,8 @@ def _bound_by_time(
     p: Problem, writes: Ints, written_code: Ints, read_code: Ints, overwritten: Ints
 ) -> tuple[Ints, Ints]:
     """For each read, return the slice of `writes` (sorted by code, then completion) that real time allows."""
-    code, ended = written_code[writes], p.response[p.write_txn[writes]]
+    code = written_code[writes]
+    ended = p.response[p.write_txn[writes]]
     span = int(ended.max(initial=0)) + int(p.response[p.ok].max(initial=0)) + 2
     low = np.searchsorted(code * span + ended, read_code * span + np.maximum(overwritten, 0))
     # `earliest[i]`: the earliest start from write i on. The slice ends where that is after the read's end.

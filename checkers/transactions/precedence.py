@@ -62,7 +62,9 @@ class Chains:
 
 def chains_by_time(invoke: Ints, response: Ints) -> Chains:
     """Build as few chains as possible: a transaction joins one whose last member ended before it began."""
-    chains, places, count = [-1] * len(invoke), [0] * len(invoke), list[int]()
+    chains = [-1] * len(invoke)
+    places = [0] * len(invoke)
+    count = list[int]()
     free: list[tuple[int, int]] = []
     ended = response.tolist()
     starts = invoke.tolist()
@@ -88,7 +90,8 @@ def chains_by_session(session: NDArray[np.int32], acknowledged: Mask) -> Chains:
     first[1:] = session[order[1:]] != session[order[:-1]]
     starts = np.flatnonzero(first)
     chain = np.cumsum(first) - 1
-    of, place = np.full(len(session), -1), np.zeros(len(session), np.int64)
+    of = np.full(len(session), -1)
+    place = np.zeros(len(session), np.int64)
     of[order], place[order] = chain, np.arange(len(order)) - starts[chain]
     return Chains(of, place, np.diff(np.append(starts, len(order))))
 
@@ -103,7 +106,8 @@ class _Direction:
     """The clocks of all nodes in one direction: `past`, or `future`, which counts from the end of each chain."""
 
     def __init__(self, chain: Ints, reached: Ints, width: int) -> None:
-        self.chain, self.reached = chain, reached
+        self.chain = chain
+        self.reached = reached
         self.rows = np.zeros((len(chain), width), np.int32)
         on_chain = np.flatnonzero(chain >= 0)
         self.rows[on_chain, chain[on_chain]] = reached[on_chain]
@@ -120,7 +124,9 @@ class _Direction:
         """
         order = np.argsort(ended, kind="stable")
         after = np.searchsorted(ended[order], began)
-        self.earlier, self.later, self.after = earlier[order], later[after > 0], after[after > 0] - 1
+        self.earlier = earlier[order]
+        self.later = later[after > 0]
+        self.after = after[after > 0] - 1
 
     def raise_clocks(self, nodes: Ints, rows: Rows) -> Mask:
         """Raise the clocks of `nodes` to at least `rows`, and return which of them changed.
@@ -140,9 +146,11 @@ class _Direction:
 
     def add(self, sources: Ints, targets: Ints) -> None:
         """Add arcs, and keep all arcs sorted by target."""
-        sources, targets = np.concatenate([self.sources, sources]), np.concatenate([self.targets, targets])
+        sources = np.concatenate([self.sources, sources])
+        targets = np.concatenate([self.targets, targets])
         order = np.argsort(targets, kind="stable")
-        self.sources, self.targets = sources[order], targets[order]
+        self.sources = sources[order]
+        self.targets = targets[order]
 
     def settle(self) -> None:
         """Propagate the clocks along real time, chains and arcs until nothing changes."""
@@ -183,7 +191,9 @@ class Precedence:
     def __init__(
         self, chains: Chains, split: bool, times: tuple[Ints, Ints] | None, arcs: tuple[Ints, Ints] | None = None
     ) -> None:
-        self.n, self.split, self.chains = len(chains.of), split, chains
+        self.n = len(chains.of)
+        self.split = split
+        self.chains = chains
         self.steps = 2 if split else 1
         self.width = max(1, len(chains.count))
         if self.n * self.steps * self.width > CELLS_MAX:
@@ -204,7 +214,8 @@ class Precedence:
             on_chain = np.flatnonzero(self.chain >= 0)
             order = on_chain[np.lexsort((self.own[on_chain], self.chain[on_chain]))]
             lines = [line for line in np.split(order, np.cumsum(self.sizes)[:-1]) if len(line) > 1]
-            self._past.lines, self._future.lines = lines, [line[::-1] for line in lines]
+            self._past.lines = lines
+            self._future.lines = [line[::-1] for line in lines]
         if split:
             self.add(txns, self.commit(txns))
         if arcs is not None:

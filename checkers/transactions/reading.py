@@ -50,7 +50,8 @@ from splitbrain.harness.history.repeated_names import may_repeat_names
 from splitbrain.harness.history.validate import MODELS, MalformedError
 
 BLOCK_BYTES: Final = 1 << 22
-INVOKE, SKIPPED = 3, 4
+INVOKE = 3
+SKIPPED = 4
 HUGE: Final = 1 << 62
 _STEP = tuple[Literal["r", "append", "w"], int | str, list[int] | int | None]
 
@@ -77,7 +78,8 @@ _STEPS: Final = msgspec.json.Decoder(list[list[_STEP]])
 _OP: Final = msgspec.json.Decoder(Op)
 _KINDS: Final[dict[str, int]] = {"invoke": INVOKE, "ok": OK, "fail": FAIL, "info": INFO, "fault": SKIPPED}
 _TYPE, _PROCESS, _VALUE = (attrgetter(name) for name in ("type", "process", "value"))
-_TIME, _INDEX = attrgetter("time"), attrgetter("index")
+_TIME = attrgetter("time")
+_INDEX = attrgetter("index")
 _DIGITS_TO_ONE: Final = bytes(ord("1") if chr(byte).isdecimal() and byte < 128 else byte for byte in range(256))
 """Translation that makes every digit a 1."""
 
@@ -164,10 +166,15 @@ class _Reader:
             self._decode_block(block)
         if not self.kinds:
             raise NotPlainError
-        kinds, processes, times = np.concatenate(self.kinds), np.concatenate(self.processes), np.concatenate(self.times)
+        kinds = np.concatenate(self.kinds)
+        processes = np.concatenate(self.processes)
+        times = np.concatenate(self.times)
         if not in_order(np.concatenate(self.indices), times, kinds == INVOKE):
             raise NotPlainError
-        self.kinds, self.processes, self.times, self.indices = [], [], [], []
+        self.kinds = []
+        self.processes = []
+        self.times = []
+        self.indices = []
         heads, end = _pair_events(kinds, processes)
         table = self._build_table(heads, end)
         _require_plain_values(table)
@@ -180,8 +187,10 @@ class _Reader:
     def _build_table(self, heads: Heads, end: Ints) -> Table:
         """Sort the steps by invocation, and number the keys in order of appearance."""
         answered = np.flatnonzero(heads.status == OK)
-        order, unacknowledged = answered[np.argsort(end[answered])], np.flatnonzero(heads.status != OK)
-        parts, self.parts = self.parts, []
+        order = answered[np.argsort(end[answered])]
+        unacknowledged = np.flatnonzero(heads.status != OK)
+        parts = self.parts
+        self.parts = []
         if len(unacknowledged):
             parts = [*parts, self._read_invocations(heads.invoke[unacknowledged])]
             order = np.concatenate([order, unacknowledged])
@@ -203,7 +212,8 @@ class _Reader:
     def _read_blocks(self) -> Iterator[bytes]:
         """Yield blocks of whole lines, without the header and without a truncated last line."""
         offset = self.start
-        self.starts, self.line = [offset], 2 if offset else 1
+        self.starts = [offset]
+        self.line = 2 if offset else 1
         self.file.seek(offset)
         while block := self.file.read(BLOCK_BYTES):
             checkpoint()
@@ -243,7 +253,8 @@ class _Reader:
     def _read_invocations(self, indices: Ints) -> Columns:
         """Read the steps of these invocations in a second pass."""
         values: list[msgspec.Raw] = []
-        first, wanted = 0, indices.tolist()
+        first = 0
+        wanted = indices.tolist()
         for block in self._read_blocks():
             lines = [line for line in block.split(b"\n") if line.strip()]
             while len(values) < len(wanted) and wanted[len(values)] < first + len(lines):

@@ -73,12 +73,16 @@ def find_order(
         ImpossibleError: No such order exists.
         UndecidedError: The search reached a limit of time, work or size.
     """
-    p, strong = problem, level.strength >= SNAPSHOT
-    times, arcs = None, None
+    p = problem
+    strong = level.strength >= SNAPSHOT
+    times = None
+    arcs = None
     if level.order == REAL_TIME:
-        chains, times = chains_by_time(p.invoke, p.response), (p.invoke, p.response)
+        chains = chains_by_time(p.invoke, p.response)
+        times = (p.invoke, p.response)
     elif level.order == SESSION:
-        chains, arcs = chains_by_session(p.session.astype(np.int32), p.ok), _link_indeterminate(p)
+        chains = chains_by_session(p.session.astype(np.int32), p.ok)
+        arcs = _link_indeterminate(p)
     else:
         chains = chains_of_one(p.ok)
     try:

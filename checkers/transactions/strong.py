@@ -133,7 +133,9 @@ class Strong(DependencyGraph):
         self, node_of: Ints, level: Level
     ) -> tuple[list[WriterPair], dict[int, list[tuple[int, int]]], list[Link]]:
         """Return the unordered pairs, the readers of each version, and the rw links from reads of the initial state."""
-        facts, txn, key_of = self.facts, self.table.step_txn, self.table.step_key
+        facts = self.facts
+        txn = self.table.step_txn
+        key_of = self.table.step_key
         by_key: dict[int, list[int]] = {}
         for step in self._find_unordered_writes(level).tolist():
             by_key.setdefault(int(key_of[step]), []).append(step)
@@ -159,7 +161,8 @@ class Strong(DependencyGraph):
     def _search(self, level: Level) -> Outcome:
         """Search under the strictest known order first, because it leaves the fewest choices."""
         writers = np.bincount(self.table.step_key[self._find_unordered_writes(level)])
-        rows, pairs = len(self.rows), int((writers * (writers - 1) // 2).sum())
+        rows = len(self.rows)
+        pairs = int((writers * (writers - 1) // 2).sum())
         is_timed = level.order == REAL_TIME and not self.facts.is_list.any()
         if rows > NODES_MAX or pairs > (TIMED_PAIRS_MAX if is_timed else PAIRS_MAX):
             return Outcome(
@@ -205,7 +208,8 @@ class Strong(DependencyGraph):
 
     def version_orders(self, pairs: list[WriterPair]) -> list[tuple[int, list[int]]]:
         """Return the writers of each key in order: first the known ones, then those that `pairs` orders."""
-        txn, key_of = self.table.step_txn.tolist(), self.table.step_key.tolist()
+        txn = self.table.step_txn.tolist()
+        key_of = self.table.step_key.tolist()
         orders: dict[int, list[int]] = {}
         for step in self.versions.order.tolist():
             rows = orders.setdefault(key_of[step], [])

@@ -26,7 +26,9 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import OK
 from splitbrain.harness.history.scans import SCANS
 
-READ, APPEND, WRITE = 0, 1, 2
+READ = 0
+APPEND = 1
+WRITE = 2
 FUNCTIONS: Final = {"r": READ, "append": APPEND, "w": WRITE}
 SINGLE: Final = {"read": "r", "append": "append", "write": "w"}
 NULL: Final = np.iinfo(np.int64).min
@@ -34,7 +36,9 @@ NULL: Final = np.iinfo(np.int64).min
 UNUSED: Final = NULL + 1
 """The code of a value that is in no step."""
 NO_LIST: Final = -1
-_NOTHING, _NUMBER, _LIST = 0, 1, 2
+_NOTHING = 0
+_NUMBER = 1
+_LIST = 2
 _KINDS: Final[dict[type, int]] = {type(None): _NOTHING, int: _NUMBER, list: _LIST}
 Ints = NDArray[np.int64]
 
@@ -167,7 +171,8 @@ class Columns:
         f = np.fromiter(map(FUNCTIONS.__getitem__, fs), np.uint8, len(steps))
         key = np.fromiter(map(keys.__getitem__, names), np.int32, len(steps))
         kinds = np.fromiter(map(_KINDS.__getitem__, map(type, values)), np.uint8, len(steps))
-        is_list, is_number = kinds == _LIST, kinds == _NUMBER
+        is_list = kinds == _LIST
+        is_number = kinds == _NUMBER
         lists = list(compress(values, is_list.tolist()))
         length = np.where(is_number, np.int32(NO_LIST), np.int32(0))
         length[is_list] = np.fromiter(map(len, lists), np.int32, len(lists))

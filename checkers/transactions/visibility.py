@@ -53,7 +53,8 @@ class Visibility(Ordering):
 
     def _replay(self) -> None:
         """Give each read its nearest writer, and add clauses for everything that goes wrong."""
-        p, place = self.problem, self.order.place
+        p = self.problem
+        place = self.order.place
         self.writer = np.where(self.inference.single, self.inference.writer, INITIAL - 1)
         for read, writer in self._chosen:
             self.writer[read] = writer
@@ -72,7 +73,8 @@ class Visibility(Ordering):
 
     def _check_reads(self, bits: list[int]) -> None:
         """Check every read against the writes that are visible to it."""
-        p, place = self.problem, self.order.place
+        p = self.problem
+        place = self.order.place
         key_writers: dict[int, int] = {}
         value_writers: dict[tuple[int, int], int] = {}
         keys: dict[int, list[int]] = {}
@@ -93,11 +95,15 @@ class Visibility(Ordering):
                 seen |= bits[source] if by >= 0 and self.strength < CAUSAL else further
             if self.strength == MONOTONIC:
                 seen = 0
-            fresh, step = 0, -1
+            fresh = 0
+            step = -1
             for read in self._reads[txn]:
                 if p.read_place[read] != step:  # the reads of one step don't see what the others read
-                    seen, fresh, step = seen | fresh, 0, int(p.read_place[read])
-                key, writer = int(p.read_key[read]), int(self.writer[read])
+                    seen = seen | fresh
+                    fresh = 0
+                    step = int(p.read_place[read])
+                key = int(p.read_key[read])
+                writer = int(self.writer[read])
                 others = key_writers.get(key, 0) & ~value_writers.get((key, int(p.read_value[read])), 0) & ~bits[txn]
                 latest = (seen & others).bit_length() - 1
                 if latest > (-1 if writer == INITIAL else int(place[writer])):

@@ -67,7 +67,9 @@ class Shrinking:
     """
 
     def __init__(self, problem: Problem, level: Level, seconds_left: Callable[[], float]) -> None:
-        self.problem, self.level, self.seconds_left = problem, level, seconds_left
+        self.problem = problem
+        self.level = level
+        self.seconds_left = seconds_left
         order = np.lexsort((problem.write_value, problem.write_key))
         self._writes = order
         self._keys = problem.write_key[order]
@@ -94,7 +96,8 @@ class Shrinking:
     def _find_window(self, blamed: Ints) -> Ints:
         """Grow a window around the blamed transactions until it contains a violation."""
         everyone = np.arange(len(self.problem))
-        blamed, radius = blamed[:8], FIRST_WINDOW // 2
+        blamed = blamed[:8]
+        radius = FIRST_WINDOW // 2
         while len(blamed) and 2 * radius * len(blamed) < len(everyone) and self.seconds_left() > 0:
             near = np.unique(np.concatenate([np.arange(txn - radius, txn + radius) for txn in blamed.tolist()]))
             near = near[(near >= 0) & (near < len(everyone))]
@@ -132,7 +135,8 @@ class Shrinking:
         """Remove chunks of `items` as long as the rest passes the test (delta debugging: Zeller, 2002)."""
         size = len(items) // 2
         while size:
-            start, length = 0, len(items)
+            start = 0
+            length = len(items)
             while start < len(items):
                 if self.seconds_left() <= 0:
                     return items

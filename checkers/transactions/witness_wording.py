@@ -49,7 +49,8 @@ class WitnessWords:
     def anomaly(self, weakest: Level) -> Anomaly:
         """Build the anomaly, given the weakest level that the witness breaks."""
         p = self.problem
-        txns, reads = self.witness.txns.tolist(), self.witness.reads.tolist()
+        txns = self.witness.txns.tolist()
+        reads = self.witness.reads.tolist()
         index = {txn: int(p.invoke[txn]) for txn in txns}
         legend = ", ".join(
             f"{name}: event {index[txn]} of {self.words.process_of(int(p.rows[txn]))}"
@@ -83,7 +84,8 @@ class WitnessWords:
 
     def _name_anomaly(self, level: Level) -> str:
         """Choose among the names that anomalies have where values are unique."""
-        p, reads = self.problem, self.witness.reads
+        p = self.problem
+        reads = self.witness.reads
         if any(self.table.is_absence(int(step)) for step in p.read_step[reads]):
             return PHANTOM
         if level.strength == COMMITTED and len(reads) == 1:
@@ -104,21 +106,24 @@ class WitnessWords:
 
     def _is_intermediate(self, read: int) -> bool:
         """Whether another transaction wrote the value of a read, but none left it."""
-        p, table = self.problem, self.table
+        p = self.problem
+        table = self.table
         same = (table.step_key == p.read_key[read]) & (table.step_value == p.read_value[read])
         rows = table.step_txn[same & (table.step_f == WRITE)]
         return bool((rows != p.rows[p.read_txn[read]]).any()) and not len(p.find_writers(read))
 
     def _is_going_back(self) -> bool:
         """Whether the witness is about two transactions of one session that read one key."""
-        p, reads = self.problem, self.witness.reads
+        p = self.problem
+        reads = self.witness.reads
         readers = set(p.read_txn[reads])
         sessions = set(p.session[p.read_txn[reads]])
         return len(reads) == len(readers) == 2 and len(sessions) == len(set(p.read_key[reads])) == 1
 
     def _is_lost_update(self) -> bool:
         """Whether the witness is about several transactions that read one value of one key and then wrote that key."""
-        p, reads = self.problem, self.witness.reads
+        p = self.problem
+        reads = self.witness.reads
         versions = set(zip(p.read_key[reads], p.read_value[reads], strict=True))
         writers = p.write_txn[p.write_key == p.read_key[reads[0]]]
         return len(reads) > 1 and len(versions) == 1 and bool(np.isin(p.read_txn[reads], writers).all())
@@ -144,12 +149,16 @@ class WitnessWords:
 
     def _explain_single_read(self) -> str:
         """Say who wrote the value of the only read and who overwrote it. Return "" for other witnesses."""
-        p, witness = self.problem, self.witness
+        p = self.problem
+        witness = self.witness
         if len(witness.reads) != 1:
             return ""
         read = int(witness.reads[0])
-        reader, key, value = int(p.read_txn[read]), int(p.read_key[read]), int(p.read_value[read])
-        name, is_absence = self.names[reader], self.table.is_absence(int(p.read_step[read]))
+        reader = int(p.read_txn[read])
+        key = int(p.read_key[read])
+        value = int(p.read_value[read])
+        name = self.names[reader]
+        is_absence = self.table.is_absence(int(p.read_step[read]))
         opening = f"{name} {self.words.describe_step(int(p.read_step[read]))}."
         writes = [
             (int(txn), int(written))
@@ -176,15 +185,15 @@ class WitnessWords:
 
     def _describe_overwrite(self, read: int, other: int, writers: list[int]) -> str:
         """Say how `other` overwrote the value that `writers` had left."""
-        subject, name = self._get_subject(int(self.problem.read_key[read])), self.names[other]
-        new, known = (
-            self._format_write(other, subject),
-            join_words([self.names[txn] for txn in writers]) if writers else "",
-        )
+        subject = self._get_subject(int(self.problem.read_key[read]))
+        name = self.names[other]
+        new = self._format_write(other, subject)
+        known = join_words([self.names[txn] for txn in writers]) if writers else ""
         if self.table.is_absence(int(self.problem.read_step[read])):
             wrote = f"{self._format_key(subject)} = {new}"
             return f"{name} wrote {wrote} after {known}, and" if writers else f"{name} had written {wrote}"
-        p, value = self.problem, self._format_read(read)
+        p = self.problem
+        value = self._format_read(read)
         count = len(p.find_writers(read))
         if writers and len(writers) == count:
             return f"Only {known} wrote {value}, and {name} overwrote it with {new}"

@@ -189,7 +189,8 @@ class Words:
         return edge
 
     def _explain_link(self, link: Link, names: dict[int, str], ways: Mapping[Link, tuple[Link, ...]]) -> str:
-        source, target = names[link.source], names[link.target]
+        source = names[link.source]
+        target = names[link.target]
         conclusion = f", so {source} comes before {target}."
         if link.kind == RT:
             return f"{source} was over before {target} was invoked{conclusion}"

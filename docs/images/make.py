@@ -15,7 +15,8 @@ from playwright.sync_api import sync_playwright
 
 HERE = Path(__file__).parent
 RUN = ("--nemesis", "partition", "--target", "leader", "--replication", "async", "--seed", "11")
-WIDTH, HEIGHT = 1280, 590
+WIDTH = 1280
+HEIGHT = 590
 
 
 def main() -> None:

@@ -98,11 +98,14 @@ def prune(store: Path, limit: Limit, marks: Sequence[Mark], spared: Collection[s
 def _beyond(runs: Sequence[Record], store: Path, limit: Limit) -> list[tuple[str, int]]:
     """Runs beyond the limit that still have files, the oldest first, with their sizes in bytes."""
     oldest = clock.utc_now() - timedelta(days=min(limit.number, 36_500)) if limit.unit == "days" else None
-    beyond, count, total = [], 0, 0
+    beyond = []
+    count = 0
+    total = 0
     for record in runs:
         if not (_is_run(store, record.run) and (size := _size(store / record.run))):
             continue
-        count, total = count + 1, total + size
+        count = count + 1
+        total = total + size
         if oldest is not None:
             too_much = datetime.fromisoformat(record.at) < oldest
         else:

@@ -73,7 +73,8 @@ class Run:
     @property
     def history_path(self) -> Path:
         """The history: `history.jsonl` during the run, the compressed file afterwards."""
-        recorded, packed = self.file(HISTORY), self.file(PACKED)
+        recorded = self.file(HISTORY)
+        packed = self.file(PACKED)
         return packed if packed.exists() and not recorded.exists() else recorded
 
     @property

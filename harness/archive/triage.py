@@ -189,7 +189,8 @@ def triage(records: Iterable[Record], marks: Iterable[Mark] = (), until: str = "
         for finding in _triage_combination(key, combination, nights, known)
     ]
     findings.sort(key=lambda one: (STATES.index(one.state), one.configuration.key, one.fault))
-    newest, shown = len(nights) - 1, nights[-WINDOW:]
+    newest = len(nights) - 1
+    shown = nights[-WINDOW:]
     return Triage(
         tuple(shown),
         tuple(findings),
@@ -256,8 +257,10 @@ def _triage_failures(
     anomaly: str, failures: _Failures, combination: _Combination, nights: Sequence[str], mark: Mark | None
 ) -> Triaged | None:
     """The finding; None if it last failed before the window."""
-    failing, newest = sorted(failures.nights), len(nights) - 1
-    last, begun = failing[-1], failing[-1]
+    failing = sorted(failures.nights)
+    newest = len(nights) - 1
+    last = failing[-1]
+    begun = failing[-1]
     if newest - last >= WINDOW or failures.example is None:
         return None
     has_returned = False
@@ -308,7 +311,8 @@ def _last_good(combination: _Combination, before: int) -> Record | None:
 
 def _dates_between(nights: Sequence[str]) -> Iterable[str]:
     """The dates from the first to the last night that have no runs."""
-    day, last = date.fromisoformat(nights[0]), date.fromisoformat(nights[-1])
+    day = date.fromisoformat(nights[0])
+    last = date.fromisoformat(nights[-1])
     while day < last:
         if day.isoformat() not in nights:
             yield day.isoformat()

@@ -71,7 +71,10 @@ class RemoteError(InfrastructureError):
     """
 
     def __init__(self, node: str, command: str, status: int | None, output: str = "") -> None:
-        self.node, self.command, self.status, self.output = node, command, status, output
+        self.node = node
+        self.command = command
+        self.status = status
+        self.output = output
         outcome = "no answer before the deadline" if status is None else f"exit status {status}"
         tail = output.strip().splitlines()[-3:]
         shown = " ".join(command.split())

@@ -75,7 +75,9 @@ class Output:
     """
 
     def __init__(self, stream: TextIO, *, neutral: bool = False, vital: bool = False) -> None:
-        self._stream, self._neutral, self._vital = stream, neutral, vital
+        self._stream = stream
+        self._neutral = neutral
+        self._vital = vital
 
     @property
     def styled(self) -> TextIO:

@@ -235,7 +235,8 @@ class MatrixCampaign(Campaign):
 
     def _cells(self) -> list[Cell]:
         """Select the rows. On Docker, "all" means only the named rows that are marked as suitable for it."""
-        promises, rows = self.promises, self.options.rows
+        promises = self.promises
+        rows = self.options.rows
         judged: Mapping[str, Sequence[str]] = {name: judged_guarantees(name, promises) for name in promises.workloads}
         named = named_cells(promises, judged)
         if not self.is_simulated and promises.scenarios:
@@ -291,7 +292,8 @@ def plan_of(cell: Cell, given: TableOptions, on: str, number: int) -> Plan:
         on: The environment.
         number: Which run it is, from 0.
     """
-    system, workload = registry.load("systems", given.system), registry.load("workloads", cell.workload)
+    system = registry.load("systems", given.system)
+    workload = registry.load("workloads", cell.workload)
     chosen = {**cell.configuration, **cell.options}
     named = named_apart(system.options, system.name, workload.options)
     options: dict[str, Setting] = {

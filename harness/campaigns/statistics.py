@@ -72,7 +72,8 @@ def _binomial_cdf(failures: int, runs: int, p: float) -> float:
 
 def _find_root(decreasing: Callable[[float], float]) -> float:
     """Bisect for the zero of a decreasing function in [0, 1]."""
-    low, high = 0.0, 1.0
+    low = 0.0
+    high = 1.0
     for _ in range(60):
         middle = (low + high) / 2
         if decreasing(middle) > 0:

@@ -59,7 +59,8 @@ def main(argv: Sequence[str]) -> int:
         UsageError: The name cannot be used, or its folder exists.
     """
     given = build_parser().parse_args(argv)
-    name, module = given.name, f"{given.name.replace('-', '_')}_system"
+    name = given.name
+    module = f"{given.name.replace('-', '_')}_system"
     if not re.fullmatch(r"[a-z][a-z0-9]*(-[a-z0-9]+)*", name):
         raise UsageError(f"A product cannot be called {name!r}. Use small letters, digits and single hyphens.")
     if name in registry.names("systems"):

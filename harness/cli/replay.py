@@ -49,7 +49,8 @@ def main(argv: Sequence[str]) -> int:
         return 0 if facts["same"] else 255
     lines = [f"{facts['outcome']}: {'the same run again' if facts['same'] else 'NOT the same run'}"]
     for name, digests in facts["digests"].items():
-        stored, again = digests["stored"], digests["again"]
+        stored = digests["stored"]
+        again = digests["again"]
         sign = "?" if not stored else "=" if stored == again else "≠"
         lines.append(f"  {sign} {name:<8} {again}" + ("" if sign == "=" else f"  stored: {stored or '-'}"))
     if facts["first_difference"]:

@@ -144,7 +144,8 @@ def _resolve_file(path: Path) -> Test:
 def _shrink_bugs(given: Any) -> int:
     """Shrink the first failure of each bug, and print a table; returns 2 if one was not found, else 1."""
     sizes = ("operations", "faults", "clients", "nodes")
-    bugs, rows = planted_bugs.load(), []
+    bugs = planted_bugs.load()
+    rows = []
     table = Table(("bug", "anomaly", *sizes, "runs", "seconds", "minimal"), quiet=given.json)
     for name in bugs.choose(given.bugs):
         _, first = bugs.first_failure(name, 1, SEARCH_LIMIT)

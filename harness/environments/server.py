@@ -180,7 +180,8 @@ def descendants(keeper: int) -> dict[int, str]:
     children: dict[int, list[int]] = {}
     for pid, status in fields.items():
         children.setdefault(int(status[1]), []).append(pid)
-    todo, family = [keeper], {}
+    todo = [keeper]
+    family = {}
     while todo:
         for pid in children.get(todo.pop(), ()):
             todo.append(pid)

@@ -137,10 +137,12 @@ class WrongRate:
     async def _measure_drift(self, node: str) -> DriftSample:
         """Read a clock twice, and time the readings with the harness's clock."""
         loop = asyncio.get_running_loop()
-        began_s, first_ns = loop.time(), await self._clocks.offset_ns(node)
+        began_s = loop.time()
+        first_ns = await self._clocks.offset_ns(node)
         first_read_s = loop.time()
         await asyncio.sleep(LOOK_S)
-        slept_s, last_ns = loop.time(), await self._clocks.offset_ns(node)
+        slept_s = loop.time()
+        last_ns = await self._clocks.offset_ns(node)
         return DriftSample(first_ns, last_ns, (slept_s - first_read_s) * 1000, (loop.time() - began_s) * 1000)
 
     def _draw_ppm(self) -> int:
@@ -157,13 +159,16 @@ class Strobe:
     def __init__(self, context: FaultContext) -> None:
         self._clocks, self._random = context.interface(Clocks), context.random
         self._task: asyncio.Task[None] | None = None
-        self._ended, self._jumps = False, 0
+        self._ended = False
+        self._jumps = 0
 
     async def inject(self, nodes: Nodes) -> Evidence:
         size_ms = math.exp(self._random.uniform(*map(math.log, STROBE_MS))) * self._random.choice((-1, 1))
         offset_ns = int(size_ms * MILLISECOND_NS)
-        self._ended, self._jumps = False, 0
-        away, back = await self._jump(nodes, offset_ns), await self._jump(nodes, 0)
+        self._ended = False
+        self._jumps = 0
+        away = await self._jump(nodes, offset_ns)
+        back = await self._jump(nodes, 0)
         proven = all(is_near(away[node], offset_ns) and is_near(back[node], 0) for node in nodes)
         self._task = repeat_until_lifted(self._repeat(nodes, offset_ns))
         text = f"read back: {format_offsets(away)}, then {format_offsets(back)}"
@@ -172,7 +177,8 @@ class Strobe:
 
     async def lift(self, nodes: Nodes) -> Evidence:
         self._ended = True
-        task, self._task = self._task, None
+        task = self._task
+        self._task = None
         if task is not None:
             await task
         evidence = await reset_clocks(self._clocks, nodes, await read_offsets(self._clocks, nodes))

@@ -76,7 +76,8 @@ class Encounters:
 
         The answer is None, too, if nothing met the fault, but it was too short to expect that.
         """
-        before, now = self._count, await self._read_count(nodes)
+        before = self._count
+        now = await self._read_count(nodes)
         if self._interface is None or now is None:
             return None
         if before is None:  # the probes are not over, and only the packets of connections are certainly the servers'

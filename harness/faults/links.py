@@ -143,12 +143,15 @@ class ShapedLinks:
 
     async def _measure_order(self, shape: LinkShape) -> tuple[str, bool]:
         """Count duplicated and reordered packets. Returns the counts as text, and whether they match the shape."""
-        text, fits = "", True
+        text = ""
+        fits = True
         for link, before in self._duplicates_before.items():
             duplicates = overtook = sent = 0
             for _ in range(BURSTS_MAX):
                 more, late = await self._burst(link, shape)
-                duplicates, overtook, sent = duplicates + more, overtook + late, sent + PROBES
+                duplicates = duplicates + more
+                overtook = overtook + late
+                sent = sent + PROBES
                 if (duplicates or not shape.duplicate) and (overtook or not shape.reorder):
                     break
             text += f"; {link[0]}→{link[1]} of {sent} probes {duplicates} came again, {overtook} overtook"

@@ -21,11 +21,13 @@ class Membership:
     """Removes one node; lifting it adds the node again."""
 
     def __init__(self, cluster: Cluster, system: ChangesMembers) -> None:
-        self._cluster, self._system = cluster, system
+        self._cluster = cluster
+        self._system = system
 
     async def inject(self, nodes: Nodes) -> Evidence:
         """Remove the first of the nodes, and wait until the leader no longer counts it."""
-        node, loop = nodes[0], asyncio.get_running_loop()
+        node = nodes[0]
+        loop = asyncio.get_running_loop()
         refusal = await self._system.remove_node(self._cluster, node)
         deadline_s = loop.time() + (WAIT_S if refusal is None else 0.0)
         members = await self._system.members(self._cluster)
@@ -46,7 +48,8 @@ class Membership:
         Raises:
             InfrastructureError: The node is still not a member after WAIT_S.
         """
-        refusal, loop = None, asyncio.get_running_loop()
+        refusal = None
+        loop = asyncio.get_running_loop()
         deadline_s = loop.time() + WAIT_S
         while loop.time() < deadline_s:
             members = await self._system.members(self._cluster)

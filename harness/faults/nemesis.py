@@ -60,8 +60,11 @@ class FaultNemesis:
     ) -> None:
         self.turn = asyncio.Lock()
         self._head_start_s = head_start_s
-        self._plan, self._faults, self._cluster = plan, faults, cluster
-        self._situation, self._holder = situation, holder
+        self._plan = plan
+        self._faults = faults
+        self._cluster = cluster
+        self._situation = situation
+        self._holder = holder
         self._runners: dict[int, FaultRunner] = {}
         self._encounters: dict[FaultRunner, Encounters] = {}
         self._lifted_s: float | None = None
@@ -181,7 +184,8 @@ class FaultNemesis:
 
     async def _lift(self, runner: FaultRunner, op: Op, others: Sequence[FaultRunner]) -> Op:
         """Lift the fault, and record whether the servers ran into it, if that can be counted."""
-        encounters, reached = self._encounters.get(runner), None
+        encounters = self._encounters.get(runner)
+        reached = None
         if encounters is not None and runner.active is not None:
             reached = await encounters.until_now(runner.active["nodes"])
         lifted = await runner.lift(op, _build_scene(self._cluster, others))

@@ -47,7 +47,8 @@ class Partition:
         self.cuts: tuple[Cut, ...] = ()
         self.exact_cuts = context.planned.cuts
         self._net = net or context.interface(Net)
-        self._context, self._between_servers = context, between_servers
+        self._context = context
+        self._between_servers = between_servers
         self._detail = ""
         self.probing: asyncio.Task[None] | None = None
         self.after_probes: Callable[[], Awaitable[None]] | None = None
@@ -131,13 +132,15 @@ class Partition:
         return Evidence(text, proven=not silent)
 
     def _choose_shape(self) -> Shape:
-        context, scene = self._context, self.scene
+        context = self._context
+        scene = self.scene
         if self.exact_cuts is not None:
             cuts = resolve_cuts(self.exact_cuts, self.nodes, scene)
             if isinstance(cuts, str):
                 raise NotNow(f"the cluster has no {cuts}")
             return exactly(cuts, self.nodes)
-        shape, is_random = context.planned.partition, context.target == "random"
+        shape = context.planned.partition
+        is_random = context.target == "random"
         if shape == "auto":
             shape = "random-halves" if is_random else "isolate"
         if is_random:  # leaves the choice to the shape

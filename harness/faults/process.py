@@ -125,14 +125,16 @@ class RepeatedRestart:
         self._counts: dict[str, int] = {}
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        self._counts, self._ended = dict.fromkeys(nodes, 0), False
+        self._counts = dict.fromkeys(nodes, 0)
+        self._ended = False
         evidence = await self._restart(nodes if self._together else nodes[:1])
         self._task = repeat_until_lifted(self._repeat(nodes))
         return evidence
 
     async def lift(self, nodes: Nodes) -> Evidence:
         self._ended = True
-        task, self._task = self._task, None
+        task = self._task
+        self._task = None
         if task is not None:
             await task
         evidence = await self._once.lift(nodes)

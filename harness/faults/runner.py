@@ -35,7 +35,8 @@ class FaultRunner:
     """
 
     def __init__(self, name: str, kind: FaultKind, context: FaultContext) -> None:
-        self.name, self.kind = name, kind
+        self.name = name
+        self.kind = kind
         self.fault = kind.make(context)
         self.active: dict[str, Any] | None = None
         self.context = context
@@ -83,7 +84,8 @@ class FaultRunner:
 
     async def heal(self) -> None:
         """Lift what is in force, without evidence."""
-        fault, self.active = self.active, None
+        fault = self.active
+        self.active = None
         if fault is not None:
             if isinstance(self.fault, ChoosesTargets):
                 self.fault.scene = Scene()

@@ -87,7 +87,8 @@ class Offers:
         if self._best and time > (self._best[0][1].time or 0):
             return
         if self._best and time < (self._best[0][1].time or 0):
-            self._best, self._weights = [], []
+            self._best = []
+            self._weights = []
         self._best.append((index, answer, rest))
         self._weights.append(weight)
 
@@ -159,7 +160,8 @@ class Mix(_Choice, frozen=True):
             if step is not None:
                 after = (*generators[:index], step[1], *generators[index + 1 :])
                 return step[0], Mix(after, index if isinstance(step[0], Pending) else None)
-            generators, chosen = generators[:index] + generators[index + 1 :], None
+            generators = generators[:index] + generators[index + 1 :]
+            chosen = None
         return None
 
 

@@ -127,7 +127,8 @@ class ThreadContext(msgspec.Struct, eq=False, gc=False):  # a Struct because sev
 
     def restrict(self, allowed: Allowed) -> ThreadContext:
         mask = self.table.mask(allowed)
-        free, threads = self.free_mask & mask, self.allowed & mask
+        free = self.free_mask & mask
+        threads = self.allowed & mask
         return ThreadContext(self.time_ns, self.random, self.table, free, threads, self.processes, self.cursor)
 
     # ── for the interpreter ──────────────────────────────────────────────────────────────────────────────────────────

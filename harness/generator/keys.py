@@ -54,14 +54,17 @@ class SequentialKeys(msgspec.Struct, frozen=True):
     begun: bool = False
 
     def op(self, ctx: Context) -> Next:
-        position, current, begun = self.position, self.current, self.begun
+        position = self.position
+        current = self.current
+        begun = self.begun
         while position < len(self.keys):
             if not begun:
                 current = _with_key(self.keys[position], self.make(self.keys[position]))
             step = ask(current, ctx)
             if step is not None:
                 return step[0], SequentialKeys(self.keys, self.make, position, step[1], True)
-            position, begun = position + 1, False
+            position = position + 1
+            begun = False
         return None
 
     def update(self, ctx: Context, event: Op) -> Generator:
@@ -83,11 +86,13 @@ class ConcurrentKeys(msgspec.Struct, frozen=True):
 
     def op(self, ctx: Context) -> Next:
         threads = self.threads or self._group_threads(ctx)
-        groups, taken = list(self.groups) or [None] * len(threads), self.taken
+        groups = list(self.groups) or [None] * len(threads)
+        taken = self.taken
         offers = Offers(len(groups))
         for index, group in enumerate(groups):
             restricted = ctx.restrict(threads[index])
-            before, step = group, ask(group, restricted)
+            before = group
+            step = ask(group, restricted)
             # Its last operations must end before a group moves on, or the next key's generator would receive their
             # events.
             while step is None and taken < len(self.keys) and restricted.all_free():
@@ -103,7 +108,8 @@ class ConcurrentKeys(msgspec.Struct, frozen=True):
         return chosen, msgspec.structs.replace(self, groups=tuple(offers.alternatives), taken=taken, threads=threads)
 
     def _group_threads(self, ctx: Context) -> tuple[frozenset[int | str], ...]:
-        workers, size = [thread for thread in ctx.threads if isinstance(thread, int)], self.threads_per_key
+        workers = [thread for thread in ctx.threads if isinstance(thread, int)]
+        size = self.threads_per_key
         if len(workers) < size:
             raise SplitbrainError(
                 f"Each key needs {size} workers, but there are {len(workers)}: raise the concurrency."

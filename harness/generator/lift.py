@@ -152,7 +152,8 @@ class Concat(msgspec.Struct, frozen=True):
     touched: bool = False
 
     def op(self, ctx: Context) -> Next:
-        position, current = self.position, self._head()
+        position = self.position
+        current = self._head()
         while True:
             step = current.op(ctx) if current is not None else None
             if step is not None:

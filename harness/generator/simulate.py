@@ -108,7 +108,8 @@ class _Simulation:
         now_ns = max(op.time or 0, self.ctx.time_ns)
         op = self._record(at(op, op.process, now_ns))
         if op.type != "invoke":
-            self.ctx, self.generator = self.ctx.at(now_ns), rest
+            self.ctx = self.ctx.at(now_ns)
+            self.generator = rest
             return
         self.ctx = self.ctx.busy(self.ctx.thread(op.process), now_ns)
         self.generator = tell(rest, self.ctx, op)

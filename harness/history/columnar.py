@@ -77,7 +77,8 @@ _EXAMPLES: Final[dict[int, Any]] = {ABSENT: None, NUMBER: 1, PAIR: [1, 2], SILEN
 _NEED_A_CLOSER_LOOK: Final = ("put", "add", "increment", "broadcast", "echo", "send", "poll")
 _ADAPTED: Final = ("kafka", *EVENTUAL_MODELS)
 UNUSED: Final = "unused"
-_UNUSED, _VERSIONS = (UNUSED, UNUSED), ("generation", "log_index")
+_UNUSED = (UNUSED, UNUSED)
+_VERSIONS = ("generation", "log_index")
 _WORDS: Final = ("key", "node")
 """The fields whose value may be a word that ends with a number."""
 _SIMPLE: Final = {int, str, type(None)}
@@ -253,7 +254,8 @@ class _Reader:
         if _MARK in text:
             return None
         classes = np.frombuffer(text.translate(_CLASSES), dtype=np.uint8)
-        digits, after = classes[:-1] == 1, classes[1:]
+        digits = classes[:-1] == 1
+        after = classes[1:]
         if bool(np.any(digits & (after == 2))):
             return None
         marks = np.flatnonzero(digits & (after == 4))
@@ -277,7 +279,8 @@ class _Reader:
             return None
         block = _Block(len(lines))
         for number in present.tolist():
-            shape, rows = self.known[number], np.flatnonzero(shape_ids == number)
+            shape = self.known[number]
+            rows = np.flatnonzero(shape_ids == number)
             assert shape is not None
             if not self._fill(block, rows, shape, numbers, begins[rows], first):
                 return None
@@ -594,7 +597,8 @@ def completions(
     #   sorted_process  0 0 0 1 1
     #   sorted_invokes  T F T T F
     #   after_invoke    F T F F T
-    sorted_process, sorted_invokes = small[rows], is_invoke[rows]
+    sorted_process = small[rows]
+    sorted_invokes = is_invoke[rows]
     after_invoke = np.zeros(len(rows), dtype=np.bool_)
     np.logical_and(sorted_process[1:] == sorted_process[:-1], sorted_invokes[:-1], out=after_invoke[1:])
     if bool(np.any(sorted_invokes == after_invoke)):

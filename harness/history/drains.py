@@ -85,7 +85,9 @@ def _as_dequeue(op: Op, process: int | str, value: Any) -> Op:
 
 def _count_missing(events: Sequence[Op]) -> int:
     """Count the elements that may have been enqueued and are not known to have been dequeued."""
-    enqueued, dequeued, calls = Counter[bytes](), Counter[bytes](), dict[int | str, Op]()
+    enqueued = Counter[bytes]()
+    dequeued = Counter[bytes]()
+    calls = dict[int | str, Op]()
     for op in events:
         if op.type == "invoke":
             calls[op.process] = op

@@ -73,6 +73,7 @@ def _find_refutation(history: History, fault: FaultWindow) -> str:
     if not len(answered):
         return ""
     row = answered[0]
-    node, f = operations.names[operations.node[row]], operations.fs[operations.f[row]]
+    node = operations.names[operations.node[row]]
+    f = operations.fs[operations.f[row]]
     later_s = (int(operations.response_ns[row]) - fault.start_ns) / 1e9
     return f"{fault.id} did not stop {node}: it answered the operation {f!r} {later_s:.2f} s after the injection began."

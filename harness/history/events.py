@@ -38,7 +38,11 @@ class Events(Sequence[Op]):
             firsts: The index of each block's first event.
             count: The total number of events.
         """
-        self._path, self._starts, self._ends, self._firsts, self._count = path, starts, ends, firsts, count
+        self._path = path
+        self._starts = starts
+        self._ends = ends
+        self._firsts = firsts
+        self._count = count
         self._file = file.fileno()
         self._stamp = self._read_stamp()
         finalize(self, file.close)

@@ -24,7 +24,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
-NO_ORDER, SESSION, REAL_TIME = 0, 1, 2
+NO_ORDER = 0
+SESSION = 1
+REAL_TIME = 2
 UNCOMMITTED, COMMITTED, MONOTONIC, ATOMIC, CAUSAL, PARALLEL, SNAPSHOT, SERIAL = range(8)
 
 

@@ -188,7 +188,8 @@ def apart(events: list[Event]) -> list[Event] | None:
         open_ops = running.setdefault(process, [])
         if process != NEMESIS and event.type == "invoke":
             if open_ops:
-                process, unused = unused, unused + 1
+                process = unused
+                unused = unused + 1
             open_ops.append((event, process))
         elif process != NEMESIS:
             position = _find_invocation(event, [op for op, _ in open_ops])

@@ -17,7 +17,9 @@ from splitbrain.harness.base.deadline import checkpoint, with_checkpoints
 from splitbrain.harness.history.op import NEMESIS, Op, canonical
 
 NEVER: Final = np.iinfo(np.int64).max
-OK, FAIL, INFO = 0, 1, 2
+OK = 0
+FAIL = 1
+INFO = 2
 
 
 class Interner:
@@ -103,7 +105,11 @@ def pair(events: Sequence[Op]) -> Operations:
     A completion without an invocation is ignored here: the reader refuses such files.
     """
     rows = _pair_events(events)
-    names, keys, values, fs, errors = Interner(), Interner(), Interner(), Interner(), Interner()
+    names = Interner()
+    keys = Interner()
+    values = Interner()
+    fs = Interner()
+    errors = Interner()
     kinds = {"ok": OK, "fail": FAIL, "info": INFO, "invoke": INFO}
 
     def column(numbers: Iterable[int], dtype: Any) -> Any:

@@ -282,11 +282,13 @@ def _read_array(raw: bytes) -> _File:
         line = raw.count(b"\n", 0, int(byte[1]) if byte else len(raw)) + 1
         raise _LineError(line, f"this is not a whole JSON array: {json_problem(error)}") from error
     elements: list[tuple[int, bytes]] = []
-    end, line = 0, 1
+    end = 0
+    line = 1
     for item in with_checkpoints(items):
         text = bytes(item)
         start = raw.index(text, end)
-        line, end = line + raw.count(b"\n", end, start), start + len(text)
+        line = line + raw.count(b"\n", end, start)
+        end = start + len(text)
         elements.append((line, text))
         line += text.count(b"\n")
     header = _parse_header(*elements[0]) if elements else None

@@ -89,7 +89,8 @@ class EventStream:
                 if not newline:
                     rest += block
                     continue
-                text, rest = rest + text, rest_of_block
+                text = rest + text
+                rest = rest_of_block
                 yield self._decode(text)
                 self._line += text.count(b"\n") + 1
             whole, cut = without_cut_line(rest)
@@ -109,7 +110,8 @@ class EventStream:
     def _decode(self, text: bytes) -> list[Op]:
         """Decode and validate whole lines."""
         events, broken = events_in(text, self._line)
-        take, ops = self._check.take, list[Op]()
+        take = self._check.take
+        ops = list[Op]()
         for event in events:
             if 0 <= self._index <= event.index == self.count:
                 self._index = event.index
@@ -138,10 +140,12 @@ class EventStream:
         """Set the event's index to its position. Raises `StreamError` if it belongs before an earlier line."""
         if self.count and (event.index < 0) != (self._index < 0):
             raise StreamError("some events have an index and others have none")
-        early, self._index = event.index < self._index, event.index
+        early = event.index < self._index
+        self._index = event.index
         if event.index < 0 and self._time is not None:
             time = None if event.time is None or event.time < 0 else event.time
-            early, self._time = time is not None and time < self._time, time
+            early = time is not None and time < self._time
+            self._time = time
             if event.type != "invoke":
                 self._last_end_ns = time
             elif time is not None and time == self._last_end_ns:

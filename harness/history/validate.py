@@ -449,7 +449,8 @@ class EventCheck:
 
     def __init__(self, header: Header, place: Callable[[int], str]) -> None:
         self.model, self.functions = header.model, functions_of(header.model)
-        self._nil_reads, self._place = header.nil_reads, place
+        self._nil_reads = header.nil_reads
+        self._place = place
         self._running: dict[int | str, Event] = {}
         rules = [(kind, f, _need(needs, kind)) for f, needs in self.functions.items() for kind in _KINDS]
         self._unconstrained = {(kind, f) for kind, f, need in rules if need in (None, ANYTHING)}
@@ -516,7 +517,8 @@ class EventCheck:
         """Say how the scans that a well-formed operation `f` `answered` differ from those `asked`; "" if they don't."""
         if not self._may_scan(f) or list_queries(asked) == list_queries(answered):
             return ""
-        wanted, found = shown(list_queries(asked)), shown(list_queries(answered))
+        wanted = shown(list_queries(asked))
+        found = shown(list_queries(answered))
         return f"a txn must read the ranges and predicates of its invocation, {wanted}, not {found}"
 
     def _may_scan(self, f: str) -> bool:

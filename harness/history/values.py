@@ -19,7 +19,11 @@ from typing import Any, Final, overload
 import numpy as np
 from numpy.typing import NDArray
 
-ABSENT, NUMBER, PAIR, OTHER, SILENT = 0, 1, 2, 3, 4
+ABSENT = 0
+NUMBER = 1
+PAIR = 2
+OTHER = 3
+SILENT = 4
 """The tags of values: null, an integer, a pair of integers, anything else, and missing (which counts as null)."""
 FEW: Final = 1000
 """After this many single lookups, all values are converted to Python objects at once."""
@@ -30,7 +34,8 @@ def ranks(numbers: NDArray[np.int64]) -> tuple[NDArray[np.int64], NDArray[np.int
     """Return each number's rank and the sorted distinct numbers: [30, 10, 30] → ([1, 0, 1], [10, 30])."""
     if not len(numbers):
         return np.zeros(0, dtype=np.int64), numbers
-    low, high = int(numbers.min()), int(numbers.max())
+    low = int(numbers.min())
+    high = int(numbers.max())
     if high - low > _DENSE * len(numbers) + 1000:
         distinct, inverse = np.unique(numbers, return_inverse=True)
         return inverse.astype(np.int64), distinct
@@ -53,7 +58,10 @@ class Values(Sequence[Any]):
     def __init__(
         self, numbers: NDArray[np.int64], firsts: NDArray[np.int64], seconds: NDArray[np.int64], others: list[Any]
     ) -> None:
-        self.numbers, self.firsts, self.seconds, self.others = numbers, firsts, seconds, others
+        self.numbers = numbers
+        self.firsts = firsts
+        self.seconds = seconds
+        self.others = others
         self._pairs_from = 1 + len(numbers)
         self._others_from = self._pairs_from + len(firsts)
         self._length = self._others_from + len(others)
@@ -74,10 +82,12 @@ class Values(Sequence[Any]):
         paired = np.flatnonzero(tag == PAIR)
         plain = np.flatnonzero(tag == NUMBER)
         ranked, numbers = ranks(np.concatenate([first[plain], first[paired], second[paired]]))
-        left, right = ranked[len(plain) : len(plain) + len(paired)], ranked[len(plain) + len(paired) :]
+        left = ranked[len(plain) : len(plain) + len(paired)]
+        right = ranked[len(plain) + len(paired) :]
         # Pack the two ranks of a pair into one integer. With numbers = [3, 5, 9], the pair [9, 5] is 2 * 3 + 1 = 7.
         pair_ranks, distinct = ranks(left * max(1, len(numbers)) + right)
-        firsts, seconds = distinct // max(1, len(numbers)) + 1, distinct % max(1, len(numbers)) + 1
+        firsts = distinct // max(1, len(numbers)) + 1
+        seconds = distinct % max(1, len(numbers)) + 1
         codes = np.zeros(len(tag), dtype=np.int32)
         codes[plain] = 1 + ranked[: len(plain)]
         codes[paired] = 1 + len(numbers) + pair_ranks
@@ -111,5 +121,6 @@ class Values(Sequence[Any]):
     @cached_property
     def _all(self) -> list[Any]:
         numbers = self.numbers.tolist()
-        lefts, rights = self.numbers[self.firsts - 1].tolist(), self.numbers[self.seconds - 1].tolist()
+        lefts = self.numbers[self.firsts - 1].tolist()
+        rights = self.numbers[self.seconds - 1].tolist()
         return [None, *numbers, *map(list, zip(lefts, rights, strict=True)), *self.others]

@@ -75,11 +75,14 @@ class ClientProgram(asyncio.SubprocessProtocol):
         self.opened_with: dict[str, Any] = {}
         self.operations: frozenset[str] | None = None
         self.exited = asyncio.Future[None]()
-        self._answer, self._request_id = asyncio.Future[Answer](), 0
+        self._answer = asyncio.Future[Answer]()
+        self._request_id = 0
         self._asked_s = 0.0
         self._buffers = {STDOUT: bytearray(), STDERR: bytearray()}
         self._last_lines: deque[str] = deque(maxlen=LINES_QUOTED)
-        self._stray_line, self._has_logged_stray_line, self._stderr_lines = "", False, 0
+        self._stray_line = ""
+        self._has_logged_stray_line = False
+        self._stderr_lines = 0
 
     @classmethod
     async def start(cls, command: str) -> ClientProgram:
@@ -95,7 +98,8 @@ class ClientProgram(asyncio.SubprocessProtocol):
         """
         self._request_id += 1
         self._asked_s = asyncio.get_running_loop().time()
-        self._answer, self._stray_line = asyncio.Future(), ""
+        self._answer = asyncio.Future()
+        self._stray_line = ""
         request = {"id": self._request_id, **fields, "timeout_ms": round(timeout_s * TIMEOUT_SHARE * 1000)}
         line = msgspec.json.encode({name: value for name, value in request.items() if value is not None})
         self._stdin.write(line + b"\n")

@@ -209,7 +209,10 @@ class ProgramClient:
     """Implements `Client` of `harness.interfaces.protocols` on a program."""
 
     def __init__(self, programs: ClientPrograms, cluster: Cluster, home: str, options: Mapping[str, Any]) -> None:
-        self._programs, self._cluster, self._home, self._options = programs, cluster, home, options
+        self._programs = programs
+        self._cluster = cluster
+        self._home = home
+        self._options = options
         self._timeout_s = max(options["deadline_s"] - MARGIN_S, options["deadline_s"] / 2)
         self._opening: asyncio.Task[ClientProgram] | None = None
         self._opened_at = home
@@ -284,7 +287,8 @@ def with_client_programs(system: System, plan: Plan, workload: NamesOperations) 
     """
     if environment_traits(plan.on).is_simulated:
         raise PlanError("A client program needs real time, so it cannot run in the simulation: add --on local.")
-    programs, changed = ClientPrograms(plan, workload), copy.copy(system)
+    programs = ClientPrograms(plan, workload)
+    changed = copy.copy(system)
 
     async def wait_ready(cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
         await system.wait_ready(cluster, options, timeout_s)

@@ -65,7 +65,10 @@ class Command:
         net: Net | None,
     ) -> None:
         self._product: System = registry.load("systems", context.plan.system)
-        self._cluster, self._inject, self._lift, self._net = context.cluster, inject, lift, net
+        self._cluster = context.cluster
+        self._inject = inject
+        self._lift = lift
+        self._net = net
 
     async def inject(self, nodes: Nodes) -> Evidence:
         if self._net is None:

@@ -21,7 +21,8 @@ class FreshKeys:
     """Implements `Client` of `harness.interfaces.protocols`."""
 
     def __init__(self, client: Client, prefix: str) -> None:
-        self._client, self._prefix = client, prefix
+        self._client = client
+        self._prefix = prefix
 
     async def invoke(self, op: Op) -> Op:
         """Add the prefix to every key, also inside a transaction, and remove it from the completion."""

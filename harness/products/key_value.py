@@ -83,7 +83,10 @@ class KeyValueClient:
     """Implements `harness.interfaces.protocols.Client` on `Store`."""
 
     def __init__(self, product: KeyValue, members: Members, home: str, options: Mapping[str, Any]) -> None:
-        self._product, self._members, self._home, self._options = product, members, home, options
+        self._product = product
+        self._members = members
+        self._home = home
+        self._options = options
         self._deadline_s = float(options.get("deadline_s", 2.0)) - MARGIN_S
         self._hops = bool(options.get("hops"))
         self._stores: dict[tuple[str, bool], Any] = {}
@@ -92,7 +95,8 @@ class KeyValueClient:
 
     async def invoke(self, op: Op) -> Op:
         """Run one operation on the node that it names, or else on the client's own node."""
-        node, store = op.node or self._home, None
+        node = op.node or self._home
+        store = None
         self._is_writing = False
         try:
             async with asyncio.timeout(self._deadline_s):
@@ -195,7 +199,8 @@ class KeyValueClient:
     async def _store(self, node: str, *, chosen: bool) -> Any:
         """Return a cached connection to a node. `chosen` tells the product that a session hops to this node."""
         if (node, chosen) not in self._stores:
-            options, connect = {**self._options, "node_chosen": chosen}, self._product.connect
+            options = {**self._options, "node_chosen": chosen}
+            connect = self._product.connect
             store = await self._call(connect, self._members[node], options, self._deadline_s)
             self._stores[node, chosen] = store
         return self._stores[node, chosen]
@@ -205,8 +210,10 @@ class KeyValueClient:
 
     def _drop(self) -> None:
         """Forget all connections. Their thread may still wait for an answer; it closes them when it is done."""
-        stores, self._stores = self._stores, {}
-        threads, self._threads = self._threads, ThreadPoolExecutor(1, thread_name_prefix=f"{self._product.name}-client")
+        stores = self._stores
+        self._stores = {}
+        threads = self._threads
+        self._threads = ThreadPoolExecutor(1, thread_name_prefix=f"{self._product.name}-client")
         for store in stores.values():
             if asyncio.iscoroutinefunction(store.close):
                 closing = asyncio.ensure_future(store.close())
@@ -226,7 +233,8 @@ def run_steps(steps: list[Any], values: dict[str, Any]) -> tuple[list[Any], set[
     Returns:
         The steps with what the reads returned, and the keys that were written.
     """
-    results, changed = [], set()
+    results = []
+    changed = set()
     for f, key, argument in steps:
         name = str(key)
         if f not in WRITES:

@@ -28,7 +28,8 @@ class Elastic(System):
 
     async def members(self, cluster: Cluster) -> tuple[str, ...] | None:
         """Return the members that the leader reports; None while no node leads."""
-        leader, members = await self.leader(cluster), self.members_of(cluster)
+        leader = await self.leader(cluster)
+        members = self.members_of(cluster)
         if leader is None:
             return None
         names = await call(self.list_members, members[leader])
@@ -46,7 +47,8 @@ class Elastic(System):
         return refusal
 
     async def _ask_leader(self, cluster: Cluster, ask: Callable[[Node, Node], Any], node: str) -> str | None:
-        leader, members = await self.leader(cluster), self.members_of(cluster)
+        leader = await self.leader(cluster)
+        members = self.members_of(cluster)
         if leader is None:
             return "no node leads"
         try:

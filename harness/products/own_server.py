@@ -154,7 +154,8 @@ class OwnServer(System):
         """
         files: dict[str, Path] = {}
         for name in filter(None, self.settings["server_files"].split(",")):
-            path, root = Path(name), Path()
+            path = Path(name)
+            root = Path()
             if not path.exists():
                 raise PlanError(f"--server-files: there is no {name!r}.")
             if path.is_absolute() or ".." in path.parts:

@@ -109,7 +109,10 @@ class SqlStore:
     """
 
     def __init__(self, product: Sql, node: Node, options: Mapping[str, Any], deadline_s: float) -> None:
-        self._product, self._node, self._options, self._deadline_s = product, node, options, deadline_s
+        self._product = product
+        self._node = node
+        self._options = options
+        self._deadline_s = deadline_s
         self._connections: dict[bool, Any] = {}
         self.served_by = node.name
         mode = options["read"]

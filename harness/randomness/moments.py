@@ -95,10 +95,12 @@ class MomentRandom(_RecordingRandom):
     def _hash(self, key: tuple[int, int], bits: int) -> int:
         """The finalizer of SplitMix64 (Steele, Lea and Flood, OOPSLA 2014) over seed, moment and turn."""
         state = _mix(_mix(self._salt ^ key[0] * GOLDEN & MASK) + (key[1] + 1) * GOLDEN & MASK)
-        number, width = state, 64
+        number = state
+        width = 64
         while width < bits:
             state = _mix(state + GOLDEN & MASK)
-            number, width = number << 64 | state, width + 64
+            number = number << 64 | state
+            width = width + 64
         return number >> width - bits
 
 

@@ -43,7 +43,8 @@ class Streams:
 
     def by_moment(self, now_ns: Callable[[], int], remembered: Memory) -> None:
         """Make new streams key their draws by time, and replay `remembered`."""
-        self._now_ns, self._remembered = now_ns, remembered
+        self._now_ns = now_ns
+        self._remembered = remembered
 
     def remember(self, now_ns: Callable[[], int]) -> None:
         """Make new streams draw sequentially, and record the time of each draw."""

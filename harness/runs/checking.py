@@ -207,7 +207,8 @@ def check_for_page(path: Path, progress: Progress) -> Checked:
 
 def undecided(path: Path, reason: str) -> Checked:
     """Return the inconclusive result for a history that could not be read or streamed."""
-    counts, headline = Counts(0, 0, 0, 0), "The history could not be judged."
+    counts = Counts(0, 0, 0, 0)
+    headline = "The history could not be judged."
     result = Result("inconclusive", headline, encodable(path.name), counts, (), reason=encodable(reason))
     return Checked(result, stories.story_without_history(result))
 
@@ -426,7 +427,8 @@ def _judge(history: History, options: CheckOptions, budget: Budget, run: Run | N
 
 
 def _choose_checkers(history: History, options: CheckOptions) -> list[Any]:
-    model, rows = history.header.model, history.operations
+    model = history.header.model
+    rows = history.operations
     functions = {rows.fs[code] for code in rows.function_codes()}
     if options.checkers:
         chosen = suites.named(options.checkers)

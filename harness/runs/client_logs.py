@@ -21,7 +21,9 @@ def logged_to(file: Path, tell: Callable[[str], None] | None = None) -> Iterator
     """
     handler = logging.FileHandler(file, encoding="utf-8", delay=True)
     handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
-    logger, before, warnings = logging.getLogger(), threading.excepthook, _Warnings(tell)
+    logger = logging.getLogger()
+    before = threading.excepthook
+    warnings = _Warnings(tell)
     logger.addHandler(handler)
     if tell is not None:
         logger.addHandler(warnings)

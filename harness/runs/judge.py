@@ -157,7 +157,8 @@ def verify_certificates(
     began_ns = budget.now_ns()
     if verify == "quick":
         left_s = min(left_s, (began_ns - budget.started_ns) / 1e9 + QUICK_S)
-    verdicts, refuted = [], False
+    verdicts = []
+    refuted = False
     for verdict in result.verdicts:
         spent_s = (budget.now_ns() - began_ns) / 1e9
         checker = by_name.get(verdict.checker)

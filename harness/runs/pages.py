@@ -126,7 +126,8 @@ def judge_levels(result: Result, history: History | None) -> list[Verdict]:
     from splitbrain.checkers.protocol import Budget
     from splitbrain.reports.levels import states_of, undecided
 
-    budget, verdicts = Budget(LEVELS_BUDGET_S), list[Verdict]()
+    budget = Budget(LEVELS_BUDGET_S)
+    verdicts = list[Verdict]()
     if history is None or result.outcome != "violation" or len(history.operations) > LEVELS_ROWS_MAX:
         return verdicts
     checkers = _list_checkers_of_levels()
@@ -178,7 +179,8 @@ def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[
 def current_versions(system: System) -> dict[str, str]:
     """Return the versions of splitbrain and Python, and the commits of code that runs from a git checkout."""
     code = Path(getattr(sys.modules.get(type(system).__module__), "__file__", None) or __file__)
-    own, commit = _describe_commit(Path(__file__)), _describe_commit(code)
+    own = _describe_commit(Path(__file__))
+    commit = _describe_commit(code)
     versions = {"splitbrain": f"{version('splitbrain')}{own}", "Python": platform.python_version()}
     return versions | ({code.name: commit.removeprefix(", ")} if commit not in ("", own) else {})
 

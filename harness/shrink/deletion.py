@@ -20,7 +20,8 @@ T = TypeVar("T")
 
 def delete_all(items: Iterable[T], still_fails: Callable[[list[T]], bool]) -> tuple[list[T], int]:
     """Delete items in passes until a pass deletes nothing. Returns the remaining items and the number of trials."""
-    kept, trials = list(items), 0
+    kept = list(items)
+    trials = 0
     while True:
         before = len(kept)
         kept, pass_trials = _delete_blocks(kept, still_fails)
@@ -30,13 +31,16 @@ def delete_all(items: Iterable[T], still_fails: Callable[[list[T]], bool]) -> tu
 
 
 def _delete_blocks(items: list[T], still_fails: Callable[[list[T]], bool]) -> tuple[list[T], int]:
-    end, trials, size = len(items), 0, max(1, len(items) // 2)
+    end = len(items)
+    trials = 0
+    size = max(1, len(items) // 2)
     while end > 0:
         size = min(size, end)
         trials += 1
         without = items[: end - size] + items[end:]
         if still_fails(without):
-            items, end = without, end - size
+            items = without
+            end = end - size
             size *= 2
         elif size > 1:
             size //= 2

@@ -88,7 +88,8 @@ def with_gaps(plan: Plan, gaps: Sequence[tuple[float, float]], started_ns: int) 
     """
     if not is_remembering(plan) or not gaps:
         return plan
-    skips, removed_ns = parse_skips(str(plan.world.get("skips", ""))), 0
+    skips = parse_skips(str(plan.world.get("skips", "")))
+    removed_ns = 0
     for at_s, length_s in gaps:
         length_ns = round(length_s * 1e9)
         skips = with_skip(skips, started_ns + round(at_s * 1e9) - removed_ns, length_ns)

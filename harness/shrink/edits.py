@@ -170,7 +170,8 @@ def close_gaps(plan: Plan, started_ns: int = 0) -> Plan | None:
     spans = [(op.at_s, op.at_s) for op in operations(plan) if op.phase == "main"]
     spans += [(fault.at_s, fault.at_s + (fault.duration_s or 0.0)) for fault in faults(plan) if fault.is_timed]
     # With longest = 0.6, the spans (0, 1) and (5, 5) give the gap (5, 3.4): what began at 5 now begins at 1.6.
-    gaps, busy_until = [], 0.0
+    gaps = []
+    busy_until = 0.0
     for began, ended in sorted(spans):
         if began - busy_until > longest + LEAST_GAP_S:
             gaps.append((began, began - busy_until - longest))

@@ -86,7 +86,8 @@ def _logged_digest(run: Run) -> str:
 
 def _first_difference(stored: Path, again: Path) -> str:
     """The first line that differs, in both files; "" if none does."""
-    lines, others = read_content(stored).splitlines(), read_content(again).splitlines()
+    lines = read_content(stored).splitlines()
+    others = read_content(again).splitlines()
     for number, (line, other) in enumerate(zip(lines, others, strict=False), 1):
         if line != other:
             return f"line {number}: stored {line.decode()[:200]}, again {other.decode()[:200]}"

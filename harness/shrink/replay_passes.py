@@ -68,14 +68,17 @@ def _compress_time(search: Search) -> None:
 def _trim_start(search: Search) -> None:
     """Bisect for the latest start that still fails. The remaining events keep their draws."""
     moments = edits.times(search.plan)
-    low, high = 0, len(moments) - 1
+    low = 0
+    high = len(moments) - 1
     removed_s = 0.0
     while low < high:
         middle = (low + high + 1) // 2
-        started_ns, at_s = search.started_ns, moments[middle]
+        started_ns = search.started_ns
+        at_s = moments[middle]
         # `moments` has the original times, but every accepted cut moves the plan earlier.
         if search.try_adopt(edits.cut_before(search.plan, at_s - removed_s, started_ns), 2):
-            low, removed_s = middle, at_s - edits.SLACK_S
+            low = middle
+            removed_s = at_s - edits.SLACK_S
         else:
             high = middle - 1
     search.report("start", search.plan)
@@ -92,7 +95,8 @@ def _keep_witness(search: Search) -> None:
 def trim_end(search: Search, seeds: int | None = None) -> None:
     """Bisect for a short prefix that still fails. Failing is not monotonic, so a shorter one may exist."""
     moments = edits.times(search.plan)
-    low, high = 0, len(moments) - 1
+    low = 0
+    high = len(moments) - 1
     while low < high:
         middle = (low + high) // 2
         if search.try_adopt(edits.cut_after(search.plan, moments[middle]), seeds):

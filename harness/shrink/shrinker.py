@@ -274,7 +274,8 @@ class Search:
 
     def adopt_first_failing(self, candidates: Iterable[Plan], until_ns: int | None = None) -> int | None:
         """Adopt the first candidate that fails. Returns its position (1 = first), or None if none fails in time."""
-        remaining, tried = iter(candidates), 0
+        remaining = iter(candidates)
+        tried = 0
         while batch := list(islice(remaining, self.width)):
             fresh = [plan for plan in batch if digest(plan) not in self.passed]
             if self.now_ns() > self.deadline_ns:
@@ -418,7 +419,8 @@ def _smaller_guesses(failure: FailingRun, size: tuple[int, int], allowance_s: fl
     """Yield guesses below `size` (faults, operations) until `allowance_s` is spent. A repeated one gets a new seed."""
     seen: set[bytes] = set()
     for number, guess in enumerate(guesses(failure)):
-        faults, operations = len(guess.faults or ()), len(guess.operations or ())
+        faults = len(guess.faults or ())
+        operations = len(guess.operations or ())
         if faults <= size[0] and operations <= size[1] and (faults, operations) != size:
             yield reseed(guess, number if (key := digest(guess)) in seen else 0)
             seen.add(key)

@@ -78,7 +78,8 @@ def _distinct_plans(
 
 def _find_windows(failure: FailingRun, count: int) -> list[_Window]:
     """Return a window for every `count` consecutive faults, those with most of the witness first."""
-    plan, unit = failure.exact, edits.unit_s(failure.exact)
+    plan = failure.exact
+    unit = edits.unit_s(failure.exact)
     faults = failure.with_fixed_times().faults or ()
     starts_s = failure.fault_starts_s
     order = sorted(range(len(faults)), key=lambda index: starts_s[index])
@@ -86,7 +87,8 @@ def _find_windows(failure: FailingRun, count: int) -> list[_Window]:
     if count == 0:
         if not moments:
             return []
-        from_s, to_s = max(0.0, min(moments) - BEFORE_UNITS * unit), max(moments) + unit
+        from_s = max(0.0, min(moments) - BEFORE_UNITS * unit)
+        to_s = max(moments) + unit
         return [_Window((), from_s, to_s, ((from_s, to_s),))]
     windows = []
     for first in range(len(order) - count + 1):
@@ -119,7 +121,8 @@ def _build_plans(failure: FailingRun, window: _Window, ops: Sequence[PlannedOp])
     """Yield the window as a plan that starts at time 0: first with fixed times, then with the faults' triggers."""
     if not ops:
         return
-    plan, start_s = failure.exact, window.from_s
+    plan = failure.exact
+    start_s = window.from_s
     timed = failure.with_fixed_times().faults or ()
     kept = [
         replace(timed[index], at_s=round(max(0.0, timed[index].at_s - start_s), 9)) for index in window.fault_indexes

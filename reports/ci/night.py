@@ -37,7 +37,8 @@ def render_night_markdown(summary: NightSummary) -> str:
 def _rows(summary: NightSummary) -> Iterator[tuple[str, ...]]:
     for finding in summary.triage.of(*STATES):
         cells = (finding.word, inert(finding.headline), describe_place(finding), how_often(finding), finding.since)
-        run, link = escaped(inert(finding.example.run)), _link_run(summary, finding)
+        run = escaped(inert(finding.example.run))
+        link = _link_run(summary, finding)
         yield *map(escaped, cells), f"[{run}]({link})" if link else run
 
 
@@ -101,7 +102,8 @@ def render_night_junit(summary: NightSummary) -> bytes:
 
 def _add_case(suite: ElementTree.Element, combination: Combination) -> None:
     seconds = sum(record.duration_s for record in combination.records)
-    name, group = inert(combination.fault), inert(combination.configuration)
+    name = inert(combination.fault)
+    group = inert(combination.configuration)
     case = ElementTree.SubElement(suite, "testcase", classname=group, name=name, time=f"{seconds:.1f}")
     if combination.crashed and combination.state not in URGENT:
         crash = combination.crashed[0]

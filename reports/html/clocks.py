@@ -18,11 +18,14 @@ from typing import Any, Final
 from splitbrain.harness.history import History
 from splitbrain.reports.text import inert
 
-WIDTH, HEIGHT, MIDDLE = 1000.0, 40.0, 20.0
+WIDTH = 1000.0
+HEIGHT = 40.0
+MIDDLE = 20.0
 MARGIN: Final = 2.0
 FINEST_MS: Final = 1.0
 """Smaller offsets are drawn as zero."""
-ROWS_MAX, POINTS_MAX = 100, 5_000
+ROWS_MAX = 100
+POINTS_MAX = 5_000
 
 
 @dataclass(frozen=True)
@@ -87,5 +90,6 @@ def _height(offset_ms: float, full: float) -> float:
 
 def _format_range(samples: list[tuple[int, float]]) -> str:
     offsets = [offset for _, offset in samples]
-    low, high = round(min(0.0, *offsets)), round(max(0.0, *offsets))
+    low = round(min(0.0, *offsets))
+    high = round(max(0.0, *offsets))
     return f"{low:+,d} … {high:+,d} ms" if (low, high) != (0, 0) else "right"

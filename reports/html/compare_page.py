@@ -24,7 +24,8 @@ CHANGES: Final = {"new": "new in B", "open": "in both", "resolved": "resolved in
 
 def render_comparison(comparison: Comparison) -> bytes:
     """The page."""
-    a, b = comparison.a, comparison.b
+    a = comparison.a
+    b = comparison.b
     end_ns = max(a.result.duration_ns, b.result.duration_ns, 1)
     return render_page(
         "compare.html",
@@ -112,7 +113,8 @@ def _draw_axis(end_ns: int) -> Markup:
 
 
 def _figure(figure: Figure) -> dict[str, Any]:
-    values, largest = {"A": figure.a, "B": figure.b}, max(figure.a, figure.b) or 1
+    values = {"A": figure.a, "B": figure.b}
+    largest = max(figure.a, figure.b) or 1
     return {
         "name": figure.name,
         "change": figure.change,

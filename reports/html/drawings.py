@@ -18,7 +18,10 @@ from splitbrain.reports.story.calls import READS, Call, call_of, step_text, whol
 from splitbrain.reports.text import inert, moment_text, name_text
 
 SIGNS: Final = {"held": "✓", "broken": "✗", "unknown": "?"}
-WIDTH, GAP_X, GAP_Y, LINE = 656, 12, 16, 46
+WIDTH = 656
+GAP_X = 12
+GAP_Y = 16
+LINE = 46
 WORDS: Final = {
     "wr": ("saw it", "{target} read what {source} wrote"),
     "ww": ("wrote after it", "{target}’s value follows {source}’s"),
@@ -28,7 +31,8 @@ WORDS: Final = {
     "cm": ("another saw both", "a third transaction had to see {source}, and yet read what {target} wrote"),
 }
 """The label and the explanation of each kind of dependency."""
-TRANSACTIONS_MAX, STEPS_MAX = 16, 4
+TRANSACTIONS_MAX = 16
+STEPS_MAX = 4
 
 
 # ── levels ───────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -39,7 +43,8 @@ def draw_levels(levels: Sequence[Level], states: Mapping[str, Kept]) -> Markup:
     columns = 1 + max(level.column for level in levels)
     box_width = (WIDTH - GAP_X * (columns - 1)) // columns
     positions = {level.name: (level.column * (box_width + GAP_X), level.row * (LINE + GAP_Y)) for level in levels}
-    lines, boxes = [], []
+    lines = []
+    boxes = []
     for level in levels:
         x, y = positions[level.name]
         for weaker in level.implies:
@@ -118,7 +123,8 @@ def _steps_of(call: Call) -> list[list[Any]]:
 
 def _ends_of(edge: Any, source: Sequence[list[Any]], target: Sequence[list[Any]]) -> tuple[int | None, int | None]:
     """Return the indices of the steps that an edge connects; None if it connects whole transactions."""
-    kind, key = edge[2], json_key(edge[3])
+    kind = edge[2]
+    key = json_key(edge[3])
     if kind not in {"wr", "ww", "rw"}:
         return None, None
 
@@ -129,7 +135,8 @@ def _ends_of(edge: Any, source: Sequence[list[Any]], target: Sequence[list[Any]]
             if json_key(step_key) == key and (f in READS) == (letter == "r")
         ]
 
-    source_steps, target_steps = places(source, kind[0]), places(target, kind[1])
+    source_steps = places(source, kind[0])
+    target_steps = places(target, kind[1])
     if kind == "wr":  # the write whose value was read
         for at in reversed(source_steps):
             value = source[at][2]
@@ -178,7 +185,8 @@ class _Box:
 def _draw_ring(boxes: Sequence[_Box], edges: Sequence[Any], width: int, box_width: int) -> Markup:
     """The transactions in two columns, so that each arrow leads to a neighbour: down on the right, up on the left."""
     half = (len(boxes) + 1) // 2
-    right, left = range(1, half + 1), [0, *range(len(boxes) - 1, half, -1)]
+    right = range(1, half + 1)
+    left = [0, *range(len(boxes) - 1, half, -1)]
     positions: dict[int, tuple[int, int]] = {}
     row_height = max(item.height for item in boxes) + 34
     for x, column in ((1, left), (width - box_width - 1, right)):
@@ -224,7 +232,8 @@ def _draw_arrow(
     """Draw a labelled arrow from a step of one transaction to a step of the next."""
     (x, y), (to_x, to_y) = positions[start], positions[end]
     label = words if key is None else f"{words}: {name_text(key, 10)}"
-    y, to_y = y + _line_y(boxes[start].leaves), to_y + _line_y(boxes[end].enters)
+    y = y + _line_y(boxes[start].leaves)
+    to_y = to_y + _line_y(boxes[end].enters)
     if x == to_x:  # same column: route the arrow along the side that faces the other column
         side, direction = (x + box_width, 1) if x < box_width else (x, -1)
         path = f"M{side} {y}H{side + (10 + start % 2 * 7) * direction}V{to_y}H{side + 2 * direction}"

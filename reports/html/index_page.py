@@ -26,7 +26,8 @@ NEEDS_MAX: Final = 4
 GRID_ROWS: Final = 40
 FIRST_ROWS: Final = 30
 WEEK: Final = 7
-BAR, HEIGHT = 10, 100
+BAR = 10
+HEIGHT = 100
 """Width and height in the coordinates of the charts."""
 WORDS: Final[dict[str, str]] = {"valid": "Valid", **{state: state.capitalize() for state in STATES}}
 SIGNS: Final = {"new": "● ", "open": "○ ", "flaky": "◐ "}
@@ -194,11 +195,13 @@ class _Table:
         bars: dict[str, str] = {}
         for place, night in enumerate(self.triage.nights):
             if records := nights.get(night):
-                state, share = self.state(records), _failed(records) / max(1, sum(record.decided for record in records))
+                state = self.state(records)
+                share = _failed(records) / max(1, sum(record.decided for record in records))
                 height = 2 if state == "valid" else max(6, min(24, round(24 * share)) if state != "untested" else 12)
                 bars[state] = f"{bars.get(state, '')}M{5 * place} {24 - height}h4v{height}h-4z"
         week = [record for night in self.triage.nights[-WEEK:] for record in nights.get(night, ())]
-        failed, runs = _failed(week), sum(record.runs for record in week)
+        failed = _failed(week)
+        runs = sum(record.runs for record in week)
         newest = max(nights)
         return {
             "state": self.state(nights[newest]),

@@ -145,7 +145,8 @@ def _pack_texts(blobs: Blobs, operations: Operations, rows: NDArray[np.int64]) -
     blobs.add_texts("fs", [inert(str(f), 60) for f in operations.fs])
     for name, words in (("keys", operations.keys), ("names", operations.names)):
         blobs.add_texts(name, [inert(word if isinstance(word, str) else json_text(word), 120) for word in words])
-    values, limit = format_values(operations.values), 0
+    values = format_values(operations.values)
+    limit = 0
     for limit in _LIMITS:
         # Texts deflate to less than a quarter.
         if sum(min(len(value), limit) for value in values) <= 4 * TEXTS_BYTES_MAX:
@@ -166,7 +167,8 @@ def format_values(values: Sequence[Any]) -> list[str]:
 def encode_errors(operations: Operations, rows: NDArray[np.int64]) -> tuple[NDArray[np.int64], list[str]]:
     """A code per row into a list of error texts; 0 is none."""
     if operations.error is not None:
-        codes, values = operations.error[rows].astype(np.int64), operations.errors
+        codes = operations.error[rows].astype(np.int64)
+        values = operations.errors
     else:
         interner = Interner()
         errors = (operations.events[at].error if at >= 0 else None for at in operations.completion[rows].tolist())
@@ -188,13 +190,16 @@ def _pack_histograms(
     `counted` in assets/data.js does the same for the operations that a filter keeps.
     """
     known = took >= 0
-    status, start, took = operations.status[known].astype(np.int64), start[known], took[known]
+    status = operations.status[known].astype(np.int64)
+    start = start[known]
+    took = took[known]
     scale = SLICES / max(1, last - first)
     begun, ended = (
         np.minimum(((moment - first) * scale).astype(np.int64), SLICES - 1) for moment in (start, start + took)
     )
     logarithms = np.log10(np.maximum(took, 1))
-    low, high = float(logarithms.min(initial=6)), float(logarithms.max(initial=0))
+    low = float(logarithms.min(initial=6))
+    high = float(logarithms.max(initial=0))
     low, high = (low, high) if high - low >= 1 else (low - 0.5, low + 0.5)
     bins = np.clip(((logarithms - low) / (high - low) * BINS).astype(np.int64), 0, BINS - 1)
     blobs.add("rate", np.bincount(status * SLICES + ended, minlength=3 * SLICES))

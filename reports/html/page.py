@@ -54,7 +54,9 @@ from splitbrain.reports.text import count_text, counted, duration_text, inert, j
 
 SCRIPTS: Final = ("data", "filter", "lanes", "draw", "charts", "details", "timeline", "controls", "page")
 """In the order in which they are joined into one script."""
-ANOMALIES_MAX, EXAMPLES_MAX, FAULTS_MAX = 100, 5, 500
+ANOMALIES_MAX = 100
+EXAMPLES_MAX = 5
+FAULTS_MAX = 500
 _ICON: Final = (
     '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 32 32"><circle cx="16" cy="16" r="16" fill="{}"/>'
     '<text x="16" y="24" font-size="22" text-anchor="middle" fill="#fff" font-family="sans-serif">{}</text></svg>'
@@ -106,9 +108,12 @@ class Content:
 
 def render_html(content: Content) -> str:
     """The page as text."""
-    result, story, history = content.result, content.story, content.history
+    result = content.result
+    story = content.story
+    history = content.history
     all_findings = findings(result)
-    style, script = read_assets("page.css"), bundle_scripts(*SCRIPTS)
+    style = read_assets("page.css")
+    script = bundle_scripts(*SCRIPTS)
     data, packed = _build_script_data(content, all_findings) if history is not None else ({}, "")
     example = _find_story_finding(all_findings, story)
     cycle = draw_cycle(example.anomaly, history.operations) if example and history and story.links else None
@@ -188,7 +193,8 @@ def _format_title(text: str) -> str:
 
 def _list_facts(content: Content) -> Iterator[tuple[str, str]]:
     """Summarize system, load and faults, as (label, text)."""
-    result, plan = content.result, content.result.plan
+    result = content.result
+    plan = content.result.plan
     on = plan.get("on")
     where = "simulated" if environment_traits(on).is_simulated else f"on {inert(str(on), 20)}"
     if plan:
@@ -301,7 +307,8 @@ def _format_interval(start_ns: int | None, stop_ns: int | None) -> str:
 def _describe_levels(content: Content) -> dict[str, Any] | None:
     """The levels of consistency as a picture, and as rows for a small screen."""
     verdicts = [*content.result.verdicts, *content.levels]
-    levels, states = levels_for(verdicts), states_of(verdicts)
+    levels = levels_for(verdicts)
+    states = states_of(verdicts)
     if not levels:
         return None
     rows = [
@@ -365,7 +372,9 @@ def _format_setting(value: Any) -> str:
 
 def _build_script_data(content: Content, all_findings: Sequence[NumberedAnomaly]) -> tuple[dict[str, Any], str]:
     """What the timeline needs: plain facts, and the packed columns."""
-    history, story, result = content.history, content.story, content.result
+    history = content.history
+    story = content.story
+    result = content.result
     assert history is not None
     blobs = Blobs()
     anomalies = list_examples(story, all_findings[:ANOMALIES_MAX])

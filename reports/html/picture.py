@@ -20,9 +20,14 @@ from splitbrain.reports.story.picture import CLIENTS_MAX, IN_ROW, NODES_MAX, Axi
 from splitbrain.reports.story.structure import NodeRow, Shown, Story, Trouble
 from splitbrain.reports.text import count_text, pause_text
 
-HEAD, NODE, CLIENT, THIN, FOOT = 30, 36, 62, 22, 20
+HEAD = 30
+NODE = 36
+CLIENT = 62
+THIN = 22
+FOOT = 20
 """Heights of rows."""
-WIDE, NARROW = 440, 270
+WIDE = 440
+NARROW = 270
 """The minimum width of the picture in pixels, on a wide screen and on a phone."""
 LETTER: Final = 7.3
 """How wide a letter is at most, in pixels."""
@@ -69,7 +74,8 @@ def draw_story(story: Story) -> Picture | None:
     clients = list(dict.fromkeys(operation.client for operation in story.operations))[:CLIENTS_MAX]
     picture = Picture()
     picture.add(HEAD, _draw_numbers(story, axis, timed))
-    node_tops, client_tops = {}, {}
+    node_tops = {}
+    client_tops = {}
     for row in nodes[:1]:
         node_tops[row.node] = picture.height
         picture.add(NODE, _draw_node(row, axis), row.node)
@@ -151,7 +157,8 @@ def _fit_label(texts: Sequence[str], room: float, **attributes: object) -> Itera
 
 def _clip(axis: Axis, start: int, stop: int | None) -> tuple[float, float] | None:
     """Return an interval's (left, right) as shares of the width; None if it is outside the picture."""
-    first, last = axis.times[0], axis.times[-1]
+    first = axis.times[0]
+    last = axis.times[-1]
     stop = last if stop is None else stop
     if stop <= first or start > last:
         return None
@@ -169,7 +176,8 @@ def _draw_node(row: NodeRow, axis: Axis) -> Iterator[Markup]:
     for span in row.roles:
         if extent := _clip(axis, span.start_ns, span.stop_ns):
             height = 2 if span.state == "follower" else BAR
-            left, width = extent[0], extent[1] - extent[0]
+            left = extent[0]
+            width = extent[1] - extent[0]
             yield element(
                 "rect", x=share(left), width=share(width), y=middle - height / 2, height=height, rx=2, class_=span.state
             )
@@ -178,7 +186,8 @@ def _draw_node(row: NodeRow, axis: Axis) -> Iterator[Markup]:
             )
     for trouble in row.troubles:
         if trouble.condition in IN_ROW and (extent := _clip(axis, trouble.start_ns, trouble.stop_ns)):
-            left, width = extent[0], extent[1] - extent[0]
+            left = extent[0]
+            width = extent[1] - extent[0]
             kind = trouble.condition
             yield element(
                 "rect", x=share(left), width=share(width), y=middle - BAR / 2, height=BAR, rx=2, class_=f"node-{kind}"

@@ -25,7 +25,8 @@ def render_page(template: str, scripts: Sequence[str] = (), *, connects: bool = 
         connects: Whether the page may talk to the server that it comes from.
         values: What the template shows. Everything is escaped.
     """
-    style, script = read_assets("page.css", "runs.css"), bundle_scripts("shell", *scripts)
+    style = read_assets("page.css", "runs.css")
+    script = bundle_scripts("shell", *scripts)
     policy = content_policy(style, script) + ("; connect-src 'self'" if connects else "")
     page = load_template(template).render(style=style, script=script, policy=policy, **values)
     return page.encode(errors="backslashreplace")  # a path may hold any bytes

@@ -85,7 +85,8 @@ class Call:
 def call_of(operations: Operations, row: int) -> Call:
     """The operation of a row."""
     node = operations.names[operations.node[row]]
-    completion, response_ns = int(operations.completion[row]), int(operations.response_ns[row])
+    completion = int(operations.completion[row])
+    response_ns = int(operations.response_ns[row])
     version = (int(operations.generation[row]), int(operations.log_index[row]))
     return Call(
         row=row,

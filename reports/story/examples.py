@@ -112,7 +112,8 @@ def missed_writes(history: History, keys: Iterable[Any], missing_since: MissingS
         keys: The keys to search.
         missing_since: Selects the writes to consider, and from when.
     """
-    initial, final = Interner.token(history.header.initial), _find_final_reads(history.operations)
+    initial = Interner.token(history.header.initial)
+    final = _find_final_reads(history.operations)
     for calls in calls_by_key(history.operations, keys):
         examples = _missed_on_key(calls, initial, missing_since)
         if (simplest := min(examples, key=lambda example: example.rank(final), default=None)) is not None:
@@ -232,7 +233,8 @@ def _list_relevant_keys(anomaly: Anomaly) -> Iterator[Any]:
 
 def _missing_element(anomaly: Anomaly, writer: Call, reader: Call) -> Example | None:
     """Describe a list, a set or a queue that lacks what was put in; None for any other anomaly."""
-    value, key = value_of(writer.argument), "" if writer.key is None else name_text(writer.key, 24)
+    value = value_of(writer.argument)
+    key = "" if writer.key is None else name_text(writer.key, 24)
     summary = f"{_describe_acknowledgement(writer, writer.f, value, key)} {later(writer, reader)} {reader.client}"
     if anomaly.name in ("lost-element", "lost", "stale-read") and reader.f == "read" and writer.f in ("append", "add"):
         summary += f" read {key or 'it'}, and {value} was not there."

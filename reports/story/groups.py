@@ -75,7 +75,8 @@ def group_anomalies(
 
 def _make_group(result: Result, verdict: Verdict, anomalies: Sequence[Anomaly]) -> Group:
     """Group the anomalies of one kind that one verdict of the result holds."""
-    name, guarantee = anomalies[0].name, anomalies[0].guarantee
+    name = anomalies[0].name
+    guarantee = anomalies[0].guarantee
     kind = kind_of(name, guarantee, [verdict, *result.verdicts])
     total = anomaly_count(verdict)
     everything_stored = total == len(verdict.anomalies)
@@ -166,7 +167,8 @@ def with_counterexample(
 def _find_circumstance(call: Call, row: NodeRow | None) -> _Circumstance:
     if row is None or call.stop_ns is None:
         return _Circumstance(call.node, "", "", leads=False)
-    role, trouble = role_at(row, call.stop_ns), trouble_at(row, call.stop_ns)
+    role = role_at(row, call.stop_ns)
+    trouble = trouble_at(row, call.stop_ns)
     leads = role is not None and role.state in ("leader", "replaced")
     if trouble is not None:
         return _Circumstance(call.node, trouble.condition, trouble.fault, leads)

@@ -115,7 +115,9 @@ def _check_append(target: _List, append: _Append) -> Iterator[tuple[bool, Exampl
         return
     own = next((read for read in later_reads if read.call.process == append.call.process), None)
     read = own or later_reads[0]
-    writer, key, value = append.call, name_text(target.key, 24), value_of(append.value)
+    writer = append.call
+    key = name_text(target.key, 24)
+    value = value_of(append.value)
     is_gone = len(later_reads) >= READS_MIN
     state = "gone" if is_gone else "missing"
     summary = (

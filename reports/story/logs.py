@@ -195,7 +195,8 @@ def _scan_logs(nodes: Path, skipped: Container[str]) -> Iterator[tuple[str, str,
     """Every line of every log: (node, file, number, the line, the line without its time)."""
     for path in sorted(nodes.glob("*/*")) if nodes.is_dir() and not nodes.is_symlink() else ():
         checkpoint()
-        node, size = path.parent.name, 0
+        node = path.parent.name
+        size = 0
         if path.is_symlink() or path.parent.is_symlink() or not path.is_file() or node in skipped:
             continue
         with path.open("rb") as lines:

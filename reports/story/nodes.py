@@ -142,7 +142,8 @@ def _with_restarts(node: str, events: Sequence[LogEvent], troubles: Sequence[Tro
 def _find_roles(events: Sequence[LogEvent], troubles: Sequence[Trouble], end_ns: int) -> Iterator[Span]:
     """Yield the spans of leading and following, according to the node's own log."""
     state: State | None = None
-    since_ns, generation = 0, 0
+    since_ns = 0
+    generation = 0
     for event in events:
         if event.kind not in _STATE_AFTER:
             continue
@@ -153,7 +154,8 @@ def _find_roles(events: Sequence[LogEvent], troubles: Sequence[Trouble], end_ns:
             until_ns = _end_of_leadership(troubles, since_ns, until_ns)
         if state is not None and until_ns > max(0, since_ns):
             yield Span(state, max(0, since_ns), until_ns, generation)
-        state, since_ns = _STATE_AFTER[event.kind], event.time_ns
+        state = _STATE_AFTER[event.kind]
+        since_ns = event.time_ns
         generation = event.generation or (generation if event.kind == "deposed" else 0)
     gone = [trouble.start_ns for trouble in troubles if trouble.condition == "off" and trouble.stop_ns is None]
     until_ns = min([end_ns, *gone])

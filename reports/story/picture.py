@@ -27,8 +27,10 @@ from splitbrain.reports.story.structure import NodeRow, Shown, Story
 from splitbrain.reports.text import pause_text
 
 NAME_WIDTH_MAX: Final = 8
-NODES_MAX, CLIENTS_MAX = 3, 3
-RUN_NODES_MAX, FAULTS_MAX = 5, 2
+NODES_MAX = 3
+CLIENTS_MAX = 3
+RUN_NODES_MAX = 5
+FAULTS_MAX = 2
 IN_ROW: Final = ("off", "paused")
 """The conditions that are drawn in the node's own row."""
 LABEL_MAX: Final = 28
@@ -124,7 +126,8 @@ class Axis:
         # Intervals of 10 ms, 100 ms and 1 s get the weights 1, 2 and 3.
         weights = [1 + log10(stretch) - min(log10(least) for least in stretches) for stretch in stretches]
         room = max(0, width - 1 - gap * len(stretches))
-        columns, position = [0], 0.0
+        columns = [0]
+        position = 0.0
         for weight in weights:
             position += min(gap, (width - 1) / len(stretches)) + room * weight / sum(weights)
             columns.append(min(width - 1, round(position)))
@@ -133,8 +136,10 @@ class Axis:
     def column(self, time: int) -> int:
         """Return the column of a time, clamped to the picture."""
         index = min(max(bisect_right(self.times, time) - 1, 0), len(self.times) - 2)
-        start, stop = self.times[index], self.times[index + 1]
-        left, right = self.columns[index], self.columns[index + 1]
+        start = self.times[index]
+        stop = self.times[index + 1]
+        left = self.columns[index]
+        right = self.columns[index + 1]
         share = min(1.0, max(0.0, (time - start) / max(1, stop - start)))
         return left + round(share * (right - left))
 
@@ -240,7 +245,8 @@ def _draw_ruler(story: Story, axis: Axis, signs: Signs, timed: bool) -> _Line:
 def _draw_node(row: NodeRow, axis: Axis, signs: Signs) -> _Line:
     """Draw a node's roles, its downtime and its deletions."""
     line = _Line(row.node, axis.columns[-1] + 1)
-    first, last = axis.times[0], axis.times[-1]
+    first = axis.times[0]
+    last = axis.times[-1]
     labels = {"leader": " leader ", "replaced": " still acts as leader ", "follower": ""}
     for span in row.roles:
         if span.stop_ns <= first or span.start_ns > last:
@@ -255,7 +261,8 @@ def _draw_node(row: NodeRow, axis: Axis, signs: Signs) -> _Line:
     for trouble in row.troubles:
         stop_ns = last if trouble.stop_ns is None else trouble.stop_ns
         if trouble.condition in IN_ROW and trouble.start_ns <= last and stop_ns >= first:
-            left, right = axis.column(trouble.start_ns), axis.column(stop_ns)
+            left = axis.column(trouble.start_ns)
+            right = axis.column(stop_ns)
             line.fill(left, right, " ", "off")
             if len(trouble.condition) + 2 <= right - left:
                 line.write(left + 1, trouble.condition, "off")
@@ -304,7 +311,8 @@ def _draw_client(name: str, operations: Sequence[Shown], axis: Axis, signs: Sign
 def _draw_faults(nodes: Sequence[NodeRow], axis: Axis, signs: Signs) -> list[_Line]:
     """Draw a row for each kind of fault that hit these nodes, except those shown in the nodes' own rows."""
     lines: dict[str, _Line] = {}
-    first, last = axis.times[0], axis.times[-1]
+    first = axis.times[0]
+    last = axis.times[-1]
     for row in nodes:
         for trouble in row.troubles:
             stop_ns = last if trouble.stop_ns is None else trouble.stop_ns

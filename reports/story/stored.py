@@ -94,7 +94,8 @@ def read_stored(
     }
     # The simulation stamps logs with its global clock. Elsewhere, a clock fault falsifies the timestamps, and the
     # clocks of remote machines were never compared with ours.
-    environment, nodes = environment_traits(result.plan.get("on")), run.path / "nodes"
+    environment = environment_traits(result.plan.get("on"))
+    nodes = run.path / "nodes"
     wrong = {
         node
         for fault in result.faults

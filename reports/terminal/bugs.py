@@ -100,7 +100,8 @@ def bug_lines(row: BugRow, width: int = 100) -> Iterator[str]:
         yield f"{row.name:<28} NOT FOUND in {counted(searches, 'search', 'searches')} of {row.limit} runs"
         yield from _wrap(row.safeguard, width)
         return
-    needed, by = _format_median(row), _list_checkers(row)
+    needed = _format_median(row)
+    by = _list_checkers(row)
     yield f"{row.name:<28} {len(row.runs)}/{searches} found   runs {needed:<12} {by} on {row.workload}"
     if row.witness is not None:
         yield from _wrap(inert(row.witness.sentence, 400), width)

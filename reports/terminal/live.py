@@ -83,7 +83,9 @@ class LivePanel:
         quiet: bool = False,
         console: Console | None = None,
     ) -> None:
-        self._plan, self._now_ns, self._quiet = plan, now_ns, quiet
+        self._plan = plan
+        self._now_ns = now_ns
+        self._quiet = quiet
         self._header = tuple(inert(line, 2000) for line in header)
         self._console = console or screen(stderr=True)
         self._unicode = "utf" in self._console.encoding.lower()
@@ -138,7 +140,8 @@ class LivePanel:
 
     def news(self, step: str, line: str) -> None:
         """Show a setup step and its latest line of output. Safe to call from any thread."""
-        before, self._news = self._news[0], (inert(step, 200), inert(line, 200))
+        before = self._news[0]
+        self._news = (inert(step, 200), inert(line, 200))
         if self._news[0] != before and not self._quiet and self._live is None:
             self._print(f"{'':10}{self._news[0]}")
 
@@ -251,7 +254,8 @@ class LivePanel:
 
     def plain_line(self) -> str:
         """Format the status as one plain line. The counts appear only if they changed."""
-        latency, total = self.latency_ns(), sum(self.counts.values())
+        latency = self.latency_ns()
+        total = sum(self.counts.values())
         parts = [f"{self.elapsed_ns / 1e9:6.1f} s  {self._phase or 'start':<12}"]
         if total != self._shown_total:
             parts += [
@@ -309,7 +313,8 @@ class LivePanel:
         return line.append(f"{len(self._started)} in flight", "dim")
 
     def _latency_row(self) -> Text:
-        latency, seconds = self.latency_ns(), list(self._seconds)[:-1]
+        latency = self.latency_ns()
+        seconds = list(self._seconds)[:-1]
         line = Text(no_wrap=True, overflow="ellipsis")
         line.append(f"{count_text(self.rate())} ", "bold").append("ops/s   ")
         if latency:
@@ -322,7 +327,8 @@ class LivePanel:
 
     def under_way(self) -> list[tuple[int | str, str]]:
         """Return the open operations, oldest first, as (process, description with age)."""
-        now_ns, started = self._now_ns() - self._history_origin_ns, list(self._started.values())
+        now_ns = self._now_ns() - self._history_origin_ns
+        started = list(self._started.values())
         ages = sorted(((now_ns - (op.time or 0), op) for op in started), key=lambda pair: -pair[0])
         return [
             (op.process, f"{inert(process_name(op.process), 20)} {_call_text(op)} {duration_text(max(0, age_ns))}")
@@ -335,7 +341,8 @@ class LivePanel:
 
     def _fault_rows(self, width: int) -> list[Text]:
         """Draw the nodes with their current faults, and a timeline of each recent fault, active ones first."""
-        now_ns, windows = self._now_ns() - self._history_origin_ns, list(self._windows.values())
+        now_ns = self._now_ns() - self._history_origin_ns
+        windows = list(self._windows.values())
         nodes = self._node_rows({node: one.kind for one in windows if one.stop_ns is None for node in one.nodes})
         if not self._plan.nemesis and not self._plan.faults and not windows:
             return nodes

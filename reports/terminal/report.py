@@ -122,12 +122,17 @@ class _Block:
     """Builds the lines; each is one `Text` that fits the width."""
 
     def __init__(self, result: Result | None, story: Story, width: int, unicode: bool, run: Run | None) -> None:
-        self.result, self.story, self.run = result, story, run
-        self.width, self.unicode = max(40, width), unicode
+        self.result = result
+        self.story = story
+        self.run = run
+        self.width = max(40, width)
+        self.unicode = unicode
 
     def lines(self, *, with_commands: bool) -> list[Text]:
         """Lay out the block. If it is too long, drop rows of the picture; if there is room, add blank lines."""
-        head, story, picture = self.head(), self.moments(), self.picture()
+        head = self.head()
+        story = self.moments()
+        picture = self.picture()
         tail = [*self.groups(), *self.why(), *self.tried(), *self.versions(), *self.places(), *self.notes()]
         if with_commands:
             commands = list(self.commands(recheck=True))
@@ -135,10 +140,13 @@ class _Block:
         spare = LINES_MAX - len(head) - len(story) - len(tail)
         summary = self.summary()
         if not story and spare >= len(summary):  # what held under which faults matters more than the picture
-            head, spare, summary = head + summary, spare - len(summary), []
+            head = head + summary
+            spare = spare - len(summary)
+            summary = []
         for extra in (self.checkers(), self.log(), self.states()):
             if spare >= len(extra):
-                tail, spare = extra + tail, spare - len(extra)
+                tail = extra + tail
+                spare = spare - len(extra)
         picture = picture[:spare] if spare >= PICTURE_MIN else []
         parts = [part for part in (head, story, picture, tail) if part]
         spare -= len(picture)
@@ -162,7 +170,8 @@ class _Block:
         first.append(
             f"  {self._truncate(self._encodable(self.story.headline), self.width - first.cell_len - 2)}", "bold"
         )
-        title, parts = self._encodable(inert(result.title, 120)), [self._encodable(part) for part in facts(result)]
+        title = self._encodable(inert(result.title, 120))
+        parts = [self._encodable(part) for part in facts(result)]
         while parts and cell_len("   ".join([title, *parts])) > self.width:
             if cell_len(title) > 24:
                 title = self._truncate(title, max(24, cell_len(title) - 8))

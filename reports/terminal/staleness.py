@@ -35,7 +35,8 @@ def staleness_lines(verdict: Verdict) -> list[str]:
 
 
 def _format_cells(part: Verdict) -> tuple[str, ...]:
-    counts, measures = part.counts, part.measures
+    counts = part.counts
+    measures = part.measures
     times = [f"{measures[name]:.1f}" if name in measures else "" for name in ("delta_ms_p99", "delta_ms_max")]
     return (
         inert(part.title, _NAME_MAX),

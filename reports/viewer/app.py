@@ -70,7 +70,9 @@ class RunsScreen(Frame):
 
     def __init__(self, store: Path, triage: Triage, commands: Commands) -> None:
         super().__init__()
-        self._store, self._triage, self._commands = store, triage, commands
+        self._store = store
+        self._triage = triage
+        self._commands = commands
         self.tab, self._records = tabs.list_runs(triage)
         self._chosen: list[Record] = []
 
@@ -152,7 +154,8 @@ class RunScreen(Frame):
 
     def __init__(self, path: Path, commands: Commands) -> None:
         super().__init__()
-        self._path, self._commands = path, commands
+        self._path = path
+        self._commands = commands
         self._run = run = commands.load(path)
         self._operations = tabs.list_operations(run)
         self._tabs = {
@@ -258,7 +261,8 @@ class RunScreen(Frame):
             self.action_show("Logs")
 
     def action_anomaly(self, step: int) -> None:
-        row, culprits = self.tab.current.row, self._culprits
+        row = self.tab.current.row
+        culprits = self._culprits
         if not culprits:
             self.say("No operation of this run shows an anomaly.")
         elif self.tab is self._operations and row in culprits:

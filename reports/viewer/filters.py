@@ -68,7 +68,8 @@ def select_operations(run: LoadedRun, text: str) -> Mask:
     Raises:
         UsageError: The filter is not valid.
     """
-    kept, added = np.ones(len(run.operations), dtype=bool), np.zeros(len(run.operations), dtype=bool)
+    kept = np.ones(len(run.operations), dtype=bool)
+    added = np.zeros(len(run.operations), dtype=bool)
     for term in parse_filter(text, FIELDS):
         mask = np.logical_or.reduce([_select(run, term.field, choice) for choice in term.choices])
         if term.field == "with":

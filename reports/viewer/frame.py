@@ -32,10 +32,12 @@ class Lines(Widget):
 
     def __init__(self, frame: Frame) -> None:
         super().__init__()
-        self._frame, self._top = frame, 0
+        self._frame = frame
+        self._top = 0
 
     def render(self) -> Text:
-        tab, width = self._frame.tab, self.size.width
+        tab = self._frame.tab
+        width = self.size.width
         lines = [Text(f" {tab.heading}", "dim")] if tab.heading else []
         height = max(1, self.size.height - len(lines))
         if not self._top - 1 <= tab.cursor <= self._top + height:  # a jump: show what is around its target

@@ -43,7 +43,10 @@ class LoadedRun:
     def __init__(
         self, result: Result, story: Story, history: History | None, logs: Sequence[Line], trouble: str = ""
     ) -> None:
-        self.result, self.story, self.logs, self.trouble = result, story, logs, trouble
+        self.result = result
+        self.story = story
+        self.logs = logs
+        self.trouble = trouble
         self.operations = pair([]) if history is None else history.operations
         self.start_ns, self.took_ns = (column * 1000 for column in measure_times(self.operations, True))
         self.end_ns = max(result.duration_ns, int((self.start_ns + self.took_ns).max(initial=1)))
@@ -51,7 +54,8 @@ class LoadedRun:
         self.error, self.errors = encode_errors(self.operations, np.arange(len(self.operations)))
         self.examples: list[Example] = []
         for anomaly in list_examples(story, findings(result)):
-            rows, culprit = rows_of(self.operations, anomaly["ops"]), self.find_row(anomaly["culprit"])
+            rows = rows_of(self.operations, anomaly["ops"])
+            culprit = self.find_row(anomaly["culprit"])
             culprit = rows[-1] if culprit is None and rows else culprit
             self.examples.append(Example(anomaly["name"], anomaly["guarantee"], anomaly["sentence"], rows, culprit))
         self.example_of = {row: example for example in reversed(self.examples) for row in example.rows}

@@ -91,7 +91,8 @@ class Tab:
     def apply(self, text: str, near: int | None = None) -> None:
         """Filter, and keep the cursor near an item. An invalid filter raises UsageError and changes nothing."""
         before = (self.number or 0) if near is None else near
-        self.kept, self.filter = self.select(text), text
+        self.kept = self.select(text)
+        self.filter = text
         self.move(int(np.searchsorted(self.kept, before)))
 
     def reveal(self, number: int) -> None:
@@ -151,12 +152,14 @@ def list_runs(triage: Triage) -> tuple[Tab, list[Record]]:
 
 def list_story(run: LoadedRun) -> Tab:
     """The numbered moments, or what was checked if there are none. The cursor begins at the last log line."""
-    story, items = run.story, []
+    story = run.story
+    items = []
     ending = [text for text in (story.conclusion or story.summary, story.why and f"Why: {story.why.text}") if text]
     for moment in story.moments:
         source = [f"{moment.log.file}, line {moment.log.line}: {moment.log.text}"] if moment.log else []
         text = f"{moment.number} {_format_time(moment.time_ns)}  {moment.text}"
-        style, row = BAD if moment.decisive else "", run.find_row(moment.operation)
+        style = BAD if moment.decisive else ""
+        row = run.find_row(moment.operation)
         items.append(Item(text, style, [moment.text, *source, *ending], moment.time_ns, row, moment.log))
     notes = [("why", text) for text in (run.result.reason, run.result.truncated) if text]
     notes += [("found", group.text) for group in story.groups]
@@ -196,7 +199,9 @@ def list_operations(run: LoadedRun) -> Tab:
     """Every operation of the clients; the number of an item is its row."""
 
     def make_item(row: int) -> Item:
-        call, status, took_ns = call_of(run.operations, row), int(run.operations.status[row]), int(run.took_ns[row])
+        call = call_of(run.operations, row)
+        status = int(run.operations.status[row])
+        took_ns = int(run.took_ns[row])
         key = set_cell_size("" if call.key is None else name_text(call.key), 6)
         what = set_cell_size(json_text(call.result) if call.f == "txn" else label(call), 26)
         took = duration_text(took_ns) if took_ns >= 0 else ""
@@ -229,9 +234,11 @@ def _describe_operation(run: LoadedRun, row: int) -> Iterator[str]:
 
 def list_logs(run: LoadedRun) -> Tab:
     """The logs of all servers on the clock of the history. A line of the story has its number in front."""
-    moments, items = {moment.log: moment for moment in run.story.moments}, []
+    moments = {moment.log: moment for moment in run.story.moments}
+    items = []
     for line in run.logs:
-        log, moment = line.log, moments.get(line.log)
+        log = line.log
+        moment = moments.get(line.log)
         text = f"{moment.number if moment else ' '} {_format_time(line.time_ns)}  {log.node:<4} {log.text}"
         details = [f"nodes/{log.file}, line {log.line}", log.text, *([f"Story: {moment.text}"] if moment else [])]
         style = BAD if moment else {"error": "red", "event": ""}.get(line.kind, "dim")

@@ -32,7 +32,9 @@ class Window:
     """The stretch of a run that is drawn."""
 
     def __init__(self, end_ns: int) -> None:
-        self.start_ns, self.length_ns, self.end_ns = 0, end_ns, end_ns
+        self.start_ns = 0
+        self.length_ns = end_ns
+        self.end_ns = end_ns
 
     def center(self, time_ns: int, length_ns: float) -> None:
         """Show so much time around a moment, but nothing outside of the run."""
@@ -66,7 +68,8 @@ def draw_ruler(axis: Axis, cursor_ns: int) -> Text:
     """Times along the axis, and ▲ under the selected moment."""
     (start_ns, stop_ns), last = axis.times, axis.columns[-1]
     cell_ns = (stop_ns - start_ns) // last
-    time, column = moment_text(cursor_ns, cell_ns), axis.column(cursor_ns)
+    time = moment_text(cursor_ns, cell_ns)
+    column = axis.column(cursor_ns)
     left, mark = (column, f"▲ {time}") if column + len(time) + 2 <= last else (column - len(time) - 1, f"{time} ▲")
     labels = {left: (mark, "bold")}
     for tick in range(0, last, TICK_CELLS):
@@ -89,7 +92,8 @@ def draw_clients(run: LoadedRun, axis: Axis, rows: NDArray[np.int64], selected: 
         selected: The row of one of them.
         most: How many clients there is room for; those around the selected one are drawn.
     """
-    operations, width = run.operations, axis.columns[-1] + 1
+    operations = run.operations
+    width = axis.columns[-1] + 1
     rows = rows[(run.start_ns[rows] <= axis.times[1]) & (run.stop_ns[rows] >= axis.times[0])]
     processes = operations.process[rows]
     clients = np.unique(processes)

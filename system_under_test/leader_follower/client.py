@@ -117,7 +117,8 @@ class StoreClient:
 
     async def _ask_with_redirects(self, op: Op, request: dict[str, Any], deadline: float | None) -> Op:
         """Send a request, following hints to the leader."""
-        node, hops = op.node or self._choose_node(op), 0
+        node = op.node or self._choose_node(op)
+        hops = 0
         while True:
             answer = await self._ask(node, op, request, deadline)
             hint = self._take_leader_hint(answer, node)
@@ -127,7 +128,8 @@ class StoreClient:
                 self._leader = None
                 self._rotate_first_node(self._first)
                 return self._complete(op, answer)
-            node, hops = hint, hops + 1
+            node = hint
+            hops = hops + 1
 
     def _has_bug(self, name: str) -> bool:
         """Whether a planted bug is active. Some bugs have a part in the client."""
@@ -135,12 +137,14 @@ class StoreClient:
 
     async def _ask_exactly_once(self, op: Op, request: dict[str, Any], now_s: float) -> Op:
         """Ask as part of a session, and repeat the request once if its outcome is indeterminate."""
-        first_deadline, retry_deadline = now_s + self._wait_s, now_s + 2 * self._wait_s
+        first_deadline = now_s + self._wait_s
+        retry_deadline = now_s + 2 * self._wait_s
         if self._session is None:
             opened = await self._ask_with_redirects(Op(process=op.process, f="open"), {"f": "open"}, first_deadline)
             if opened.type != "ok":
                 return op.fail(f"no-session: {opened.error}")
-            self._session, self._number = opened.value, 0
+            self._session = opened.value
+            self._number = 0
         self._number += 1
         request = {**request, "session": [self._session, self._number]}
         answer = await self._ask_with_redirects(op, request, first_deadline)
@@ -216,7 +220,8 @@ class StoreClient:
         """The node to which the request should go instead, if it was refused for that."""
         if isinstance(answer, Op) or answer.get("status") != "refused" or answer.get("error") not in REDIRECT_ERRORS:
             return None
-        leader, generation = answer.get("leader"), answer.get("generation")
+        leader = answer.get("leader")
+        generation = answer.get("generation")
         generation = generation if type(generation) is int else 0
         outdated = self._fences and generation < self._generation
         self._leader = leader if leader in self._cluster.nodes and leader != asked and not outdated else None
@@ -228,7 +233,9 @@ class StoreClient:
     def _complete(self, op: Op, answer: dict[str, Any] | Op) -> Op:
         if isinstance(answer, Op):
             return answer
-        node, status, error = answer.get("node"), answer.get("status"), str(answer.get("error"))
+        node = answer.get("node")
+        status = answer.get("status")
+        error = str(answer.get("error"))
         if status in ("ok", "mismatch", "failed"):
             try:
                 return self._complete_decided(op, answer, str(node))
@@ -241,7 +248,8 @@ class StoreClient:
         return _complete_indeterminate(op, error if status == "indeterminate" else "bad-answer", node)
 
     def _complete_decided(self, op: Op, answer: dict[str, Any], node: str) -> Op:
-        version, applied = _parse_version(answer.get("version")), _parse_version(answer.get("applied"))
+        version = _parse_version(answer.get("version"))
+        applied = _parse_version(answer.get("applied"))
         sent = self.token if op.f == "read" and self._mode == "session" else None
         self.token = max(self.token, version, applied)
         self._generation = max(self._generation, self.token[0])

@@ -194,7 +194,8 @@ class LeaderFollower(System):
 
     def files(self) -> Mapping[str, bytes | Path]:
         """The server's files and those of the harness that it needs, as they are."""
-        folder, harness_folder = Path(__file__).parent, Path(str(harness.__file__)).parent
+        folder = Path(__file__).parent
+        harness_folder = Path(str(harness.__file__)).parent
         server = [path for path in sorted(folder.rglob("*.py")) if path.name not in CLIENT_FILES]
         return {
             "splitbrain/__init__.py": b"",

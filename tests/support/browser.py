@@ -26,8 +26,11 @@ from tests.support.made_runs import (
 )
 
 BROWSERS = ("chromium", "chromium-browser", "google-chrome")
-GUTTER, EDGE = 66, 16
-FAULTS_Y, NODES_Y, LANES_Y = 68, 76, 206
+GUTTER = 66
+EDGE = 16
+FAULTS_Y = 68
+NODES_Y = 76
+LANES_Y = 206
 """Where things lie on the canvas, in pixels from its top, in a run with five nodes."""
 OPERATIONS = 6000
 STORY_AT_S = 21.3

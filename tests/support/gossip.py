@@ -97,7 +97,8 @@ async def inject_faults(cluster, rng, seen):
     }
     for _ in range(60):
         await asyncio.sleep(rng.uniform(0.02, 0.2))
-        action, node = rng.choice(list(actions)), rng.choice(NODES)
+        action = rng.choice(list(actions))
+        node = rng.choice(NODES)
         result = await actions[action](node)
         states = [await cluster.processes.state(name) for name in NODES]
         seen.append((action, node, result, states, await cluster.net.reaches(node, "n1")))

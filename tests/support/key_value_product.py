@@ -60,10 +60,12 @@ class Store:
 
 
 class FakeProduct(KeyValue):
-    name, ports = "memory", MappingProxyType({"client": 1})
+    name = "memory"
+    ports = MappingProxyType({"client": 1})
 
     def __init__(self, table: Table, kind: type[Store] = Store) -> None:
-        self.table, self.kind = table, kind
+        self.table = table
+        self.kind = kind
 
     def connect(self, node: Any, options: Mapping[str, Any], deadline_s: float) -> Store:
         self.table.inject_failure("connect")

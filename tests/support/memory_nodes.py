@@ -100,7 +100,9 @@ class MemoryRemote:
     """Implements `harness.environments.docker.control.Remote` for one node."""
 
     def __init__(self, nodes: MemoryNodes, name: str) -> None:
-        self.nodes, self.name, self.connected = nodes, name, False
+        self.nodes = nodes
+        self.name = name
+        self.connected = False
 
     async def run(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> Completed:
         if self.name in self.nodes.silent | self.nodes.dead.keys():

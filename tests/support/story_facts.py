@@ -85,14 +85,16 @@ class Facts:
 
     def _fault(self, moment: dict[str, Any]) -> bool:
         invoked, done = self._nemesis(moment, "start-")
-        value, text = done["value"], moment["text"]
+        value = done["value"]
+        text = moment["text"]
         if (length := re.search(r", for ([\d.]+) (µs|ms|s)\.$", text)) is not None:
             unit_ns = {"µs": 1e3, "ms": 1e6, "s": 1e9}[length[2]]
             lasted_ns = self._nemesis(moment, "stop-")[0]["time"] - moment["time_ns"]
             if abs(float(length[1]) * unit_ns - lasted_ns) > 0.06 * lasted_ns:
                 return False
             text = f"{text[: length.start()]}."
-        nodes, leader = value["nodes"], value.get("roles") == ["leader"]
+        nodes = value["nodes"]
+        leader = value.get("roles") == ["leader"]
         names = " and ".join(filter(None, [", ".join(nodes[:-1]), nodes[-1]]))
         who = f"{names}, the leader," if leader and len(nodes) == 1 else names
         s = "" if len(nodes) > 1 else "s"
@@ -116,7 +118,8 @@ class Facts:
 
     def _lifted(self, moment: dict[str, Any]) -> bool:
         invoked, done = self._nemesis(moment, "stop-")
-        value, text = done["value"], moment["text"]
+        value = done["value"]
+        text = moment["text"]
         words = {"partition": "whole again", "kill": "again", "power": "again", "pause": "resume", "clock": "again"}
         named = value["kind"] == "partition" or all(node in text for node in value["nodes"])
         return invoked["time"] == moment["time_ns"] and named and words.get(value["kind"], "ends") in text
@@ -190,8 +193,10 @@ class Facts:
     # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _operation(self, moment: dict[str, Any]) -> bool:
-        begun, done = self.events[moment["operation"]], self.ends.get(moment["operation"])
-        text, names = moment["text"], {op["index"]: op.get("name") or op["client"] for op in self.story["operations"]}
+        begun = self.events[moment["operation"]]
+        done = self.ends.get(moment["operation"])
+        text = moment["text"]
+        names = {op["index"]: op.get("name") or op["client"] for op in self.story["operations"]}
         if moment["time_ns"] not in (begun["time"], (done or begun)["time"]):
             return False
         if not text.startswith(f"{names[begun['index']]} "):
@@ -210,7 +215,8 @@ class Facts:
 
     def _answer(self, text: str, begun: dict[str, Any], done: dict[str, Any] | None) -> bool:
         """Whether the values in the sentence are those of the events."""
-        value, answer = begun.get("value"), (done or {}).get("value")
+        value = begun.get("value")
+        answer = (done or {}).get("value")
         if begun["f"] == "read":
             if "is not there." in text:
                 missing = json.loads(text.rpartition(": ")[2].removesuffix(" is not there."))
@@ -326,7 +332,8 @@ class Facts:
         }
 
     def _is_lost(self, index: int, last: int) -> bool:
-        key, version = self.events[index]["key"], self.ends[index]["version"]
+        key = self.events[index]["key"]
+        version = self.ends[index]["version"]
         finals = [end for begun, end in self.ends.items() if begun > last and end["type"] == "ok" and end["key"] == key]
         if finals and all(end.get("version", [0, 0]) < version for end in finals):
             return True

@@ -58,7 +58,11 @@ class Seeds:
     """
 
     def __init__(self, first: int, count: int, least: int, until: float, each: int) -> None:
-        self.first, self.count, self.least, self.until, self.each = first, count, least, until, each
+        self.first = first
+        self.count = count
+        self.least = least
+        self.until = until
+        self.each = each
         self.drawn = 0
         self.compared: int | None = None
         self.invalid: int | None = None
@@ -110,7 +114,9 @@ class Shares:
     """Divides the time that is left among the tests that are left, and remembers what each compared."""
 
     def __init__(self) -> None:
-        self.until, self.left, self.workers = 0.0, 0, 1
+        self.until = 0.0
+        self.left = 0
+        self.workers = 1
         self.rows: dict[str, tuple[int, int | None]] = {}
         self.failed: set[str] = set()
 

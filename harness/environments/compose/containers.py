@@ -59,9 +59,14 @@ class UserContainer:
     """
 
     def __init__(self, client: DockerClient, run_id: str, image: str, node: str, container: str) -> None:
-        self.node, self.container, self.address = node, container, ""
-        self._client, self._run_id, self._image = client, run_id, image
-        self._helper, self._started_at = "", ""
+        self.node = node
+        self.container = container
+        self.address = ""
+        self._client = client
+        self._run_id = run_id
+        self._image = image
+        self._helper = ""
+        self._started_at = ""
         self._pid = 0
         self.attached_s = datetime.fromisoformat(client.api.info()["SystemTime"]).timestamp()
         self._stdin: Any = None
@@ -155,7 +160,8 @@ class UserContainer:
             return
         getattr(self._stdin, "_sock", self._stdin).close()
         self._stdin.close()
-        self._stdin, self._started_at = None, ""
+        self._stdin = None
+        self._started_at = ""
         with contextlib.suppress(*FAILURES):  # it is gone already
             self._client.api.wait(self._helper, timeout=HELPER_EXIT_S)
 
@@ -170,7 +176,9 @@ class HelperNet(IptablesNet):
     def __init__(self, containers: Mapping[str, UserContainer], threads: Threads, members: Members) -> None:
         remotes = {node: ThreadedRemote(node, containers[node].execute, threads.pool) for node in containers}
         super().__init__(Control(remotes, dict.fromkeys(containers, ""), _no_reason))
-        self._containers, self._threads, self._members = containers, threads, members
+        self._containers = containers
+        self._threads = threads
+        self._members = members
 
     async def refresh(self) -> bool:
         """Replace the helpers of restarted containers, and apply all faults again. Returns whether any had restarted.
@@ -211,7 +219,9 @@ class UserProcesses:
         self, containers: Mapping[str, UserContainer], threads: Threads, net: HelperNet, watch: ExitWatch
     ) -> None:
         self._watch = watch
-        self._containers, self._threads, self._net = containers, threads, net
+        self._containers = containers
+        self._threads = threads
+        self._net = net
         self._starting = asyncio.Lock()
         self.stopped: set[str] = set()
 
@@ -268,7 +278,8 @@ class ComposeCluster(Cluster):
         run_id: str,
         normal_exits: Collection[int],
     ) -> None:
-        self.nodes, self.key_prefix = tuple(containers), f"{run_id}-"
+        self.nodes = tuple(containers)
+        self.key_prefix = f"{run_id}-"
         self.members: Members = members_at(dict.fromkeys(containers, ("", ports["client"])), ports)
         self.aliases = {node: container.find_aliases() for node, container in containers.items()}
         self.faulty_port = ports.get("peer", ports["client"])

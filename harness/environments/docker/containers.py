@@ -117,7 +117,8 @@ def make_node(
     Raises:
         InfrastructureError: The engine refused, or the container exited.
     """
-    api, name = client.api, f"splitbrain-{run_id}-{node}"
+    api = client.api
+    name = f"splitbrain-{run_id}-{node}"
     try:
         if not folder:
             api.create_volume(name, labels=run_labels(run_id))
@@ -169,7 +170,8 @@ def make_server(
         files: By relative name, the text or local path of each file to copy in.
         folder: Where the files go in the container.
     """
-    api, node = client.api, server.node
+    api = client.api
+    node = server.node
     environment = dict(server.start.environment)
     path = environment.get("PATH") or _find_path(client, server.image)
     environment["PATH"] = f"{path}:{node_image.TOOLS_FOLDER}/bin"
@@ -322,7 +324,8 @@ def remove_run(client: DockerClient, run_id: str, owner: str, threads: Executor)
     Raises:
         InfrastructureError: Something could not be removed.
     """
-    api, labels = client.api, {"label": [f"{RUN_LABEL}={run_id}", f"{OWNER_LABEL}={owner}"]}
+    api = client.api
+    labels = {"label": [f"{RUN_LABEL}={run_id}", f"{OWNER_LABEL}={owner}"]}
     entries: list[dict[str, Any]] = api.containers(all=True, filters=labels)
     containers = {f"container {entry['Names'][0].lstrip('/')}": entry["Id"] for entry in entries}
     removed = _remove_in_parallel(
@@ -337,7 +340,8 @@ def remove_run(client: DockerClient, run_id: str, owner: str, threads: Executor)
 def _remove_in_parallel(threads: Executor, ids: Mapping[str, str], remove: Callable[[str], object]) -> list[str]:
     """Resources that are already gone (404) or being removed (409) are not an error."""
     started = [(name, threads.submit(remove, id_)) for name, id_ in ids.items()]
-    removed, failed = [], []
+    removed = []
+    failed = []
     for name, future in started:
         try:
             future.result()

@@ -55,7 +55,8 @@ class Control:
     def __init__(
         self, connections: Mapping[str, Remote], addresses: Mapping[str, str], why_ended: WhyEnded | None = None
     ) -> None:
-        self._connections, self._why_ended = dict(connections), why_ended
+        self._connections = dict(connections)
+        self._why_ended = why_ended
         self.nodes, self.addresses = tuple(connections), dict(addresses)
 
     async def run(
@@ -99,7 +100,8 @@ class Control:
         remote = self._connections[node]
         if not remote.is_connected():
             await self._require_running(node, None)
-        attempts, deadline_ns = 1, monotonic_ns() + int(REPEATING_S * 1e9)
+        attempts = 1
+        deadline_ns = monotonic_ns() + int(REPEATING_S * 1e9)
         while True:
             try:
                 return await ask(remote)

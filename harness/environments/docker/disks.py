@@ -53,7 +53,10 @@ class DockerDisks:
     def __init__(
         self, control: Control, nodes: Mapping[str, DockerNode], volumes: Mapping[str, Volume], threads: Threads
     ) -> None:
-        self._control, self._nodes, self._volumes, self._threads = control, nodes, volumes, threads
+        self._control = control
+        self._nodes = nodes
+        self._volumes = volumes
+        self._threads = threads
         self._broken: dict[str, str] = {}
 
     async def power_off(self, node: str) -> int:
@@ -77,7 +80,8 @@ class DockerDisks:
             return changed.strip()
         if kind == "slow":
             return await self._slow_down(node)
-        volume, before = self._volume(node), await self._probe(node)
+        volume = self._volume(node)
+        before = await self._probe(node)
         await self._threads.run({"full": volume.fill, "hung": volume.freeze}.get(kind, volume.make_read_only))
         probe = await self._probe(node)
         if probe["answer"] != ANSWERS[kind]:

@@ -172,7 +172,10 @@ class BuildProgress:
 
     def __init__(self, what: str, given_up: GivenUp, tell: Tell) -> None:
         self.lines: list[str] = []
-        self._what, self._step, self._given_up, self._tell = what, what, given_up, tell
+        self._what = what
+        self._step = what
+        self._given_up = given_up
+        self._tell = tell
 
     def follow(self, work: Callable[[], Iterable[Mapping[str, Any]]]) -> str:
         """Consume the engine's message stream, and return the error message, or "" on success."""
@@ -196,7 +199,8 @@ class BuildProgress:
         del self.lines[:-LINES_SHOWN]
         for line in new:
             if (step := STEP.match(line)) is not None:
-                self._step, line = f"{self._what}, step {step[1]}: {_shorten(step[2])}", ""
+                self._step = f"{self._what}, step {step[1]}: {_shorten(step[2])}"
+                line = ""
             self._tell(self._step, _shorten(line))
         if "status" in message:
             parts = (message.get("id"), message["status"], message.get("progress"))

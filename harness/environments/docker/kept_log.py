@@ -20,7 +20,8 @@ class KeptLog:
 
     def __init__(self, most: int = LOG_BYTES_MAX) -> None:
         self._file = tempfile.TemporaryFile()  # noqa: SIM115 (closed by `close`)
-        self._most, self._is_cut = most, False
+        self._most = most
+        self._is_cut = False
 
     def append(self, piece: bytes) -> None:
         self._file.write(piece)

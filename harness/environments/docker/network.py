@@ -229,7 +229,8 @@ class IptablesNet(CountsPackets):
             sorted(concerned),
             lambda node: self._control.check(node, TELL_LINKS, stdin=links[node], repeatable=True),
         )
-        self._shapes, self._clogged = shapes, clogged
+        self._shapes = shapes
+        self._clogged = clogged
         await self._enforce(faults)
 
     async def _enforce(self, faults: Faults) -> None:

@@ -268,7 +268,8 @@ class DockerNode(SupervisedNode):
         container = self.containers[program]
         if container.id is not None:
             self._keep_log(container)
-            old, container.id = container.id, None
+            old = container.id
+            container.id = None
             self._client.api.remove_container(old, force=True, v=True)
         container.id = self._create_container(program, start, start.command, is_lasting=True)
         try:

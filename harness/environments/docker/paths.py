@@ -38,7 +38,9 @@ class ThreadedRemote:
     """Implements `control.Remote` with a blocking function of (arguments, stdin, timeout in seconds)."""
 
     def __init__(self, node: str, call: Callable[[Sequence[str], bytes, float], Completed], threads: Executor) -> None:
-        self._node, self._call, self._threads = node, call, threads
+        self._node = node
+        self._call = call
+        self._threads = threads
 
     async def run(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> Completed:
         work = partial(self._call, list(arguments), stdin, timeout_s)

@@ -57,7 +57,9 @@ class Provision:
     ) -> None:
         self._is_traced = CRASH_POINTS in needs
         self._needs_clocks = "clocks" in needs
-        self._client, self._threads, self._run_id = client, threads, run_id
+        self._client = client
+        self._threads = threads
+        self._run_id = run_id
         self._control: Control | None = None
         self._containers: dict[str, str] = {}
         self._nodes: dict[str, DockerNode] = {}

@@ -78,7 +78,10 @@ class Volume:
     """
 
     def __init__(self, node: str, folder: Path, size_bytes: int = SIZE_BYTES) -> None:
-        self.node, self.image, self.folder, self._size = node, folder / f"{node}.image", folder / node, size_bytes
+        self.node = node
+        self.image = folder / f"{node}.image"
+        self.folder = folder / node
+        self._size = size_bytes
         self._top = self.folder / DISK
 
     @property
@@ -211,7 +214,9 @@ class Volume:
 
     def _read_files(self) -> dict[str, bytes]:
         """Read all data files, up to COMPARED_BYTES_MAX in total, without the zeros that are only reserved."""
-        top, left, files = self.folder / DATA, COMPARED_BYTES_MAX, {}
+        top = self.folder / DATA
+        left = COMPARED_BYTES_MAX
+        files = {}
         for path in sorted(top.rglob("*")):
             if path.is_file() and not path.is_symlink():
                 with path.open("rb") as file:

@@ -91,7 +91,9 @@ class Hosts:
 
     def __init__(self, run_id: str, nodes: Sequence[str], folder: Path) -> None:
         digest = hashlib.sha256(run_id.encode()).digest()
-        self._token, self._run_id, self._folder = digest.hex()[:6], run_id, folder
+        self._token = digest.hex()[:6]
+        self._run_id = run_id
+        self._folder = folder
         self._subnet = f"10.{200 + digest[0] % 50}.{digest[1]}"
         self.addresses = {node: f"{self._subnet}.{number}" for number, node in enumerate(nodes, 1)}
         self._listeners: list[subprocess.Popen[bytes]] = []
@@ -157,7 +159,9 @@ class Hosts:
     def _plug(self, ledger: Ledger, node: str | None, address: str) -> None:
         """Connect a node, or this machine if `node` is None, to the switch with a veth pair."""
         number = address.rpartition(".")[2]
-        port, plug, switch = f"sp{self._token}{number}", f"sb{self._token}{number}", self.namespace("switch")
+        port = f"sp{self._token}{number}"
+        plug = f"sb{self._token}{number}"
+        switch = self.namespace("switch")
         ledger.add("link", plug)
         commands.check(["ip", "link", "add", plug, "type", "veth", "peer", "name", port, "netns", switch])
         commands.check(["ip", "-n", switch, "link", "set", port, "master", "bridge", "up"])

@@ -42,7 +42,9 @@ class RunningCluster(Cluster):
     """Servers of which only the addresses are known."""
 
     def __init__(self, addresses: Mapping[str, tuple[str, int]], ports: Mapping[str, int], key_prefix: str) -> None:
-        self.nodes, self.key_prefix, self._addresses = tuple(addresses), key_prefix, addresses
+        self.nodes = tuple(addresses)
+        self.key_prefix = key_prefix
+        self._addresses = addresses
         self.members = members_at(addresses, ports)
 
     def address(self, node: str) -> tuple[str, int]:

@@ -43,7 +43,8 @@ class Difference:
 
 def compare(first: Recording, second: Recording) -> Difference | None:
     """The first difference between two runs, step by step; None if they are equal."""
-    ours, theirs = first.events, second.events
+    ours = first.events
+    theirs = second.events
     for index, (event, other) in enumerate(zip_longest(ours, theirs)):
         if event != other:
             return Difference(index, event, other, ours[max(0, index - COMMON_SHOWN) : index])

@@ -76,7 +76,8 @@ class SimDatagramTransport(asyncio.DatagramTransport):
             raise Killed
 
     def _depart(self, target: Address, payload: bytes) -> None:
-        loop, here = self._loop, self.address[0]
+        loop = self._loop
+        here = self.address[0]
         message = 0 if loop.recording is None else loop.recording.next_message()
         loop.note("send", here, "datagram", target[0], len(payload), message)
         link = self._network.link(here, target[0])

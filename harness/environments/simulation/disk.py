@@ -114,7 +114,8 @@ class SimDisk:
         """Discard some or all unsynced changes, and return the number of bytes lost."""
         world = self._world
         self._commit_names(self._surviving_names())
-        before, self._names = self._names, dict(self._synced_names)
+        before = self._names
+        self._names = dict(self._synced_names)
         lost = 0
         for path in sorted(before):
             if before[path] not in self._names.values():

@@ -76,7 +76,8 @@ class File:
         return written - kept
 
     def _keep_prefix(self, random: Random, model: Survivors, torn: Torn) -> int:
-        pending, kept_bytes = self.pending, 0
+        pending = self.pending
+        kept_bytes = 0
         kept = len(pending) - lost_of(random, len(pending))
         for index, (keep, data) in enumerate(pending[:kept]):
             if index == kept - 1:

@@ -119,7 +119,9 @@ class Link:
         if self.clogged:
             self._held.append(lambda: launch(0))
             return
-        shape, world, stream = self.shape, self._world, self._losses
+        shape = self.shape
+        world = self._world
+        stream = self._losses
         leaves_ns = self._leaves_ns(now_ns, size)
         if _any_happens(stream, world.loss, shape.loss, shape.corrupt):
             return
@@ -147,11 +149,13 @@ class Link:
         return self._free_ns
 
     def _retransmissions_ns(self) -> int:
-        late_ns, timeout_ns = 0, RETRANSMIT_MIN_NS
+        late_ns = 0
+        timeout_ns = RETRANSMIT_MIN_NS
         for _ in range(LOSSES_MAX):
             if not _any_happens(self._losses, self._world.loss, self.shape.loss, self.shape.corrupt):
                 break
-            late_ns, timeout_ns = late_ns + timeout_ns, 2 * timeout_ns
+            late_ns = late_ns + timeout_ns
+            timeout_ns = 2 * timeout_ns
         return late_ns
 
 
@@ -173,7 +177,8 @@ def delays(delay: Delay | None, random: Random) -> Callable[[], int]:
     """A function that draws delays in nanoseconds."""
     extra_ns: Callable[[Random], int]
     if delay is None:
-        shortest_ns, extra_ns = LOOPBACK_MIN_NS, _loopback
+        shortest_ns = LOOPBACK_MIN_NS
+        extra_ns = _loopback
     else:
         shortest_ns = int(delay.min_ms * MILLISECOND_NS)
         extra_ns = {"uniform": _uniform, "lognormal": _lognormal, "heavy-tail": _heavy_tail}[delay.kind](

@@ -212,7 +212,8 @@ class SimLoop(RefusingLoop):
         if process.state != "running" or process.blocked or process.free:
             return
         process.free = True
-        outbox, process.outbox = process.outbox, []
+        outbox = process.outbox
+        process.outbox = []
         for depart in outbox:
             depart()
         self._ready.extend(process.held)
@@ -263,8 +264,10 @@ class SimLoop(RefusingLoop):
 
     def _run(self) -> None:
         # The hottest loop of the simulation, so attribute lookups are hoisted into locals.
-        ready, current = self._ready, CURRENT
-        popleft, record = ready.popleft, self.trace.numbers.append
+        ready = self._ready
+        current = CURRENT
+        popleft = ready.popleft
+        record = self.trace.numbers.append
         note_step = None if self.recording is None or self.recording.kinds is not None else self._note_step
         steps = 0
         while not self._stopping:

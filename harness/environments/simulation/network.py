@@ -155,7 +155,9 @@ class Network:
         The message is sent up to PROBES times, so that loss is not mistaken for a cut. For the same reason, the probe
         waits up to PROBE_LATE_S longer for a message that is still in flight on a slow link.
         """
-        loop, arrived, due_ns = self.loop, asyncio.Event(), 0
+        loop = self.loop
+        arrived = asyncio.Event()
+        due_ns = 0
 
         def schedule_arrival(when_ns: int) -> None:
             nonlocal due_ns
@@ -175,7 +177,8 @@ class Network:
 
     async def round_trip_ms(self, source: str, destination: str) -> float | None:
         """Time a datagram's round trip; None if no answer arrives within ROUND_TRIP_TIMEOUT_S."""
-        started_ns, back = self.loop.now_ns(), asyncio.Event()
+        started_ns = self.loop.now_ns()
+        back = asyncio.Event()
 
         def answer() -> None:
             self._send_echo(destination, source, back.set)
@@ -258,7 +261,8 @@ class Network:
     async def _shake_hands(self, source: str, address: Address) -> SimServer | None:
         """Exchange SYN and SYN-ACK. Returns None if either direction is cut or the backlog is full."""
         destination, port = address
-        there, back = self.link(source, destination), self.link(destination, source)
+        there = self.link(source, destination)
+        back = self.link(destination, source)
         passage = there.passage(port)
         if passage == "silent":
             return None

@@ -355,7 +355,8 @@ class SimNode:
             self.throttled_ns += self.loop.virtual_ns - self._exhausted_ns
             self.loop.release(process)
         if self.cpu_share:
-            now_ns, kernel = self.loop.virtual_ns, self.loop.kernel_context
+            now_ns = self.loop.virtual_ns
+            kernel = self.loop.kernel_context
             self.loop.call_at_ns(now_ns + int(CPU_PERIOD_NS * self.cpu_share), self._exhaust, (period,), kernel)
             self.loop.call_at_ns(now_ns + CPU_PERIOD_NS, self._throttle, (period,), kernel)
 

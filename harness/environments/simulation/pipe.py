@@ -118,7 +118,8 @@ class Pipe:
     def write(self, data: bytes) -> None:
         """Send bytes."""
         self.queued_bytes += len(data)
-        tail, now_ns = self._tail, self._loop.virtual_ns
+        tail = self._tail
+        now_ns = self._loop.virtual_ns
         if tail is not None and tail.sent_ns == now_ns:
             tail.parts.append(data)
             return
@@ -207,7 +208,8 @@ class Pipe:
             self._loop.call_at_ns(arrival_ns, self._receiver.receive, (segment,), self._receiver.context)
 
     def _note(self, kind: str, segment: Segment) -> None:
-        sender, receiver = self._sender, self._receiver
+        sender = self._sender
+        receiver = self._receiver
         size = sum(map(len, segment.parts))
         self._loop.note(kind, sender.host, segment.kind, receiver.host, size, segment.message)
 
@@ -230,7 +232,8 @@ class Pipe:
         passages = {self._forward.passage(self._port), self._back.passage(self._sender.port)}
         if "silent" not in passages:
             self._reset_timer()
-            held, self._held = self._held, deque()
+            held = self._held
+            self._held = deque()
             for segment in held:
                 self._transmit(segment)
             return

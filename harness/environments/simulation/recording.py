@@ -60,7 +60,8 @@ class Recording:
     """
 
     def __init__(self, kinds: Container[str] | None = None, limit: int = EVENTS_MAX) -> None:
-        self.kinds, self.limit = kinds, limit
+        self.kinds = kinds
+        self.limit = limit
         self._events: list[Event] = []
         self.left_out = 0
         self._messages = 0

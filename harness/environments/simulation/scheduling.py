@@ -79,11 +79,13 @@ class PctQueue(ReadyQueue):
 
     def popleft(self) -> Due:
         self._step += 1
-        best, highest = 0, -1 << 30
+        best = 0
+        highest = -1 << 30
         for index in range(min(len(self), WINDOW)):
             priority = self._priority(self[index])
             if priority > highest:
-                best, highest = index, priority
+                best = index
+                highest = priority
         chosen = self[best]
         del self[best]
         if self._step in self._changes:

@@ -15,7 +15,8 @@ if TYPE_CHECKING:
     from splitbrain.harness.environments.simulation.scheduling import ReadyQueue
 
 SWEEP_MIN: Final = 100
-_push, _pop = heapq.heappush, heapq.heappop
+_push = heapq.heappush
+_pop = heapq.heappop
 
 
 class Timers:
@@ -51,7 +52,8 @@ class Timers:
         Returns:
             The new virtual time; None if there are no timers.
         """
-        heap, pop = self._heap, _pop
+        heap = self._heap
+        pop = _pop
         while heap:
             when_ns, number, timer = pop(heap)
             if timer._cancelled:

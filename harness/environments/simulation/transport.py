@@ -66,13 +66,15 @@ class SimTransport(asyncio.Transport):
         self._delivers_directly = True
         self._inbox: deque[Segment] = deque()
         self.writing_paused = False
-        self._low, self._high = HIGH_WATER_BYTES // 4, HIGH_WATER_BYTES
+        self._low = HIGH_WATER_BYTES // 4
+        self._high = HIGH_WATER_BYTES
         if process is not None:
             process.sockets[sequence] = self
 
     def attach(self, outgoing: Pipe, incoming: Pipe) -> None:
         """Connect the two pipes. Call this once."""
-        self.outgoing, self.incoming = outgoing, incoming
+        self.outgoing = outgoing
+        self.incoming = incoming
 
     def __repr__(self) -> str:
         return f"<SimTransport {self.sequence} on {self.host}{' closed' if self.gone else ''}>"
@@ -149,7 +151,8 @@ class SimTransport(asyncio.Transport):
             raise RuntimeError("Cannot call write() after write_eof()")
         if self.gone or not data:
             return
-        process, outgoing = self.process, self.outgoing
+        process = self.process
+        outgoing = self.outgoing
         if process is None or process.watched is None:
             outgoing.write(bytes(data))
         elif not self._write_watched(process, bytes(data)):
@@ -191,7 +194,8 @@ class SimTransport(asyncio.Transport):
         low = high // 4 if low is None else low
         if not high >= low >= 0:
             raise ValueError(f"high ({high!r}) must be >= low ({low!r}) must be >= 0")
-        self._low, self._high = low, high
+        self._low = low
+        self._high = high
 
     def can_write_eof(self) -> bool:
         return True

@@ -158,7 +158,8 @@ class MachineDisk:
 
     def _stall(self) -> None:
         """Block the process: for SLOW_NS on a slow disk, and until the repair on a hung one."""
-        loop, process = self._loop, self._process
+        loop = self._loop
+        process = self._process
         loop.block(process)
         if self._trouble.breakage == "slow":
             process.blocked_until_ns = max(process.blocked_until_ns, loop.now_ns()) + SLOW_NS

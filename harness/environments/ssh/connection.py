@@ -129,7 +129,8 @@ class Connection:
     """
 
     def __init__(self, node: str, login: Login, *, threads: Executor, sudo: bool = False) -> None:
-        self.node, self.login = node, login
+        self.node = node
+        self.login = login
         self._threads = threads
         self._prefix = ("sudo", "-n", "--") if sudo else ()
         self._transport: paramiko.Transport | None = None
@@ -165,7 +166,8 @@ class Connection:
 
     def drop(self) -> None:
         """Close the connection and abort its commands. The next command reconnects."""
-        transport, self._transport = self._transport, None
+        transport = self._transport
+        self._transport = None
         if transport is not None:
             transport.close()
 

@@ -79,7 +79,8 @@ class Fleet:
 
     async def _install(self, node: str, run_id: str, packed: bytes) -> None:
         """Never retried: a second `prepare` would find the machine in use by this very run."""
-        remote, script = self.remotes[node], MACHINE_SCRIPT.read_bytes()
+        remote = self.remotes[node]
+        script = MACHINE_SCRIPT.read_bytes()
         prepare = ["sh", "-s", "--", "prepare", run_id, CHAIN, str(PROBE_PORT)]
         result = await remote.run(prepare, timeout_s=SETUP_S, stdin=script)
         if result.status == 3:

@@ -156,7 +156,8 @@ class FaultScript(msgspec.Struct, frozen=True):
         if not due:
             return (FAR, self) if any(state.state == "waiting" for state in self.states) else None
         at_ns, starts, _, index = min(due)
-        fault, state = self.faults[index], self.states[index]
+        fault = self.faults[index]
+        state = self.states[index]
         op = Op(
             process=NEMESIS,
             time=at_ns,
@@ -172,7 +173,9 @@ class FaultScript(msgspec.Struct, frozen=True):
         index = event.value.get("planned")
         if not isinstance(index, int) or self.faults[index].episode:
             return self
-        fault, state, now_ns = self.faults[index], self.states[index], event.time or 0
+        fault = self.faults[index]
+        state = self.states[index]
+        now_ns = event.time or 0
         if event.f == WITHDRAWN:
             return self._with_state(index, FaultState())
         if event.f == TRIGGERED:

@@ -53,7 +53,8 @@ class Watch:
         self.leader = leader
         self._triggers = [(index, fault, fault.after) for index, fault in enumerate(faults) if fault.after is not None]
         self._patterns = {event: re.compile(pattern) for event, pattern in events.items()}
-        self._announce, self._now_ns = announce, now_ns
+        self._announce = announce
+        self._now_ns = now_ns
         self._counts = [0] * len(self._triggers)
         self._observed: ObservesNodes | None = None
         self._nodes: frozenset[str] = frozenset()

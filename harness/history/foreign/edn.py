@@ -65,7 +65,8 @@ class EdnError(Exception):
 
     def __init__(self, offset: int, problem: str) -> None:
         super().__init__(problem)
-        self.offset, self.problem = offset, problem
+        self.offset = offset
+        self.problem = problem
 
 
 class Pair(list[Any]):
@@ -166,7 +167,8 @@ def _keep_complete(stack: list[_Frame], text: str, starts: dict[int, int]) -> Ed
     Raises:
         EdnError: Later operations follow the unclosed bracket, so the text is malformed and not just truncated.
     """
-    root, offset = stack[0], len(text)
+    root = stack[0]
+    offset = len(text)
     in_vector = len(stack) > 1 and stack[1].kind in {"[", "("} and not root.items
     # Look at the unclosed operation. A later "{" in the same column is the start of another operation.
     for frame in stack[1 + in_vector : 2 + in_vector]:

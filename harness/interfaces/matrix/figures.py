@@ -106,7 +106,8 @@ def _find_acknowledged(events: Sequence[Op]) -> tuple[list[tuple[int, int]], lis
     """Return (start, end) of every acknowledged write, and the starts of those that a replaced leader took, in ns."""
     newest = 0  # the highest generation that has acknowledged a write
     calls: dict[int | str, tuple[int, int]] = {}
-    writes, stale = [], []
+    writes = []
+    stale = []
     for op in events:
         if not op.is_client() or op.f not in _WRITES:
             continue
@@ -137,7 +138,8 @@ def _rates(writes: Sequence[tuple[int, int]], windows: Sequence[FaultWindow], en
 
 def _covered_ns(spans: Sequence[tuple[int, int]]) -> int:
     """Return the length of the union of the spans."""
-    total, reach = 0, 0
+    total = 0
+    reach = 0
     for start, stop in sorted(spans):
         total += max(0, stop - max(start, reach))
         reach = max(reach, stop)

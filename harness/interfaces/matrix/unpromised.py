@@ -54,7 +54,8 @@ def describe_unpromised(
         return ""
     if (option := promising_option(promises, configuration, faults, guarantee)) is not None:
         name, value = option
-        now, better = option_text(name, configuration[name]), option_text(name, value)
+        now = option_text(name, configuration[name])
+        better = option_text(name, value)
         return f"{system} with {now} does not promise {guarantee}; {better} does."
     return f"{system} does not promise {guarantee} here: {promise.reason}."
 

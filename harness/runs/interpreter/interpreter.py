@@ -113,7 +113,9 @@ class Interpreter:
             StoreError: the history could not be written.
         """
         loop = asyncio.get_running_loop()
-        self._generator, self._stop, self._disk_failed = generator, stop, False
+        self._generator = generator
+        self._stop = stop
+        self._disk_failed = False
         self.timeouts.impatient = impatient
         flusher = loop.create_task(self._flush_periodically(), name="flush history")
         helpers = [flusher]
@@ -329,7 +331,8 @@ class Interpreter:
         # Slightly less, so that rounding to seconds and back never adds a nanosecond.
         delay_s = math.nextafter(max(0, moment_ns - self._recorder.elapsed_ns()) / 1e9, 0.0)
         if delay_s < FOREVER_S:
-            self._timer, self._timer_ns = loop.call_later(delay_s, self._on_timer), moment_ns
+            self._timer = loop.call_later(delay_s, self._on_timer)
+            self._timer_ns = moment_ns
 
     def _on_timer(self) -> None:
         self._timer = None

@@ -127,7 +127,8 @@ class ClientInvoker:
 
     async def close(self) -> None:
         """Close the current client, if there is one."""
-        client, self._client = self._client, None
+        client = self._client
+        self._client = None
         if client is not None:
             await client.close()
 

@@ -202,11 +202,14 @@ def _parse_options(text: str, where: str) -> dict[str, str]:
 def _parse_step(line: str, number: int, where: str) -> Step:
     text, arrow, expected = line.partition("->")
     text = text.strip()
-    when, meanwhile = None, False
+    when = None
+    meanwhile = False
     if (waits := WHEN.fullmatch(text)) is not None:
-        when, text = (waits["node"], waits["event"]), waits["rest"]
+        when = (waits["node"], waits["event"])
+        text = waits["rest"]
     if text.startswith("meanwhile "):
-        meanwhile, text = True, text.removeprefix("meanwhile ")
+        meanwhile = True
+        text = text.removeprefix("meanwhile ")
     for kind, form in FORMS.items():
         if (match := re.fullmatch(form, text)) is not None:
             if (arrow or meanwhile) and kind not in OPERATIONS:

@@ -227,7 +227,8 @@ class Player:
         return self._clients[name]
 
     async def _join(self) -> None:
-        running, self._running = self._running, []
+        running = self._running
+        self._running = []
         await asyncio.gather(*running)
 
     # ── names, and waiting ───────────────────────────────────────────────────────────────────────────────────────────

@@ -50,7 +50,8 @@ def on_progress(state: State) -> None:
 def expire(state: State) -> None:
     """Give up on a joining node that has not caught up in time."""
     if state.joining is not None and state.now_ns >= state.joining.deadline_ns:
-        joining, state.joining = state.joining, None
+        joining = state.joining
+        state.joining = None
         del state.followers[joining.name]
         answers.refused(state, joining.reference, "not-caught-up")
 

@@ -38,7 +38,8 @@ def check_quorum(state: State) -> bool:
     """Step down unless a majority was heard from in the last timeout."""
     # Count from the moment up to which a majority was heard. If the five members were heard 0, 20, 30, 280 and 900 ms
     # ago, three of them were heard within 30 ms.
-    own, followers = state.configuration.name, state.followers
+    own = state.configuration.name
+    followers = state.followers
     heard_ns = [state.now_ns if member == own else followers[member].heard_ns for member in state.members]
     state.quorum_deadline_ns = sorted(heard_ns)[-state.majority] + state.configuration.quorum_timeout_ns
     if state.has_bug("read-without-confirmation") or state.has_bug("no-fencing"):

@@ -43,7 +43,8 @@ def on_applied(state: State) -> None:
     """Once a removal is committed, stop replicating to the removed node. A leader that removed itself steps down."""
     if state.role != "leader" or state.is_changing():
         return
-    members, joining = state.members, state.joining
+    members = state.members
+    joining = state.joining
     for name in [name for name in state.followers if name not in members]:
         if joining is None or name != joining.name:
             del state.followers[name]

@@ -104,7 +104,8 @@ class Node:
             wall_ns: Its wall clock, which only wall-clock leases use.
         """
         state = self.state
-        state.now_ns, state.wall_ns = now_ns, wall_ns
+        state.now_ns = now_ns
+        state.wall_ns = wall_ns
         # Ordered by frequency. `match` would be slower, because it extracts the fields one by one.
         if isinstance(event, Received):
             source, message = event
@@ -129,7 +130,8 @@ class Node:
             election.start(state)
         elif isinstance(event, DiskFull):
             state.disk_full = event.full
-        effects, state.effects = state.effects, []
+        effects = state.effects
+        state.effects = []
         return effects
 
     def next_deadline_ns(self) -> int:

@@ -49,13 +49,16 @@ def propose(state: State, released: int = 0) -> None:
     """Phase 1: promise this node's own ballot, then ask the others for promises."""
     generation = next_generation(state)
     if generation > state.generation:
-        state.generation, state.vote, state.ballot_floor = generation, None, 0
+        state.generation = generation
+        state.vote = None
+        state.ballot_floor = 0
     promised, accepted, leader = acceptor(state)
     number = max(promised[0], state.ballot_floor) + 1
     name = state.configuration.name
     _persist_acceptor(state, (number, name), accepted, leader)
     state.note(f"proposing in generation {generation}, ballot {number}")
-    state.role, state.leader = "candidate", None
+    state.role = "candidate"
+    state.leader = None
     state.proposal = Proposal(number, {name: Promise(accepted, leader, state.log.last_version())})
     restart_election_timer(state)
     _send_to_others(state, PrepareRequest(generation, number, *state.memberships[-1].version, released))

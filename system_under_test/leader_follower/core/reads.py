@@ -56,7 +56,8 @@ def needs_round(state: State) -> bool:
     if state.reads_in_round or not state.reads_next or not may_start_round(state):
         return False
     early = not state.is_ready_leader()
-    waiting, state.reads_next = state.reads_next, []
+    waiting = state.reads_next
+    state.reads_next = []
     if state.configuration.replication == "async" or early or state.has_bug("read-without-confirmation"):
         _serve_all(state, waiting)
         return False
@@ -81,7 +82,8 @@ def confirm(state: State) -> None:
     if not state.reads_in_round:
         return
     if rounds.confirmed(state) >= state.reads_round:
-        confirmed, state.reads_in_round = state.reads_in_round, []
+        confirmed = state.reads_in_round
+        state.reads_in_round = []
         _serve_all(state, confirmed)
 
 
@@ -89,7 +91,8 @@ def on_applied(state: State) -> None:
     """Serve the session reads whose token is reached."""
     if not state.reads_by_token:
         return
-    waiting, state.reads_by_token = state.reads_by_token, []
+    waiting = state.reads_by_token
+    state.reads_by_token = []
     for read in waiting:
         if _has_reached_token(state, read.request):
             _serve(state, read.request)

@@ -113,7 +113,8 @@ def advance_commit(state: State) -> None:
     """Advance the leader's commit index to the last entry that enough nodes have stored."""
     index = state.durable_index
     if state.configuration.replication != "async":
-        own, followers = state.configuration.name, state.followers
+        own = state.configuration.name
+        followers = state.followers
         held = [index if member == own else followers[member].match_index for member in state.members]
         # Sorted, the nth from the end is held by n members: of 7, 9, 10, 12 and 12, entry 10 is held by three of five.
         held.sort()
@@ -128,7 +129,8 @@ def advance_commit(state: State) -> None:
 
 
 def _on_matched(state: State, source: str, progress: Progress, index: int) -> None:
-    progress.probing, progress.sending = False, None
+    progress.probing = False
+    progress.sending = None
     progress.match_index = max(progress.match_index, index)
     progress.next_index = max(progress.next_index, progress.match_index + 1)
     advance_commit(state)
@@ -142,7 +144,8 @@ def _on_mismatched(state: State, source: str, progress: Progress, index: int) ->
     next_index = min(progress.next_index, index + 1)
     if progress.probing and next_index == progress.next_index:
         return
-    progress.probing, progress.next_index = True, next_index
+    progress.probing = True
+    progress.next_index = next_index
     _send_append(state, source, progress)
 
 

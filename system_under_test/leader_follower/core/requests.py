@@ -32,7 +32,9 @@ def parse_request(connection: int, frame: dict[str, Any]) -> Request:
     number = request_id(frame)
     if number is None:
         raise BadRequest("id must be a whole number")
-    f, key, value = frame.get("f"), frame.get("key"), frame.get("value")
+    f = frame.get("f")
+    key = frame.get("key")
+    value = frame.get("value")
     if not isinstance(f, str) or f not in OPERATIONS:
         raise BadRequest(f"f must be one of {', '.join(OPERATIONS)}")
     if f in ARGUMENTS:
@@ -42,7 +44,8 @@ def parse_request(connection: int, frame: dict[str, Any]) -> Request:
     mode = frame.get("mode", "leader")
     if mode not in MODES:
         raise BadRequest(f"mode must be one of {', '.join(MODES)}")
-    token, session = _parse_token(frame.get("token")), _parse_session(frame.get("session"))
+    token = _parse_token(frame.get("token"))
+    session = _parse_session(frame.get("session"))
     return Request(
         (connection, number), f, key, value, str(mode), token, session, _parse_generation(frame.get("generation"))
     )

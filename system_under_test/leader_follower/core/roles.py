@@ -17,7 +17,8 @@ def become_follower(state: State, generation: int, leader: str | None) -> None:
     """
     assert generation >= state.generation, f"generation {generation} after {state.generation}"
     if generation > state.generation:
-        state.generation, state.vote = generation, None
+        state.generation = generation
+        state.vote = None
         save_hard_state(state)
     if state.role == "leader":
         _resign(state, leader)
@@ -32,7 +33,9 @@ def follow(state: State, leader: str | None) -> None:
         state.note(f"following {leader} in generation {state.generation}")
     state.leader = leader
     state.first_leader = state.first_leader or leader
-    state.verified_index, state.answer_due, state.round_seen = 0, False, 0
+    state.verified_index = 0
+    state.answer_due = False
+    state.round_seen = 0
     state.rounds_heard.clear()
     if leader is not None:
         state.known_generation = state.generation
@@ -62,11 +65,14 @@ def _resign(state: State, leader: str | None) -> None:
         answers.interrupted_write(state, write.reference, "leader-changed")
     for waiting in state.reads_next + state.reads_in_round:
         answers.refused(state, waiting.request.reference, "not-leader")
-    state.writes, state.reads_next, state.reads_in_round = {}, [], []
+    state.writes = {}
+    state.reads_next = []
+    state.reads_in_round = []
     state.followers = {}
     state.round_sent.clear()
     state.log_ends.clear()
-    state.lease_until_ns, state.lease_released = -NEVER_NS, False
+    state.lease_until_ns = -NEVER_NS
+    state.lease_released = False
     if state.joining is not None:
         answers.refused(state, state.joining.reference, "leader-changed")
         state.joining = None

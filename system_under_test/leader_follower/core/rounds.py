@@ -45,7 +45,8 @@ def on_answer(state: State, progress: Progress, answered: int) -> None:
 
 def confirmed(state: State) -> int:
     """The latest round that a majority has answered."""
-    own, followers = state.configuration.name, state.followers
+    own = state.configuration.name
+    followers = state.followers
     # A leader that is being removed keeps leading until that is committed, but no longer counts.
     answered = [state.round if member == own else followers[member].round for member in state.members]
     answered.sort()
@@ -105,4 +106,5 @@ def _vouch(state: State) -> None:
         state.fresh_ns = max(state.fresh_ns, state.round_sent[latest][0])
     for progress in state.followers.values():
         if progress.to_vouch is not None and latest >= progress.to_vouch[1]:
-            progress.vouched_round, progress.to_vouch = progress.to_vouch[0], None
+            progress.vouched_round = progress.to_vouch[0]
+            progress.to_vouch = None

@@ -88,11 +88,13 @@ def may_roll_back(state: State) -> bool:
 def request(state: State, progress: Progress) -> SnapshotRequest:
     """Build the message with the next chunk for a follower."""
     if progress.sending is None:
-        progress.sending, progress.snapshot_offset = state.snapshot, 0
+        progress.sending = state.snapshot
+        progress.snapshot_offset = 0
     snapshot = progress.sending
     start = progress.snapshot_offset
     end = start + PART_CHARACTERS
-    members, last = list(snapshot.members), end >= len(snapshot.state)
+    members = list(snapshot.members)
+    last = end >= len(snapshot.state)
     part = snapshot.state[start:end]
     return SnapshotRequest(
         state.generation, *snapshot.version, *snapshot.members_version, members, start, part, last, state.round

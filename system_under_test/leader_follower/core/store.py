@@ -60,7 +60,8 @@ class Store:
         """Apply the next entry of the log."""
         assert entry.index == self.applied[1] + 1, f"entry {entry.index} applied after {self.applied}"
         self.applied = entry.version()
-        late, self._late = self._late, {}
+        late = self._late
+        self._late = {}
         outcome = self._recall_or_decide(entry)
         self._objects.update(late)
         return outcome
@@ -145,7 +146,8 @@ def _scan(objects: Objects, f: str, query: list[Any]) -> dict[str, Any]:
 
 def _apply_to_key(objects: Objects, f: str, key: Any, arguments: list[Any], version: Version) -> Any:
     """Apply one operation to one key. If it raises Refused, `objects` is unchanged."""
-    name, kind = type_tagged(key), kind_of(f)
+    name = type_tagged(key)
+    kind = kind_of(f)
     target = objects.get(name)
     if target is None or (target.kind != kind and target.is_null()):
         target = Object(kind)

@@ -51,7 +51,8 @@ def on_leader(state: State) -> None:
     """Answer the transfer request, now that the old leader knows its successor."""
     if state.transfer is None or state.leader is None:
         return
-    transfer, state.transfer = state.transfer, None
+    transfer = state.transfer
+    state.transfer = None
     if state.leader == transfer.target:
         answers.served(state, transfer.reference, "ok", transfer.target, state.applied())
     else:
@@ -61,6 +62,7 @@ def on_leader(state: State) -> None:
 def expire(state: State) -> None:
     """Give up a transfer that takes too long."""
     if state.transfer is not None and state.now_ns >= state.transfer.deadline_ns:
-        transfer, state.transfer = state.transfer, None
+        transfer = state.transfer
+        state.transfer = None
         state.note(f"handing over to {transfer.target} did not succeed in time")
         answers.indeterminate(state, transfer.reference, "not-transferred")

@@ -67,7 +67,8 @@ class PeerLink:
 
     async def _stay(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Hold the connection until it ends or is dropped."""
-        self._transport, self._unanswered_since_ns = writer.transport, None
+        self._transport = writer.transport
+        self._unanswered_since_ns = None
         self._lost = asyncio.Event()
         watch = asyncio.ensure_future(self._watch(reader))
         try:

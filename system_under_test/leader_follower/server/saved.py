@@ -87,7 +87,8 @@ def _load(disk: Disk, name: str, consequence: str, *, checked: bool = True) -> A
 
 
 def _save(disk: Disk, name: str, content: list[Any]) -> None:
-    payload, temporary = json.dumps(content, separators=(",", ":")).encode(), f"{name}.new"
+    payload = json.dumps(content, separators=(",", ":")).encode()
+    temporary = f"{name}.new"
     try:
         disk.write(temporary, HEADER.pack(len(payload), crc32(payload)) + payload)
     except OSError:

@@ -56,7 +56,8 @@ CONNECTIONS_MAX = 1024
 REPLY_BUFFER_BYTES_MAX = 4 << 20
 DISK_RETRY_S = 0.1
 FULL = (errno.ENOSPC, errno.EDQUOT)
-FLUSH, TICK = Flush(), Tick()
+FLUSH = Flush()
+TICK = Tick()
 
 
 async def serve(machine: Machine, addresses: Mapping[str, tuple[str, int]], configuration: Configuration) -> None:
@@ -98,7 +99,8 @@ class Server:
         self._syncs = configuration.fsync == "always" and not configuration.has_bug("ack-before-fsync")
         generation, vote = load_hard_state(machine.disk)
         if configuration.has_bug("vote-not-persisted"):
-            generation, vote = 0, None
+            generation = 0
+            vote = None
         self._node = Node(configuration, machine.random, generation, vote, entries, snapshot)
         patience = patience_ns(configuration.election_timeout_ms)
         self._links = {peer: PeerLink(addresses[peer], patience) for peer in configuration.peers}
@@ -257,7 +259,8 @@ class Server:
         """
         if self._unsaved_snapshot is None or self._wal.has_pending():
             return
-        snapshot, self._unsaved_snapshot = self._unsaved_snapshot.snapshot, None
+        snapshot = self._unsaved_snapshot.snapshot
+        self._unsaved_snapshot = None
         segment = self._wal.segment_after(snapshot.version[1])
         try:
             save_snapshot(self._machine.disk, snapshot, segment)

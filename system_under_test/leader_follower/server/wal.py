@@ -147,7 +147,8 @@ class WriteAheadLog:
         self._repair()
         if self._size >= self._segment_bytes:
             self._disk.sync(_segment_name(self._number))
-            self._number, self._size = self._number + 1, 0
+            self._number = self._number + 1
+            self._size = 0
         data = b"".join(encode_frame(payload) for payload in _split_into_payloads(self._pending))
         self._torn = True
         self._disk.append(_segment_name(self._number), data)
@@ -170,7 +171,10 @@ class WriteAheadLog:
 
     def start_over(self) -> None:
         """Start a new segment and remove all others. A durable snapshot must replace them."""
-        self._number, self._size, self._torn, self.unsynced = self._number + 1, 0, False, False
+        self._number = self._number + 1
+        self._size = 0
+        self._torn = False
+        self.unsynced = False
         self.remove_before(self._number)
 
     def segment_after(self, index: int) -> int:
@@ -233,7 +237,8 @@ def _split_into_payloads(entries: list[Entry]) -> Iterable[bytes]:
     for entry in entries:
         if size + size_of(entry) > FRAME_BYTES_AIM and batch:
             yield _encode(batch)
-            batch, size = [], 0
+            batch = []
+            size = 0
         batch.append(entry)
         size += size_of(entry)
     yield _encode(batch)
@@ -281,7 +286,8 @@ def _refuse_unless_torn(name: str, data: bytes, offset: int, last: bool) -> None
 
 def _is_complete(rest: bytes) -> bool:
     """Whether a broken last frame was written completely: it is neither too short nor padded with zeros."""
-    header, payload = rest[: HEADER.size], rest[HEADER.size :]
+    header = rest[: HEADER.size]
+    payload = rest[HEADER.size :]
     if not payload or payload[-1] == 0 or b"\0\0" in payload or not any(header):
         return False
     length, expected = HEADER.unpack(header)

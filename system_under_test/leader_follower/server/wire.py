@@ -83,7 +83,9 @@ class Decoder:
         """Return the values of the frames that these bytes complete. Raises BadFrame for a malformed one."""
         if self._rest:
             data = self._rest + data
-        values, offset, size = [], 0, len(data)
+        values = []
+        offset = 0
+        size = len(data)
         while offset + LENGTH.size <= size:
             (length,) = LENGTH.unpack_from(data, offset)
             if length > FRAME_BYTES_MAX:

@@ -32,7 +32,8 @@ def test_verdicts_come_in_the_order_of_their_checkers():
 
 
 def test_all_share_one_history_and_one_budget():
-    fakes, budget = [Fake("a"), Fake("b")], Budget(1)
+    fakes = [Fake("a"), Fake("b")]
+    budget = Budget(1)
     check_all(HISTORY, fakes, budget)
     assert [fake.seen for fake in fakes] == [[(HISTORY, budget)]] * 2
 

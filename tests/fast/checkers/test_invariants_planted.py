@@ -118,7 +118,8 @@ def test_an_empty_history_is_unknown(checker):
 
 @pytest.mark.parametrize(("checker", "story", "name"), DAMAGE.values(), ids=DAMAGE)
 def test_the_verifier_refuses_verdicts_that_the_history_does_not_support(checker, story, name):
-    history, right = history_of(story), history_of(VALID_BY_CHECKER.get(checker.info.name, []))
+    history = history_of(story)
+    right = history_of(VALID_BY_CHECKER.get(checker.info.name, []))
     verdict = judge(checker, history)
     forged = msgspec.structs.replace(
         verdict, answer="valid", anomalies=(), counts={**verdict.counts, "acknowledged": 2}
@@ -135,7 +136,8 @@ VALID_BY_CHECKER = {checker.info.name: story for checker, story in reversed(list
 def test_every_lost_element_counts_even_if_the_whole_set_is_gone(checker):
     """A product answers null where a key is gone; after a fail-over, most losses look like that."""
     story = [(0, "add", number, number) for number in range(10)]
-    half, none = history_of([*story, (1, "read", None, [0, 1, 2])]), history_of([*story, (1, "read", None, None)])
+    half = history_of([*story, (1, "read", None, [0, 1, 2])])
+    none = history_of([*story, (1, "read", None, None)])
     for history, lost in ((half, 7), (none, 10)):
         verdict = judge(checker, history)
         assert verdict.summary == f"{lost} of 10 acknowledged elements were lost."

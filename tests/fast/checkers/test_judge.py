@@ -142,7 +142,8 @@ def test_a_listed_fault_that_waits_for_an_event_need_not_happen_where_others_do(
             Op(0, 0, NEMESIS, "ok", f"{verb}-kill", None, fault),
         ]
     happened = history(*(replace(op, index=index) for index, op in enumerate(events)))
-    kill, pause = PlannedFault(kind="kill", at_s=1.0), PlannedFault(kind="pause", at_s=1.0)
+    kill = PlannedFault(kind="kill", at_s=1.0)
+    pause = PlannedFault(kind="pause", at_s=1.0)
     late = PlannedFault(kind="pause", after=Trigger(event="elected", count=99))
 
     def outcome(*faults):

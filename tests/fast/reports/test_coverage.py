@@ -50,7 +50,8 @@ def test_every_report_shows_coverage_gaps_and_figures() -> None:
     print_verdict(RESULT, tell(RESULT, Known()), console=Console(file=out, width=200), details=True)
     terminal = " ".join(out.getvalue().split())
     assert f"kill leader 3 steady; follower 1 recovering · never: {GAPS}" in terminal
-    markdown, junit = render_markdown(RESULT), render_junit(RESULT).decode()
+    markdown = render_markdown(RESULT)
+    junit = render_junit(RESULT).decode()
     page = render_html(Content(RESULT, tell(RESULT, Known())))
     assert f"kill never: {GAPS}" in markdown
     assert "| leader; steady | 0.50 s | 1.25 s | 2.00 s | 40 % |" in markdown

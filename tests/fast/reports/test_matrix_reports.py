@@ -101,7 +101,10 @@ class Page(HTMLParser):
 
     def __init__(self, source):
         super().__init__()
-        self.ids, self.links, self.tags, self.text = [], [], [], []
+        self.ids = []
+        self.links = []
+        self.tags = []
+        self.text = []
         self.feed(source)
 
     def handle_starttag(self, tag, attrs):

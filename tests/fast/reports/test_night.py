@@ -40,7 +40,8 @@ NEW = summary(run(1, "kill"), run(1, "clock"), run(2, "kill", "lost-write"), run
 
 
 def test_page_markdown_and_junit_begin_with_what_is_new() -> None:
-    page, markdown = render_night(NEW).decode(), render_night_markdown(NEW)
+    page = render_night(NEW).decode()
+    markdown = render_night_markdown(NEW)
     assert "<h1>New: lost-write &lt;happened&gt;</h1>" in page and "The power &lt;fails&gt;." in page
     assert markdown.startswith("## New: lost-write &#60;happened&#62;\n")
     assert "1 combination of the night before did not run." in markdown
@@ -66,10 +67,8 @@ def test_the_exit_code_follows_what_should_fail(night: NightSummary, headline: s
 
 
 def test_the_page_names_what_changed_and_what_did_not_run() -> None:
-    good, bad = (
-        replace(run(1, "kill"), versions={"etcd": "3.5"}),
-        replace(run(2, "kill", "lost"), versions={"etcd": "3.6"}),
-    )
+    good = replace(run(1, "kill"), versions={"etcd": "3.5"})
+    bad = replace(run(2, "kill", "lost"), versions={"etcd": "3.6"})
     page = render_night(summary(good, run(1, "clock"), bad)).decode()
     assert "etcd from 3.5 to 3.6" in page and "<td>clock</td>" in page
 

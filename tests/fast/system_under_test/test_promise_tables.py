@@ -27,8 +27,10 @@ def test_a_break_needs_its_options_its_faults_and_its_guarantee() -> None:
         stale_reads(read=["fast"]),
         Break("durability", "nothing is on disk", "power kill", sync=[False], read=["safe"]),
     )
-    safe, fast = {"read": "safe", "sync": True}, {"read": "fast", "sync": False}
-    unsynced, killed = {"read": "safe", "sync": False}, frozenset({"kill"})
+    safe = {"read": "safe", "sync": True}
+    fast = {"read": "fast", "sync": False}
+    unsynced = {"read": "safe", "sync": False}
+    killed = frozenset({"kill"})
     assert table.promise(safe, killed, "linearizability").holds
     assert not table.promise(fast, NONE, "linearizability").holds
     assert table.promise(fast, killed, "durability").holds

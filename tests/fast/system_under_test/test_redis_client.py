@@ -59,7 +59,8 @@ def test_an_asynchronous_write_is_acknowledged_by_the_primary_alone(server) -> N
 
 def test_a_replaced_primary_is_unhealthy_and_older_than_its_successor(server) -> None:
     server.info.return_value = {"role": "master", "redis_version": "7.0.15"}
-    old, new = redis.SYSTEM.status(MEMBERS["n1"]), redis.SYSTEM.status(MEMBERS["n2"])
+    old = redis.SYSTEM.status(MEMBERS["n1"])
+    new = redis.SYSTEM.status(MEMBERS["n2"])
     assert (old.missing, new.missing) == ("its Sentinel names another primary", "")
     assert old.term < new.term
 

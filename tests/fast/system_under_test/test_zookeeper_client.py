@@ -13,7 +13,8 @@ from splitbrain.system_under_test.zookeeper import Store, parse_status
 
 def scripted_store(*answers: object, read: str = "local") -> Store:
     """A store whose requests get these answers, in order."""
-    session, request = Mock(), Mock(name="request", get=Mock(side_effect=answers))
+    session = Mock()
+    request = Mock(name="request", get=Mock(side_effect=answers))
     for method in (session.get_async, session.set_async, session.create_async, session.sync_async):
         method.return_value = request
     return Store(session, read, deadline_s=1)

@@ -34,7 +34,10 @@ class FakeStore:
     """A correct store. Every `info_every`th operation is indeterminate, and half of those take effect."""
 
     def __init__(self, info_every=0):
-        self.held, self.tokens, self.number, self.info_every = {}, 0, 0, info_every
+        self.held = {}
+        self.tokens = 0
+        self.number = 0
+        self.info_every = info_every
 
     def __call__(self, op):
         self.number += 1

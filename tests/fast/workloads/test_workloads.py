@@ -28,7 +28,8 @@ def unthrottled_plan(**fields):
 def generate(workload, count, plan):
     """The first `count` operations, each answered at once."""
     ctx = ThreadContext.start(4, Streams(plan.seed).stream("generator"))
-    generator, ops = workload.generator(plan), []
+    generator = workload.generator(plan)
+    ops = []
     for time in range(count):
         op, generator = generator.op(ctx.at(time))
         ops.append(op)
@@ -91,7 +92,8 @@ def test_sessions_hop_between_all_nodes():
 
 
 def test_a_session_reads_what_it_wrote_from_another_node_as_soon_as_the_write_has_ended():
-    plan, answered = Plan(nodes=3, rate=200.0, options=settings(SESSION)), {}
+    plan = Plan(nodes=3, rate=200.0, options=settings(SESSION))
+    answered = {}
 
     def answer(op):
         """Slower than the gap between operations at that rate; every tenth is indeterminate."""
@@ -100,7 +102,9 @@ def test_a_session_reads_what_it_wrote_from_another_node_as_soon_as_the_write_ha
         return end, 20_000_000
 
     events = simulate(clients(time_limit(5.0, SESSION.generator(plan))), answer, concurrency=4)
-    last, reads, writes = {}, 0, 0
+    last = {}
+    reads = 0
+    writes = 0
     for op in events:
         before = last.get(op.process)
         if op.type == "invoke" and before is not None and before.f == "write":

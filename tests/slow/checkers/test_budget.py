@@ -49,7 +49,10 @@ def crowd(name, calls, seed):
 
 def busy_strings(last):
     """Fourteen clients append a or b to a string, and read it; in the end somebody reads `last`."""
-    random, events, state, open_now = Random(1), [], "", {}
+    random = Random(1)
+    events = []
+    state = ""
+    open_now = {}
     for _ in range(400):
         process = random.randrange(14)
         if process in open_now:
@@ -66,7 +69,11 @@ def busy_strings(last):
 
 def blind_writes(transactions):
     """Transactions of twenty clients that write without reading first; some read what was long overwritten."""
-    random, state, versions, events, open_now = Random(1), {}, [{}], [], {}
+    random = Random(1)
+    state = {}
+    versions = [{}]
+    events = []
+    open_now = {}
     for number in range(transactions):
         process = random.randrange(20)
         if process in open_now:
@@ -129,7 +136,8 @@ KEYS = history(concurrent_writes("write", [1, 2], [1, 2, 1]), "rw-register")
 @pytest.mark.parametrize("name", CASES)
 def test_a_check_is_over_soon_after_its_budget(name):
     checker, recorded = CASES[name]
-    began, budget = time.process_time(), Budget(BUDGET_S)
+    began = time.process_time()
+    budget = Budget(BUDGET_S)
     verdict = checked(recorded, checker, budget)
     problem, _ = recheck(recorded, verdict, checker, budget.limit_s(RECHECK_ENDS))
     assert time.process_time() - began < AT_MOST_S

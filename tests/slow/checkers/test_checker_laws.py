@@ -211,7 +211,8 @@ def test_a_transformation_never_makes_a_valid_history_invalid(name: str) -> None
 
 @pytest.mark.parametrize("name", ALL)
 def test_renaming_keys_or_values_keeps_the_verdict(name: str) -> None:
-    case, changed = ALL[name], 0
+    case = ALL[name]
+    changed = 0
     for seed in SEEDS:
         events = numbered(case.make(seed))
         expected = answer(case, events)

@@ -50,7 +50,8 @@ def story():
 
 
 def test_several_checkers_run_on_its_workers(cluster):
-    history, checkers = story(), [ReadYourWrites(), MonotonicReads(), Linearizability("register")]
+    history = story()
+    checkers = [ReadYourWrites(), MonotonicReads(), Linearizability("register")]
     verdicts = [cluster.submit(checked, history, checker, Budget(60)).result() for checker in checkers]
     assert verdicts == check_all(history, checkers, Budget(60))
     assert [verdict.answer for verdict in verdicts] == ["invalid", "valid", "invalid"]

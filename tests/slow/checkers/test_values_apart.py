@@ -35,7 +35,8 @@ def test_values_that_look_alike_are_told_apart(name: str, seeds: Seeds, monkeypa
         monkeypatch.setattr("splitbrain.checkers.certificates.orders.RELAXED_CONFIGURATIONS_MAX", 300)
     broken = 0
     for seed in seeds:
-        random, spec = Random(seed), OBJECTS[name]
+        random = Random(seed)
+        spec = OBJECTS[name]
         events = random_history(random, spec)
         is_valid = is_linearizable(events, spec)
         broken += not is_valid

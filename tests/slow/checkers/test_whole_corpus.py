@@ -35,8 +35,10 @@ def documented_differences() -> dict[str, tuple[str, str]]:
 def test_every_recorded_history_gets_its_known_or_documented_verdict(
     corpus: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    refuted, unfinished = [], []
-    differing, outcomes = {}, []
+    refuted = []
+    unfinished = []
+    differing = {}
+    outcomes = []
     with (corpus / "manifest.csv").open(encoding="utf-8") as lines:
         rows = list(csv.DictReader(lines))
     for row in rows:

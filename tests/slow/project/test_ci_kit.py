@@ -18,7 +18,8 @@ import yaml
 
 from tests.support import ROOT, documents
 
-ACTIONS, TEMPLATE = ROOT / ".github" / "actions", ROOT / ".gitlab" / "splitbrain.yml"
+ACTIONS = ROOT / ".github" / "actions"
+TEMPLATE = ROOT / ".gitlab" / "splitbrain.yml"
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 GITHUB_EXAMPLE, GITLAB_EXAMPLE = (
     body for _, language, body in documents.blocks(documents.text(Path("docs/ci.md"))) if language == "yaml"
@@ -29,7 +30,8 @@ BROKEN = f"{SMALL} --time-limit 3 --nemesis power --target all --bug ack-before-
 
 
 def bash(script: str, folder: Path, variables: dict[str, str]) -> subprocess.CompletedProcess[str]:
-    words, environment = ["bash", "-eo", "pipefail", "-c", script], {**os.environ, "PATH": PATH, **variables}
+    words = ["bash", "-eo", "pipefail", "-c", script]
+    environment = {**os.environ, "PATH": PATH, **variables}
     return subprocess.run(words, cwd=folder, env=environment, capture_output=True, text=True, timeout=300)
 
 
@@ -49,7 +51,9 @@ class FakeCI:
     """Runs each job in an empty folder. Only artefacts and the cache pass from job to job."""
 
     def __init__(self, root: Path) -> None:
-        self.root, self.artefacts, self.cache = root, root / "artefacts", root / "cache"
+        self.root = root
+        self.artefacts = root / "artefacts"
+        self.cache = root / "cache"
         self.saved: list[Path] = []
         self.pipeline = 1
 
@@ -59,7 +63,8 @@ class FakeCI:
 
     def github(self, name: str, inputs: dict[str, str]) -> int:
         action = yaml.safe_load((ACTIONS / name / "action.yml").read_text())
-        self.folder, self.log = Path(tempfile.mkdtemp(dir=self.root)), ""
+        self.folder = Path(tempfile.mkdtemp(dir=self.root))
+        self.log = ""
         context = {f"inputs.{key}": inputs.get(key, spec.get("default")) for key, spec in action["inputs"].items()}
         context |= {"github.workflow": "nightly", "github.run_id": str(self.pipeline)}
         context["github.run_attempt"] = self.folder.name

@@ -43,7 +43,8 @@ def test_the_simulated_generator_shows_what_its_docstring_promises(tmp_path: Pat
 
 
 def test_the_example_plan_differs_from_the_defaults() -> None:
-    plan, default = read_plan(ROOT / "examples" / "plan.toml"), Plan()
+    plan = read_plan(ROOT / "examples" / "plan.toml")
+    default = Plan()
     differs = {name for name in Plan.__struct_fields__ if getattr(plan, name) != getattr(default, name)}
     assert differs >= {"target", "seed", "options"}
 

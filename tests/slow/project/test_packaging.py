@@ -222,7 +222,8 @@ def test_the_locks_pin_what_pyproject_declares() -> None:
 
 
 def test_both_locks_agree() -> None:
-    run, develop = pins("requirements.lock"), pins("requirements-dev.lock")
+    run = pins("requirements.lock")
+    develop = pins("requirements-dev.lock")
     both = run.keys() & develop.keys()
     assert {name: run[name] for name in both} == {name: develop[name] for name in both}
     assert run.keys() - both == {canonicalize_name(Requirement(r).name) for r in PROJECT["build-system"]["requires"]}

@@ -16,7 +16,8 @@ from splitbrain.system_under_test.lease_holder import Holder, RefusedError, Tenu
 
 class FakeEtcd:
     def __init__(self):
-        self.rows, self.revision = {}, 0
+        self.rows = {}
+        self.revision = 0
 
     def get(self, key):
         return self.rows.get(key, (None, 0))

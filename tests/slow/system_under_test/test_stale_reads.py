@@ -93,11 +93,11 @@ def invoke_all(product: KeyValue, cluster: Any, home: str, read: str, *ops: Op) 
 
 
 def test_a_new_product_that_reads_from_a_replica_writes_to_the_primary() -> None:
-    primary, replica = (
-        type("Primary", (FakeRedis,), {"texts": {}}),
-        type("Replica", (FakeRedis,), {"texts": {}, "replica": True}),
-    )
-    write, change, read = Op(f="write", key="a", value=1), Op(f="cas", key="a", value=[1, 2]), Op(f="read", key="a")
+    primary = type("Primary", (FakeRedis,), {"texts": {}})
+    replica = type("Replica", (FakeRedis,), {"texts": {}, "replica": True})
+    write = Op(f="write", key="a", value=1)
+    change = Op(f="cas", key="a", value=[1, 2])
+    read = Op(f="read", key="a")
     with serving(primary, replica) as cluster:
         answers = invoke_all(SKELETON, cluster, "n2", "replica", write, change, read)
     assert [(op.type, op.node) for op in answers] == [("ok", "n1"), ("ok", "n1"), ("ok", "n2")]

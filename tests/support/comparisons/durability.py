@@ -20,7 +20,11 @@ class Maker:
     """Generates random operations on one key at a time, with consecutive event indices."""
 
     def __init__(self, random, new_value=lambda number: number):
-        self.random, self.events, self.key, self.free_process, self.new_value = random, [], 0, 0, new_value
+        self.random = random
+        self.events = []
+        self.key = 0
+        self.free_process = 0
+        self.new_value = new_value
 
     def below(self, number):
         return int(self.random.random() * number)
@@ -139,7 +143,8 @@ def bundles_with_final_reads(seeds, draw_versions, new_value):
 
 
 def compare_lost_writes(seeds):
-    lost, broken = Counter(), 0
+    lost = Counter()
+    broken = 0
     for seed, parts, final_from, history in bundles_with_final_reads(
         seeds, some_versions, lambda _maker, number: number
     ):
@@ -159,7 +164,9 @@ def compare_lost_writes(seeds):
 
 def history_of_two_nodes(random):
     """Two processes write and read one key, at two nodes or at unknown ones. The last write is read at the end."""
-    events, running, written = [], {}, []
+    events = []
+    running = {}
+    written = []
     nodes = random.choice([(None,), ("n1", "n2"), ("n1", "n1", "n1", "n2")])
 
     def emit(process, type_, f, value=None, node=None):

@@ -35,7 +35,9 @@ def judge(header: Header, declared: Model, events: list[Op]) -> set[int]:
 
 def compare(name: str, seed: int) -> int:
     """Compare one batch with brute force; how many of its histories are broken."""
-    random, spec, declared = Random(seed), OBJECTS[name], keyed(model(name))
+    random = Random(seed)
+    spec = OBJECTS[name]
+    declared = keyed(model(name))
     parts = [random_history(random, spec) for _ in range(KEYS)]
     header = spec.header(name)
     broken = {key for key, part in enumerate(parts) if not is_linearizable(part, spec)}

@@ -38,7 +38,8 @@ def compare_objects(case, seeds):
 
 
 def compare(case, seeds, checker, make, holds, length, may_be_undecided):
-    header, answers = Header(1, case), Counter()
+    header = Header(1, case)
+    answers = Counter()
     for seed in seeds:
         events, parts = bundle(seed, make, length)
         verdict = judge(checker, header, events)

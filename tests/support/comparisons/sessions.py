@@ -43,7 +43,8 @@ class Case:
 def compare(seeds, subset=None, versions=None):
     answers = Counter()
     for seed in seeds:
-        case, asked = Case(seed, versions), subset or SUBSETS[seed % len(SUBSETS)]
+        case = Case(seed, versions)
+        asked = subset or SUBSETS[seed % len(SUBSETS)]
         if case.usable:
             holds = case.holds(asked)
             assert case.judge(asked).answer == ("valid" if holds else "invalid"), (seed, asked)

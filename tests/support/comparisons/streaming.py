@@ -74,7 +74,8 @@ def compare_counter_stream(seeds, tells):
 
 
 def compare_session_stream(seeds):
-    header, seen = Header(1, "register"), Counter()
+    header = Header(1, "register")
+    seen = Counter()
     for seed in seeds:
         events = Replicas(seed).history(12, 2, ("global", "key")[seed // 2 % 2])
         trace = trace_of(History(header, events))

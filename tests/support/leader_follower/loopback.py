@@ -34,7 +34,8 @@ def reserved_addresses(names):
 
 class LoopMachine:
     def __init__(self, name, disk, seed):
-        self.name, self.disk = name, disk
+        self.name = name
+        self.disk = disk
         self.random = Streams(seed).stream(name)
         self.lines = []
 

@@ -7,7 +7,9 @@ from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.system_under_test.leader_follower.server.wire import Decoder, encode
 from tests.support.leader_follower.loopback import reserved_addresses
 
-HANG_UP, SILENCE, NONSENSE = "hang up", "silence", "nonsense"
+HANG_UP = "hang up"
+SILENCE = "silence"
+NONSENSE = "nonsense"
 OK = {"status": "ok", "value": 5, "version": [2, 7], "applied": [2, 9]}
 
 
@@ -19,7 +21,8 @@ class ScriptedNodes(Cluster):
 
     def __init__(self, answers, up=("n1", "n2", "n3")):
         self.nodes = ("n1", "n2", "n3")
-        self.answers, self.up = answers, up
+        self.answers = answers
+        self.up = up
         self.requests = []
 
     def address(self, node):

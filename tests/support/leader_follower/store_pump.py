@@ -39,7 +39,8 @@ class Host:
 
     def __init__(self, configuration: Configuration) -> None:
         self.configuration = configuration
-        self.generation, self.vote = 0, None
+        self.generation = 0
+        self.vote = None
         self.entries: list[Entry] = []
         self.pending: list[Entry] = []
         self.snapshot = self.unsaved = None
@@ -49,7 +50,8 @@ class Host:
         self.flush_due = self.sync_due = False
         self.tick_due_ns = None
         self.paused_until = 0
-        self.rate, self.wall_offset_ns = 1.0, 0
+        self.rate = 1.0
+        self.wall_offset_ns = 0
 
     def clocks(self, now: int) -> tuple[int, int]:
         """Monotonic and wall clock of this computer at a true time."""
@@ -79,14 +81,19 @@ class Pump:
         **options,
     ) -> None:
         self.random = Random(seed)
-        self.jumps_ms, self.changes, self.modes = jumps_ms, changes, modes
+        self.jumps_ms = jumps_ms
+        self.changes = changes
+        self.modes = modes
         self.names = tuple(f"n{i + 1}" for i in range(nodes))
-        self.safe, self.crashes = safe, crashes
+        self.safe = safe
+        self.crashes = crashes
         self.hosts = {
             name: Host(Configuration(name, self.names, **{"election_timeout_ms": 150, "heartbeat_ms": 20} | options))
             for name in self.names
         }
-        self.now, self.sequence, self.heap = 0, 0, []
+        self.now = 0
+        self.sequence = 0
+        self.heap = []
         self.cuts: set[tuple[str, str]] = set()
         self.faults_enabled = True
         self.drop = self.double = self.crash = 0.0
@@ -119,7 +126,8 @@ class Pump:
         self.after(1, self.client, trouble_ms * MS)
         self.until(trouble_ms * MS)
         self.drop = self.double = self.crash = 0.0
-        self.cuts, self.faults_enabled = set(), False
+        self.cuts = set()
+        self.faults_enabled = False
         for name in self.names:
             if self.hosts[name].node is None:
                 self.start(name)
@@ -187,7 +195,10 @@ class Pump:
 
     def die(self, name: str) -> None:
         host = self.hosts[name]
-        host.node, host.pending, host.unsaved, host.replaced = None, [], None, False
+        host.node = None
+        host.pending = []
+        host.unsaved = None
+        host.replaced = False
         self.after(self.random.randrange(1, 500) * MS, self.restart, name)
 
     def restart(self, name: str) -> None:
@@ -218,13 +229,15 @@ class Pump:
     def carry_out(self, name: str, host: Host, effect) -> None:
         match effect:
             case SaveHardState(generation, vote):
-                host.generation, host.vote = generation, vote
+                host.generation = generation
+                host.vote = vote
             case Append(entries):
                 host.pending.extend(entries)
             case SaveSnapshot(snapshot, replaces):
                 host.unsaved = snapshot
                 if replaces:
-                    host.pending, host.replaced = [], True
+                    host.pending = []
+                    host.replaced = True
             case Send(to, message):
                 for _ in range(1 + (self.random.random() < self.double)):
                     if self.random.random() >= self.drop and (name, to) not in self.cuts:
@@ -272,7 +285,8 @@ class Pump:
         versions = []
         if host.replaced:
             host.entries, host.snapshot = [], host.unsaved
-            host.unsaved, host.replaced = None, False
+            host.unsaved = None
+            host.replaced = False
             versions.append(host.snapshot.version)
             self.installed += 1
         base = host.snapshot.version[1] if host.snapshot else 0
@@ -285,7 +299,8 @@ class Pump:
         host.pending = []
         if host.unsaved is not None:
             host.entries = [entry for entry in host.entries if entry.index > host.unsaved.version[1]]
-            host.snapshot, host.unsaved = host.unsaved, None
+            host.snapshot = host.unsaved
+            host.unsaved = None
             self.snapshots += 1
         return versions
 
@@ -299,7 +314,8 @@ class Pump:
 
     def ask(self, name: str, choice: str, key: str | None = None) -> int:
         self.next_reference += 1
-        reference, key = self.next_reference, key or self.random.choice("ab")
+        reference = self.next_reference
+        key = key or self.random.choice("ab")
         f = choice if choice in ("write", "cas") else "read"
         old = self.random.randrange(max(1, reference - 20), reference + 1)
         value = reference if f == "write" else [old, reference]
@@ -361,7 +377,8 @@ class Pump:
         state = self.hosts[name].node.state
         log = state.log
         for index in range(max(log.base[1] + 1, log.last_index - 8), log.last_index + 1):
-            entry, previous = log.entry(index), log.generation_at(index - 1)
+            entry = log.entry(index)
+            previous = log.generation_at(index - 1)
             known = self.entries.setdefault(entry.version(), (entry.command, previous))
             assert known == (entry.command, previous) or not state.configuration.fencing, "log matching"
         if state.role == "leader" and self.leaders.get(state.generation) != name:

@@ -168,7 +168,8 @@ def _versions(ops: list[Operation]) -> dict[object, tuple[int, int]] | None:
     """Return the version of each value, or None if versions are missing or inconsistent."""
     completed = [op for op in ops if op.end < NEVER]
     pairs = {(op.value, op.version) for op in completed}
-    values, versions = {value for value, _ in pairs}, {version for _, version in pairs}
+    values = {value for value, _ in pairs}
+    versions = {version for _, version in pairs}
     if None in versions or not len(pairs) == len(values) == len(versions):
         return None
     return dict(pairs)

@@ -13,7 +13,10 @@ from itertools import combinations, product
 from splitbrain.harness.history.op import Op
 
 NEVER = float("inf")
-RYW, MR, MW, WFR = "read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads"
+RYW = "read-your-writes"
+MR = "monotonic-reads"
+MW = "monotonic-writes"
+WFR = "writes-follow-reads"
 SUBSETS = [subset for size in range(1, 5) for subset in combinations((RYW, MR, MW, WFR), size)]
 
 
@@ -31,7 +34,8 @@ class Operation:
 
 
 def operations(events: Sequence[Op]) -> list[Operation]:
-    ends, running = {}, {}
+    ends = {}
+    running = {}
     for op in events:
         if op.type == "invoke":
             running[op.process] = op
@@ -59,7 +63,9 @@ class Case:
     """A history, and the facts about it that hold for any order of its writes."""
 
     def __init__(self, events: Sequence[Op], initial: object = None, timed: bool = True) -> None:
-        self.done, self.initial, self.timed = operations(events), initial, timed
+        self.done = operations(events)
+        self.initial = initial
+        self.timed = timed
         self.writes = [op for op in self.done if not op.reads]
         self.reads = sorted((op for op in self.done if op.reads), key=lambda op: op.begin)
         self.writer = {(write.key, write.value): write for write in self.writes}
@@ -203,7 +209,8 @@ def causal(events: Sequence[Op], *, convergent: bool) -> bool:
     _close(co)
     conflicts = []
     for read in case.reads:
-        r, source = number[read.begin], case.source(read)
+        r = number[read.begin]
+        source = case.source(read)
         for write in case.writes:
             w = number[write.begin]
             if write.key != read.key or write is source or not co[w][r]:
@@ -242,7 +249,9 @@ def sequential(events: Sequence[Op], initial: object = None) -> bool:
 
 def sequential_operations(events: Sequence[Op]) -> list[tuple[object, ...]]:
     """(f, begin, end, session, key, value) of what happened or may have."""
-    ends, running, done = {}, {}, []
+    ends = {}
+    running = {}
+    done = []
     for op in events:
         if op.type == "invoke":
             running[op.process] = op
@@ -286,7 +295,8 @@ def _serializable(done: list[tuple[object, ...]], initial: object) -> bool:
 
 def with_refusals_as_reads(events: Sequence[Op], refusals: str) -> list[Op]:
     """Turn each failed compare-and-set that returned the current value into a read."""
-    ends, running = {}, {}
+    ends = {}
+    running = {}
     for op in events:
         if op.type == "invoke":
             running[op.process] = op

@@ -17,7 +17,9 @@ class System:
         self.outcomes = ["ok"] * 6 + ["fail", "info"]
         self.opening = []  # operations that come first, each of a process of its own
         self.logs = {"a": [], "b": []}
-        self.changes, self.state, self.revision = [], {}, 1
+        self.changes = []
+        self.state = {}
+        self.revision = 1
 
     def misbehaves(self):
         return self.random.random() < self.flaws
@@ -176,7 +178,8 @@ class Log(System):
         return self.spoiled([[at, value] for at, value in enumerate(self.logs[key]) if value and first <= at < last])
 
     def poll(self, reader, positions):
-        moved, batch = [key for key in positions if self.random.random() < 0.05], {}
+        moved = [key for key in positions if self.random.random() < 0.05]
+        batch = {}
         for key, position in positions.items():
             first = position
             if key in moved and reader.is_member:

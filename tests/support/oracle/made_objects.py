@@ -15,7 +15,10 @@ class Maker:
     """Generates interleaved operations on one key at a time, answered by a faulty object."""
 
     def __init__(self, seed):
-        self.random, self.events, self.key, self.free_process = Random(seed), [], 0, 0
+        self.random = Random(seed)
+        self.events = []
+        self.key = 0
+        self.free_process = 0
         self.drains = seed % 8 != 0
 
     def below(self, number):
@@ -31,7 +34,8 @@ class Maker:
         """Up to three processes; an operation takes effect when it begins or when it ends."""
         processes = [self.free_process + number for number in range(self.one_of(1, 2, 2, 3))]
         self.free_process += 10
-        running, start = {}, len(self.events)
+        running = {}
+        start = len(self.events)
         while (operations and processes) or running:
             process = self.one_of(*(processes if operations else running))
             if process not in running:
@@ -80,7 +84,8 @@ class FakeCounterByAmounts(FakeCounter):
     """Changed by any amount; increments return the new number, adds return what they were given."""
 
     def ask(self, maker):
-        f, amount = maker.one_of("increment", "increment", "add"), maker.one_of(1, 2, 2, 3, -1, -2)
+        f = maker.one_of("increment", "increment", "add")
+        amount = maker.one_of(1, 2, 2, 3, -1, -2)
         return maker.one_of((f, amount), (f, amount), ("read", None))
 
     def answer(self, maker, f, argument):
@@ -90,7 +95,8 @@ class FakeCounterByAmounts(FakeCounter):
 
 class FakeQueue:
     def __init__(self):
-        self.elements, self.next = [], 0
+        self.elements = []
+        self.next = 0
 
     def finish(self, maker):
         """A last process dequeues up to two remaining elements, and then finds the queue empty."""
@@ -118,7 +124,8 @@ class FakeQueue:
 
 class FakeLock:
     def __init__(self):
-        self.held, self.given = None, 0
+        self.held = None
+        self.given = 0
 
     def finish(self, maker):
         """No final operation is needed."""
@@ -147,7 +154,8 @@ class FakeList:
     f = "append"
 
     def __init__(self):
-        self.elements, self.next = [], 0
+        self.elements = []
+        self.next = 0
 
     def finish(self, maker):
         """One more process reads it, so that it is known what became of each element."""

@@ -25,9 +25,14 @@ def made(seed, most=5, ranges=False, initial=None):
     """
     random = Random(seed)
     error_rate = random.choice((0, 0.05, 0.15, 0.4))
-    keys, values = KEYS[: random.randint(1, 3)], [None, 1, 2, 3][: random.randint(2, 4)]
-    states, running, events = [initial if isinstance(initial, dict) else dict.fromkeys(keys, initial)], {}, []
-    left, names, fresh = random.randint(2, most), list(range(random.randint(1, 3))), 10
+    keys = KEYS[: random.randint(1, 3)]
+    values = [None, 1, 2, 3][: random.randint(2, 4)]
+    states = [initial if isinstance(initial, dict) else dict.fromkeys(keys, initial)]
+    running = {}
+    events = []
+    left = random.randint(2, most)
+    names = list(range(random.randint(1, 3)))
+    fresh = 10
     while left or running:
         place = random.randrange(len(names))
         process = names[place]
@@ -43,7 +48,8 @@ def made(seed, most=5, ranges=False, initial=None):
             continue
         steps, view = running.pop(process)
         view = states[-1] if random.random() < 0.5 else view
-        results, own = [], {}
+        results = []
+        own = {}
         for f, key, value in steps:
             held = view | own
             if f == "w":

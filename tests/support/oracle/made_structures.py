@@ -14,9 +14,13 @@ from splitbrain.harness.history.op import Op
 def made(seed, fake):
     """The events of one history."""
     random = Random(seed)
-    left, processes = random.randint(2, 11), list(range(random.randint(1, 6)))
-    error_rate, timeout_rate = random.choice((0, 0.05, 0.2, 0.4)), random.choice((0, 0.2))
-    events, running, fresh = [], {}, len(processes)
+    left = random.randint(2, 11)
+    processes = list(range(random.randint(1, 6)))
+    error_rate = random.choice((0, 0.05, 0.2, 0.4))
+    timeout_rate = random.choice((0, 0.2))
+    events = []
+    running = {}
+    fresh = len(processes)
 
     def emit(process, type_, f, value, error=None):
         events.append(Op(len(events), None, process, type_, f, None, value, error=error))
@@ -47,8 +51,12 @@ class FakePool:
     """A queue or a stack. `puts` is the share of operations that insert."""
 
     def __init__(self, put, take, newest, puts):
-        self.put, self.take, self.newest, self.puts = put, take, newest, puts
-        self.held, self.next = [], 0
+        self.put = put
+        self.take = take
+        self.newest = newest
+        self.puts = puts
+        self.held = []
+        self.next = 0
 
     def ask(self, random):
         if random.random() < self.puts:
@@ -101,7 +109,8 @@ class FakeMutex:
     """A lock that anybody may release."""
 
     def __init__(self, tries=True, held=False):
-        self.held, self.tries = held, tries
+        self.held = held
+        self.tries = tries
 
     def ask(self, random):
         return random.choice(("acquire", "release")), None
@@ -119,7 +128,8 @@ class FakeCounter:
     """A counter whose adds return nothing."""
 
     def __init__(self, amount=1, start=0):
-        self.number, self.amount = start, amount
+        self.number = start
+        self.amount = amount
 
     def ask(self, random):
         return ("add", self.amount) if random.random() < 0.55 else ("read", None)
@@ -146,7 +156,9 @@ class FakeGrowOnly:
     """A log, or a set that only grows, read as a whole."""
 
     def __init__(self, f):
-        self.f, self.held, self.next = f, [], 0
+        self.f = f
+        self.held = []
+        self.next = 0
 
     def ask(self, random):
         self.next += 1
@@ -185,7 +197,9 @@ class FakeFencedLock:
     """A lock that gives out tokens."""
 
     def __init__(self):
-        self.held, self.given, self.tokens = None, 0, []
+        self.held = None
+        self.given = 0
+        self.tokens = []
 
     def ask(self, random):
         if not self.tokens or random.random() < 0.5:

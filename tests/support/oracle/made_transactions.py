@@ -6,14 +6,17 @@ from random import Random
 
 from splitbrain.harness.history.op import Op
 
-LISTS, MIXED, REGISTERS = frozenset("xyz"), frozenset("x"), frozenset()
+LISTS = frozenset("xyz")
+MIXED = frozenset("x")
+REGISTERS = frozenset()
 
 
 class Store:
     """A faulty multi-version store."""
 
     def __init__(self, random, lists):
-        self.random, self.lists = random, lists
+        self.random = random
+        self.lists = lists
         self.versions = {key: [() if key in lists else None] for key in "xyz"}
         self.mode = random.choice(("serial", "snapshot", "steps"))
         self.checks = random.random() < 0.6
@@ -24,7 +27,8 @@ class Store:
 
     def run(self, steps, since):
         """Return the steps with their results, or None if the transaction aborts."""
-        results, own = [], {}
+        results = []
+        own = {}
         now = self.begin()
         seen = since if self.mode == "snapshot" else now
         if self.mode == "snapshot" and self.checks and any(now[k] != since[k] for f, k, _ in steps if f != "r"):
@@ -66,8 +70,12 @@ def made(seed):
     store = Store(random, lists)
     keys = random.choice(("x", "xy", "xy", "xyz", "y"))
     timeout_rate = random.choice((0.0, 0.0, 0.2))
-    events, free, running, value = [], list(range(random.randint(1, 4))), {}, 0
-    left, fresh = random.randint(2, 6), 10
+    events = []
+    free = list(range(random.randint(1, 4)))
+    running = {}
+    value = 0
+    left = random.randint(2, 6)
+    fresh = 10
     while (left and free) or running:
         choices = [*(free if left else []), *running]
         process = random.choice(choices)

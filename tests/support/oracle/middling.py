@@ -17,7 +17,9 @@ from splitbrain.harness.history.op import Op
 def middling(seed):
     """See the module docstring."""
     random = Random(seed)
-    sessions, keys, operations = random.randint(3, 10), random.randint(1, 10), random.randint(50, 300)
+    sessions = random.randint(3, 10)
+    keys = random.randint(1, 10)
+    operations = random.randint(50, 300)
     if random.random() < 0.35:
         events = replicas(sessions, keys, operations, seed)
     else:
@@ -41,7 +43,8 @@ def wrong_value(random, read, writes):
 
 def replicas(sessions, keys, operations, seed=1):
     """Generate the events of replicas that apply each other's writes in causal order, without a total order."""
-    random, events = Random(seed), []
+    random = Random(seed)
+    events = []
     written = [[] for _ in range(sessions)]
     applied = [[0] * sessions for _ in range(sessions)]
     holds = [{} for _ in range(sessions)]
@@ -53,7 +56,8 @@ def replicas(sessions, keys, operations, seed=1):
                 if all(needs[at] <= applied[session][at] for at in range(sessions) if at != other):
                     applied[session][other] += 1
                     holds[session][key] = value
-        key, write = random.randrange(keys), random.random() < 0.4
+        key = random.randrange(keys)
+        write = random.random() < 0.4
         if write:
             written[session].append((key, number, list(applied[session])))
             applied[session][session] += 1
@@ -67,15 +71,19 @@ class _Log:
     """A log of which each session has seen a prefix. Operations take effect between invocation and response."""
 
     def __init__(self, random, sessions, keys):
-        self.random, self.keys = random, keys
+        self.random = random
+        self.keys = keys
         self.timeout_rate, self.lag = random.choice((0, 0, 0.05, 0.3)), random.choice((2, 8, 30))
         self.lanes = random.choice((1, 1, 1, 2))
-        self.log, self.seen = [], [0] * sessions
+        self.log = []
+        self.seen = [0] * sessions
         self.process = {(s, lane): s * self.lanes + lane for s in range(sessions) for lane in range(self.lanes)}
         self.fresh = len(self.process)
 
     def generate(self, operations):
-        events, running, begun = [], {}, 0
+        events = []
+        running = {}
+        begun = 0
         while begun < operations or running:
             client = self.random.choice(list(self.process))
             if client in running:
@@ -86,7 +94,8 @@ class _Log:
                 del running[client]
                 events += self.end(client, op, value, len(events))
             elif begun < operations and len(running) < 8:
-                f, session = self.random.choice(("write", "write", "read", "read", "read")), f"s{client[0]}"
+                f = self.random.choice(("write", "write", "read", "read", "read"))
+                session = f"s{client[0]}"
                 op = Op(len(events), len(events), self.process[client], "invoke", f, self.random.randrange(self.keys))
                 op = msgspec.structs.replace(op, session=session if self.lanes > 1 else None)
                 begun += 1

@@ -10,7 +10,8 @@ ENDLESS = 1 << 62
 
 def operations(events):
     """Pairs of events as tuples, in order of invocation."""
-    running, ops = {}, []
+    running = {}
+    ops = []
     for op in events:
         if op.type == "invoke":
             running[op.process] = op

@@ -47,7 +47,9 @@ class _Run:
     """A register, and clients that call it; every step of a client is one event, or the moment it takes effect."""
 
     def __init__(self, random: Random, shape: Shape, initial: Any) -> None:
-        self.random, self.shape, self.state = random, shape, initial
+        self.random = random
+        self.shape = shape
+        self.state = initial
         self.events: list[Op] = []
         self.fresh = 10
         self.late: list[Op] = []  # of unknown outcome, and yet to take effect
@@ -99,8 +101,11 @@ class _Run:
 
     def run(self) -> list[Op]:
         """The events, without indices."""
-        random, asked = self.random, 0
-        idle, open_now, answers = list(range(self.shape.processes)), [], []
+        random = self.random
+        asked = 0
+        idle = list(range(self.shape.processes))
+        open_now = []
+        answers = []
         next_process = self.shape.processes
         while asked < self.shape.operations or open_now or answers:
             if self.late and random.random() < 0.2:

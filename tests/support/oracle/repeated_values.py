@@ -46,10 +46,16 @@ class Txn:
     """
 
     def __init__(self, start, end, kind, process, steps, keys):
-        self.start, self.end, self.kind, self.process = start, end, kind, process
-        self.finds, self.left, self.broken = [], {}, False
+        self.start = start
+        self.end = end
+        self.kind = kind
+        self.process = process
+        self.finds = []
+        self.left = {}
+        self.broken = False
         self.steps = steps
-        self.absences, self.stray = set(), False
+        self.absences = set()
+        self.stray = False
         for step, (f, key, value) in enumerate(steps):
             if f == "w":
                 self.left[key] = value
@@ -88,7 +94,8 @@ def query_of(f, condition):
 
 def transactions(events, initial):
     """Return the transactions that did not fail, in order of invocation."""
-    rows, running = [], {}
+    rows = []
+    running = {}
     for place, op in enumerate(events):
         if op.type == "invoke":
             running[op.process] = place, op.value
@@ -170,7 +177,8 @@ def pairs_of(txns, order):
 
 def strong(strength, order):
     def judge(txns, initial):
-        pairs, seen = pairs_of(txns, order), set()
+        pairs = pairs_of(txns, order)
+        seen = set()
         earlier = [{a for a, b in pairs if b == number} for number in range(len(txns))]
 
         def possible(started, done, held):

@@ -30,7 +30,8 @@ class Sessions:
         """
         random = self.random
         start = len(self.events)
-        error_rate, timeout_rate = random.choice((0, 0.1, 0.4, 0.8)), random.choice((0, 0, 0.2))
+        error_rate = random.choice((0, 0.1, 0.4, 0.8))
+        timeout_rate = random.choice((0, 0, 0.2))
         names = [f"{part}.{number}" for number in range(1 + int(random.random() * keys))]
         processes = [self.free_process + number for number in range(random.choice((1, 2, 2, 3, 3, 4)))]
         self.free_process += 20
@@ -70,9 +71,13 @@ class Sessions:
         return self.events[start:]
 
     def _invoke(self, process: int, running: dict[int, tuple[str, str, int | None]], names: list[str], shared: object):
-        key, value, f = self.random.choice(names), None, "read"
+        key = self.random.choice(names)
+        value = None
+        f = "read"
         if self.random.random() < 0.45:
-            f, value, self.fresh = "write", self.fresh, self.fresh + 1
+            f = "write"
+            value = self.fresh
+            self.fresh = self.fresh + 1
         running[process] = f, key, value
         self._emit(process, "invoke", f, key, value, shared)
 

@@ -79,7 +79,8 @@ def ask_txn(random: Random, _: int) -> tuple[str, Any]:
 
 
 def do_txn(state: Any, _: str, argument: Any) -> Transition:
-    held, results = dict(state), []
+    held = dict(state)
+    results = []
     for f, name, value in argument:
         if f == "write":
             held[name] = value
@@ -242,9 +243,13 @@ def random_history(random: Random, spec: Object, most: int = 9) -> list[Op]:
     Longer histories have as many wrong answers and timeouts as those of 9 calls.
     """
     rarer = min(1.0, 9 / most)
-    lies, timeout_rate = random.choice((0.0, 0.05, 0.2, 0.4)) * rarer, random.choice((0.0, 0.2)) * rarer
-    calls, idle = random.randint(2, most), list(range(random.randint(1, 5)))
-    next_process, fresh, state = len(idle), 10, spec.initial
+    lies = random.choice((0.0, 0.05, 0.2, 0.4)) * rarer
+    timeout_rate = random.choice((0.0, 0.2)) * rarer
+    calls = random.randint(2, most)
+    idle = list(range(random.randint(1, 5)))
+    next_process = len(idle)
+    fresh = 10
+    state = spec.initial
     events: list[Op] = []
     open_now: list[Op] = []
     answers: list[Op] = []
@@ -287,8 +292,12 @@ def crowded_history(random: Random, spec: Object, least: int, most: int) -> list
 
     Each call takes effect at a random moment. In some histories, no response comes until all have taken effect.
     """
-    calls, lies, late = random.randint(least, most), random.choice((0.0, 0.0, 0.05, 0.15)), random.random() < 0.6
-    spread, values, indeterminate = random.choice((0.0, 0.2, 0.5, 1.0)), random.randint(1, 5), random.randint(0, 5)
+    calls = random.randint(least, most)
+    lies = random.choice((0.0, 0.0, 0.05, 0.15))
+    late = random.random() < 0.6
+    spread = random.choice((0.0, 0.2, 0.5, 1.0))
+    values = random.randint(1, 5)
+    indeterminate = random.randint(0, 5)
     asked = [
         spec.ask(random, 10 + random.randrange(values) if random.random() < 0.7 else 100 + k) for k in range(calls)
     ]
@@ -301,11 +310,14 @@ def crowded_history(random: Random, spec: Object, least: int, most: int) -> list
         op = Op(process=number, f=f, value=argument)
         done = spec.do(state, f, argument)
         if number < indeterminate:
-            answer, happened = op.info("timeout"), random.random() < 0.5
+            answer = op.info("timeout")
+            happened = random.random() < 0.5
         elif random.random() < lies:
-            answer, happened = op.ok(spec.lies(random, f, argument)), False
+            answer = op.ok(spec.lies(random, f, argument))
+            happened = False
         else:
-            answer, happened = op.fail("not-now") if done is None else op.ok(done[1]), True
+            answer = op.fail("not-now") if done is None else op.ok(done[1])
+            happened = True
         if happened and done is not None:
             state = done[0]
         end = 1 + random.random() if late else points[number] + random.random() * (1 - points[number])
@@ -357,7 +369,8 @@ def states_before(events: Sequence[Op], spec: Object, moment: int) -> set[Any]:
     """
     calls = [call for call in relevant_calls(events, spec) if call[0] < moment]
     over = sum(1 << number for number, call in enumerate(calls) if call[1] < moment)
-    seen, todo = {(0, spec.initial)}, [(0, spec.initial)]
+    seen = {(0, spec.initial)}
+    todo = [(0, spec.initial)]
     while todo:
         placed, state = todo.pop()
         limit = min((call[1] for number, call in enumerate(calls) if not placed >> number & 1), default=INFINITY)

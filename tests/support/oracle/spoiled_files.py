@@ -77,7 +77,9 @@ def well_formed(random: Random) -> File:
         events = random_history(random, OBJECTS[like])
         header = msgspec.to_builtins(OBJECTS[like].header(model))
     records = [{**msgspec.to_builtins(op), "value": op.value} for op in events]
-    numbered, timed, keyed = random.random() < 0.5, random.random() < 0.3, random.random() < 0.2
+    numbered = random.random() < 0.5
+    timed = random.random() < 0.3
+    keyed = random.random() < 0.2
     for place, fields in enumerate(records):
         fields |= {"index": place} if numbered else {}
         fields |= {"time": place * 10} if timed else {}
@@ -95,7 +97,8 @@ def spoiled(seed: int) -> File:
     for _ in range(random.choice((0, 1, 1, 1, 2, 3))):
         random.choice(CORRUPTIONS)(random, file)
     if random.random() < 0.5:
-        model, initial = file.header.pop("model", None), file.header.pop("initial", None)
+        model = file.header.pop("model", None)
+        initial = file.header.pop("initial", None)
         file.options += ["--model", model] if model in (*OBJECTS, "session", "transactions") else []
         file.options += [] if initial is None else ["--initial", json.dumps(initial)]
         file.header = {}

@@ -58,7 +58,8 @@ def least_k(case: Case) -> int:
 
 
 def _k_of(order: Sequence[Operation], initial: object) -> int:
-    written, worst = [initial], 1
+    written = [initial]
+    worst = 1
     for op in order:
         if not op.reads:
             written.append(op.value)

@@ -10,17 +10,16 @@ from splitbrain.harness.history.op import Op
 def register_events(seed: int, most: int = 30) -> list[Op]:
     """A register used by few clients; now and then an answer is old, or a refused operation took effect."""
     random = Random(seed)
-    error_rate, timeout_rate, cas = (
-        random.choice((0, 0, 0.03, 0.15)),
-        random.choice((0, 0, 0.1, 0.2)),
-        random.choice((0, 0.3, 0.6)),
-    )
+    error_rate = random.choice((0, 0, 0.03, 0.15))
+    timeout_rate = random.choice((0, 0, 0.1, 0.2))
+    cas = random.choice((0, 0.3, 0.6))
     events: list[Op] = []
     processes = list(range(random.choice((1, 2, 3, 4, 6))))
     running: dict[int, tuple[str, object, object]] = {}
     values: list[object] = [None]
     late: list[tuple[str, object]] = []
-    fresh, left = 0, random.choice((6, most // 2, most))
+    fresh = 0
+    left = random.choice((6, most // 2, most))
 
     def emit(process: int, kind: str, f: str, value: object, error: str | None = None) -> None:
         events.append(Op(len(events), None, process, kind, f, None, value, error=error))
@@ -34,7 +33,8 @@ def register_events(seed: int, most: int = 30) -> list[Op]:
     while (left and processes) or running:
         process = random.choice(processes if left and processes else list(running))
         if process not in running:
-            left, fresh = left - 1, fresh + 1
+            left = left - 1
+            fresh = fresh + 1
             share = random.random()
             f = "read" if share < 0.4 else "cas" if share < 0.4 + 0.6 * cas else "write"
             old = random.choice(values[-2:]) if random.random() < 0.2 else values[-1]
@@ -79,11 +79,13 @@ def register_events(seed: int, most: int = 30) -> list[Op]:
 def counter_events(seed: int, returns_value: bool, most: int = 9) -> list[Op]:
     """A counter used by few clients; now and then an answer is off by a little."""
     random = Random(seed)
-    error_rate, timeout_rate = random.choice((0, 0.1, 0.3)), random.choice((0, 0, 0.2))
+    error_rate = random.choice((0, 0.1, 0.3))
+    timeout_rate = random.choice((0, 0, 0.2))
     events: list[Op] = []
     processes = list(range(random.choice((1, 2, 3, 4))))
     running: dict[int, tuple[str, int | None]] = {}
-    number, left = 0, random.choice((3, most - 2, most))
+    number = 0
+    left = random.choice((3, most - 2, most))
     while (left and processes) or running:
         process = random.choice(processes if left and processes else list(running))
         if process not in running:
@@ -117,7 +119,8 @@ def counter_events(seed: int, returns_value: bool, most: int = 9) -> list[Op]:
 
 def countable(events: list[Op], initial: int = 0) -> bool:
     """Whether some order of increments and reads explains every number (Wing and Gong)."""
-    ends, running = {}, {}
+    ends = {}
+    running = {}
     for op in events:
         if op.type == "invoke":
             running[op.process] = op

@@ -15,7 +15,8 @@ ENDLESS = 1 << 62
 
 def operations(events):
     """Pair the events into tuples, in order of invocation, including failed operations."""
-    running, ops = {}, []
+    running = {}
+    ops = []
     for op in events:
         if op.type == "invoke":
             running[op.process] = op
@@ -31,7 +32,8 @@ def holds(events, step, state: Any) -> bool:
     """Whether there is an order."""
     ops = [op for op in operations(events) if op[2] != "fail" or op[6] in ("empty", "held", "not-holder")]
     required = sum(1 << place for place, op in enumerate(ops) if op[2] != "info")
-    seen, todo = set(), [(0, state)]
+    seen = set()
+    todo = [(0, state)]
     while todo:
         done, state = todo.pop()
         if done & required == required:
@@ -57,7 +59,8 @@ def states_before(events, step, state: Any, moment: int) -> set[Any]:
     ops = [op for op in operations(events) if op[0] < moment]
     ops = [op for op in ops if op[2] != "fail" or op[6] in ("empty", "held", "not-holder")]
     required = sum(1 << place for place, op in enumerate(ops) if op[2] != "info" and op[1] < moment)
-    seen, todo = {(0, state)}, [(0, state)]
+    seen = {(0, state)}
+    todo = [(0, state)]
     while todo:
         done, state = todo.pop()
         horizon = min((op[1] for place, op in enumerate(ops) if not done >> place & 1), default=ENDLESS)

@@ -28,8 +28,15 @@ class Txn:
     """
 
     def __init__(self, number, start, end, kind, process, steps, lists):
-        self.number, self.start, self.end, self.kind, self.process = number, start, end, kind, process
-        self.finds, self.wrote, self.broken, self.doubled = [], {}, False, False
+        self.number = number
+        self.start = start
+        self.end = end
+        self.kind = kind
+        self.process = process
+        self.finds = []
+        self.wrote = {}
+        self.broken = False
+        self.doubled = False
         for place, (f, key, value) in enumerate(steps):
             own = self.wrote.get(key, ())
             if f != "r":
@@ -53,7 +60,8 @@ class Txn:
 
 
 def transactions(events, lists):
-    rows, running = [], {}
+    rows = []
+    running = {}
     for place, op in enumerate(events):
         if op.type == "invoke":
             running[op.process] = (place, op)
@@ -199,7 +207,8 @@ def parallel(kept_order, txns, lists):
     for orders, sources in ((each, sources) for each in every_order for sources in read_sources(txns, lists, each)):
         if any(len({d for _, k, _, d in rows if k == key}) > 1 for rows in sources.values() for key in keys):
             continue
-        sees, misses = set(session), set()
+        sees = set(session)
+        misses = set()
         for order in orders.values():
             sees |= {(a.number, b.number) for a, b in combinations(order, 2)}
         for number, rows in sources.items():

@@ -36,8 +36,11 @@ from typing import Any
 
 NETFILTER = 12
 QUEUE = 3 << 8
-PACKET, VERDICT, CONFIG = QUEUE, QUEUE | 1, QUEUE | 2
-DROP, ACCEPT = 0, 1
+PACKET = QUEUE
+VERDICT = QUEUE | 1
+CONFIG = QUEUE | 2
+DROP = 0
+ACCEPT = 1
 HELD_MAX = 8192
 COPIED = 0xFFFF
 BUFFER_BYTES = 8 << 20
@@ -64,7 +67,8 @@ def message(kind: int, queue: int, flags: int, *attributes: bytes) -> bytes:
 
 def attributes(data: bytes) -> dict[int, bytes]:
     """The attributes of a message, by kind."""
-    by_kind, offset = {}, 0
+    by_kind = {}
+    offset = 0
     while offset + 4 <= len(data):
         length, kind = struct.unpack_from("=HH", data, offset)
         if length < 4:
@@ -252,7 +256,8 @@ def read_packets(wire: socket.socket, links: Links, pass_on: Any) -> None:
         if 1 in fields:
             (number,) = struct.unpack_from("!I", fields[1])
             (interface,) = struct.unpack("!I", fields.get(5, bytes(4)))
-            packet, now = fields.get(10, b""), time.monotonic_ns()
+            packet = fields.get(10, b"")
+            now = time.monotonic_ns()
             pass_on([(number, True, None)] if interface == LOOPBACK else links.arrive(number, packet, now))
 
 

@@ -48,7 +48,9 @@ SETTINGS_AT = MARK_AT + len(MARK)
 NAMES = ("sequence", "offset", "rate", "anchor", "frozen", "frozen_at", "monotonic", "monotonic_anchor")
 LAYOUT = struct.Struct(f"={len(NAMES)}q")
 """As `struct settings` of vdso.c."""
-SYMBOLS, SYMBOL_BYTES, SECTION_BYTES = 11, 24, 64
+SYMBOLS = 11
+SYMBOL_BYTES = 24
+SECTION_BYTES = 64
 CLOCKS = {"wall": 0, "monotonic": 1}
 TRIES = 100
 PAUSE_S = 0.005
@@ -143,7 +145,8 @@ class Vdso:
         image = self.image()
         if place_of(image) is not None:
             return
-        offset, entries = room_for(image, code), functions(image)
+        offset = room_for(image, code)
+        entries = functions(image)
         for _ in range(TRIES):
             with stopped(self._pid, is_paused=is_paused):
                 if any(self._is_within(thread, list(entries.values())) for thread in _threads(self._pid)):
@@ -306,7 +309,8 @@ def _read(pid: int, name: str) -> str:
 
 def server_processes() -> list[int]:
     """The pids of all live processes outside of our control group."""
-    own, pids = (PROC / "self/cgroup").read_text(), []
+    own = (PROC / "self/cgroup").read_text()
+    pids = []
     for folder in PROC.glob("[0-9]*"):
         with suppress(OSError):  # it ended meanwhile
             letter = (folder / "stat").read_text().rpartition(")")[2].split()[0]

@@ -82,7 +82,8 @@ def end() -> int:
 def changed_calls() -> list[str]:
     """The intercepted calls from strace's output, without their pids."""
     lines = TRACE.read_text(errors="replace").splitlines() if TRACE.exists() else []
-    calls, unfinished = [], {}
+    calls = []
+    unfinished = {}
     # Where two threads call at once, strace splits a call over two lines:
     #     14 fsync(3 <unfinished ...>
     #     14 <... fsync resumed>) = 0 (INJECTED)

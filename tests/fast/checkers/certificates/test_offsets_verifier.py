@@ -28,7 +28,8 @@ def history_that_reads(offset):
 def test_only_a_verdict_from_a_wrong_translation_is_refuted(recorded, translated, monkeypatch):
     registers = offsets._as_registers(history_that_reads(translated))
     monkeypatch.setattr(offsets, "_as_registers", lambda _: registers)
-    history, checker = history_that_reads(recorded), offsets.OffsetConsistency()
+    history = history_that_reads(recorded)
+    checker = offsets.OffsetConsistency()
     verdict = checker.check(history, Budget(600))
     assert verdict.answer == ("valid" if translated == 5 else "invalid")
     assert bool(verify(history, verdict, checker)) == (recorded != translated)

@@ -308,7 +308,10 @@ def test_the_verifier_refuses_an_incomplete_or_wrong_order():
 def long_story(model, random, length):
     """Eight clients use a correct object. Each operation takes effect at its response."""
     put, take = ("enqueue", "dequeue") if model == "queue" else ("push", "pop")
-    inside, running, story, number = [], {}, [], 0
+    inside = []
+    running = {}
+    story = []
+    number = 0
     while len(story) < length:
         process = random.randrange(8)
         if process not in running:
@@ -332,7 +335,8 @@ def test_long_histories_are_judged_and_confirmed(model):
     story = long_story(model, random, 6_000)
     assert judge(model, story).answer == "valid"
     taken = [place for place, part in enumerate(story) if part[0] == "end" and part[3] is None and part[4] is not None]
-    one, other = taken[len(taken) // 2], taken[len(taken) // 2 + 300]
+    one = taken[len(taken) // 2]
+    other = taken[len(taken) // 2 + 300]
     story[one], story[other] = (*story[one][:4], story[other][4]), (*story[other][:4], story[one][4])
     verdict = judge(model, story)
     assert verdict.answer == "invalid"

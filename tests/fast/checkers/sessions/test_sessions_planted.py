@@ -19,7 +19,10 @@ from splitbrain.harness.history.verdict import flat
 from tests.support.made_histories import Story
 from tests.support.oracle.rechecked import verify
 
-RYW, MR, MW, WFR = ReadYourWrites(), MonotonicReads(), MonotonicWrites(), WritesFollowReads()
+RYW = ReadYourWrites()
+MR = MonotonicReads()
+MW = MonotonicWrites()
+WFR = WritesFollowReads()
 ANY_TIME = Sessions(definition=Definition("convergent"))
 
 
@@ -141,7 +144,8 @@ def test_versions_order_writes_that_overlap():
     story.event(8, "invoke", "write", 5)
     story.write(9, 7, (1, 2))
     story.event(8, "ok", "write", 5, version=(1, 1))
-    first, second = story.read(1, 7, (1, 2), node="n1"), story.read(1, 5, (1, 1), node="n4")
+    first = story.read(1, 7, (1, 2), node="n1")
+    second = story.read(1, 5, (1, 1), node="n4")
     anomaly = only_anomaly(Sessions(), story)
     assert (anomaly.guarantee, anomaly.ops) == ("monotonic-reads", (first, second))
     assert anomaly.sentence == "p1 read 7 (version 1.2) from n1, then the older 5 (version 1.1) from n4."

@@ -75,7 +75,8 @@ def test_many_random_reads_are_judged_as_the_definition_says():
     random = Random(5)
     violations = 0
     for _ in range(3000):
-        story, versions = Story(), {}
+        story = Story()
+        versions = {}
         for index in range(1, 2 + int(random.random() * 4)):
             versions[index] = (1 + index // 3, index)
             story.write(1, index, versions[index])

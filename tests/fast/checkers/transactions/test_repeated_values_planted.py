@@ -53,7 +53,11 @@ def parse(text):
 
 def simulate(seed, length, indeterminate):
     """Return the history of four clients of a correct store; a share of the answers is lost."""
-    random, state, running, events, processes = Random(seed), {}, {}, [], [0, 1, 2, 3]
+    random = Random(seed)
+    state = {}
+    running = {}
+    events = []
+    processes = [0, 1, 2, 3]
     while length or running:
         client = random.randrange(4)
         steps, results = running.pop(client, (None, None))
@@ -196,7 +200,8 @@ def test_a_key_may_look_like_the_companion_of_a_predicate(values):
 
 
 def test_the_smaller_of_two_violations_is_the_witness():
-    skew, ring = "0 ok rx wy1 | 1 ok ry wx1", "2 ok ra wb1 | 3 ok rb wc1 | 4 ok rc wa1"
+    skew = "0 ok rx wy1 | 1 ok ry wx1"
+    ring = "2 ok ra wb1 | 3 ok rb wc1 | 4 ok rc wa1"
     (anomaly,) = judge(parse(f"{skew}; {ring}; 0 ok wz1; 0 ok wz1; 0 ok rz1")).anomalies
     assert anomaly.ops == (0, 1)
 
@@ -288,7 +293,8 @@ def test_an_inconclusive_verdict_has_figures_and_advice():
 
 
 def test_weaker_levels_do_not_get_the_whole_budget_once_a_violation_is_known(monkeypatch):
-    granted_s, find_order = [], registers.find_order
+    granted_s = []
+    find_order = registers.find_order
 
     def record_time(problem, level, seconds_left, steps_max):
         granted_s.append(seconds_left())

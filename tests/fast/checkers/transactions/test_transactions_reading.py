@@ -52,7 +52,8 @@ def test_a_plain_file_gives_the_same_table_as_the_general_reader(tmp_path):
     path = write_history(tmp_path, HEAD + STORY)
     history = read_transactions(path)
     assert history is not None
-    table, general = history.table, table_of(read_history(path))
+    table = history.table
+    general = table_of(read_history(path))
     assert history.header.model == "list-append"
     for name in ("invoke", "response", "status"):
         assert np.array_equal(getattr(table, name), getattr(general, name)), name

@@ -33,7 +33,8 @@ def test_a_control_changes_either_the_configuration_or_the_kind_of_fault(
     entry: Entry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pretend_docker_works(monkeypatch)
-    run, control = plan_of(entry.run), plan_of(entry.control)
+    run = plan_of(entry.run)
+    control = plan_of(entry.control)
     is_other_configuration = (run.system, run.options) != (control.system, control.options)
     is_other_fault = run.nemesis != control.nemesis
     assert is_other_configuration != is_other_fault

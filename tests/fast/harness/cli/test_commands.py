@@ -377,7 +377,8 @@ def test_convert_replaces_regular_files_only(tmp_path, capsys):
 
 
 def test_convert_writes_to_where_a_link_leads(tmp_path):
-    link, target = tmp_path / "link.edn", tmp_path / "target.edn"
+    link = tmp_path / "link.edn"
+    target = tmp_path / "target.edn"
     link.symlink_to(target)
     for _ in range(2):  # the first time, the link leads to nothing
         assert main(["check", save(tmp_path, GOOD), "--convert-to", str(link)]) == 0

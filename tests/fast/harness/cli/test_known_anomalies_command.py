@@ -24,7 +24,8 @@ from splitbrain.harness.plan import Plan
 from tests.support.campaigns import make_cases_here
 from tests.support.made_entries import write_entry
 
-FOUND, OTHER = "read-your-writes", "log-line"
+FOUND = "read-your-writes"
+OTHER = "log-line"
 Play = Callable[..., tuple[int, list[str]]]
 
 

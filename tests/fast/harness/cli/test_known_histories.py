@@ -112,7 +112,8 @@ def test_a_read_of_null_can_be_declared_unknown(tmp_path):
 
 def test_conversion_keeps_an_explicit_null(tmp_path):
     """Otherwise conversion would turn it into a write of an unknown value."""
-    source, target = tmp_path / "one.jsonl", tmp_path / "other.jsonl"
+    source = tmp_path / "one.jsonl"
+    target = tmp_path / "other.jsonl"
     source.write_text(
         "".join(json.dumps(event) + "\n" for event in [*operation(0, "write", None), *operation(0, "write")])
     )

@@ -80,7 +80,8 @@ def test_a_stream_is_judged_as_far_as_the_budget_goes(monkeypatch, value, answer
     events = [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)]
 
     class Blocks(list[list[Op]]):
-        header, truncated = Header(1, "register"), ""
+        header = Header(1, "register")
+        truncated = ""
 
     monkeypatch.setattr(
         "splitbrain.checkers.streaming.files.EventStream", lambda path, changes: Blocks([events, events])

@@ -17,7 +17,8 @@ def test_only_times_since_1970_are_shifted(start_s, length, tmp_path, capsys):
         {"time": time_s * 10**9, "process": 0, "type": kind, "f": "write", "value": 1}
         for time_s, kind in ((start_s, "invoke"), (start_s + 2, "ok"))
     ]
-    path, page = tmp_path / "history.json", tmp_path / "page.html"
+    path = tmp_path / "history.json"
+    page = tmp_path / "page.html"
     path.write_text(json.dumps(events))
     assert main(["check", str(path), "--html", str(page)]) == 0
     assert length in capsys.readouterr().out

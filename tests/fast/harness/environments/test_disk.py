@@ -172,6 +172,7 @@ def outcome(disk, step):
 @settings(max_examples=int(os.environ.get("SPLITBRAIN_TORTURE", "0")) * 1900 + 100, deadline=None)
 @given(steps=STEPS)
 def test_both_disks_behave_alike_in_every_sequence(steps, tmp_path_factory):
-    real, simulated = RealDisk(tmp_path_factory.mktemp("disk")), SimDisk(Random(1))
+    real = RealDisk(tmp_path_factory.mktemp("disk"))
+    simulated = SimDisk(Random(1))
     for step in steps:
         assert outcome(real, step) == outcome(simulated, step), step

@@ -123,7 +123,8 @@ def test_no_folder_is_created_if_its_entry_does_not_fit_on_the_disk(tmp_path: Pa
             return super().write(line[:5])
 
     with Ledger() as entries:
-        real_file, entries._file = entries._file, AlmostFull()
+        real_file = entries._file
+        entries._file = AlmostFull()
         with pytest.raises(InfrastructureError, match="the disk is full"):
             entries.make_folder()
         entries._file = real_file
@@ -168,7 +169,8 @@ def test_no_folder_is_made_where_everybody_could_replace_it(tmp_path: Path) -> N
 
 def test_two_cleanups_at_once_do_not_disturb_a_run_that_begins(monkeypatch: pytest.MonkeyPatch, ledgers: Path) -> None:
     """A cleanup may see a ledger before its run has locked it; then the run takes another."""
-    lock, seen = ledger.fcntl.flock, []
+    lock = ledger.fcntl.flock
+    seen = []
 
     def flock(file: object, how: int) -> None:
         if not seen:

@@ -30,7 +30,8 @@ class FakeStore:
     """A system whose members are a list."""
 
     def __init__(self, answer: str | None = None) -> None:
-        self.current, self.answer = list(NODES), answer
+        self.current = list(NODES)
+        self.answer = answer
 
     async def members(self, cluster: Any) -> tuple[str, ...]:
         return tuple(self.current)

@@ -20,8 +20,10 @@ PEER_PORT = 2380
 class TwoPorts:
     """Accepts clients on one port, and sends to its peers on another."""
 
-    name, port = "two-ports", 2379
-    operations, options = frozenset[str](), ()
+    name = "two-ports"
+    port = 2379
+    operations = frozenset[str]()
+    options = ()
 
     async def program(self, machine: Any, addresses: Any, options: Any) -> None:
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -20,7 +20,9 @@ from tests.support.oracle.single_faults import SingleFaults
 
 class FakeNet:
     def __init__(self, works=True, heals=True):
-        self.cuts, self.works, self.heals = set(), works, heals
+        self.cuts = set()
+        self.works = works
+        self.heals = heals
 
     async def cut(self, cuts):
         self.cuts = set(cuts) if self.works else set()
@@ -35,7 +37,8 @@ class FakeNet:
 
 class FakeProcesses:
     def __init__(self, unkillable=()):
-        self.states, self.unkillable = {}, unkillable
+        self.states = {}
+        self.unkillable = unkillable
 
     async def kill(self, node):
         if node not in self.unkillable:
@@ -65,7 +68,9 @@ class FakeDisks:
 
 class FakeClocks:
     def __init__(self, works=True, drift_ns=0):
-        self.offsets, self.works, self.drift_ns = {}, works, drift_ns
+        self.offsets = {}
+        self.works = works
+        self.drift_ns = drift_ns
 
     async def offset_ns(self, node):
         return self.offsets.get(node, 0) + self.drift_ns
@@ -147,7 +152,9 @@ def test_a_clock_jump_is_read_back_and_reset():
     assert start.value["nodes"] == ["n1", "n3"]
     assert start.value["proven"] and stop.value["proven"]
     assert start.value["fault"] == stop.value["fault"] == "clock-1"
-    jumped, right, others = start.value["detail"], "n1 +0 ms, n3 +0 ms", "others: n2 +0 ms"
+    jumped = start.value["detail"]
+    right = "n1 +0 ms, n3 +0 ms"
+    others = "others: n2 +0 ms"
     assert start.value["evidence"] == f"read back: {jumped}; before: {right}; {others}"
     assert stop.value["evidence"] == f"read back: {right}; before: {jumped}; {others}"
     assert again.error == "no-target: another fault holds n1 n3"
@@ -155,7 +162,8 @@ def test_a_clock_jump_is_read_back_and_reset():
 
 
 def test_clocks_jump_both_ways_and_by_all_orders_of_magnitude():
-    cluster, jumps = FakeCluster(), []
+    cluster = FakeCluster()
+    jumps = []
     nemesis, _ = run(cluster, "start-clock", "stop-clock", target="n1")
     for _ in range(200):
         idle_time.run(nemesis.do("start-clock"))
@@ -236,10 +244,12 @@ def test_links_of_a_machine_without_power_prove_nothing():
             return "n1" not in (source, destination) and await super().reaches(source, destination)
 
     async def main(dark):
-        cluster, planned = FakeCluster(NetWithoutN1()), PlannedFault(kind="partition", partition="isolate")
+        cluster = FakeCluster(NetWithoutN1())
+        planned = PlannedFault(kind="partition", partition="isolate")
         context = FaultContext("partition", planned, "n2", Plan(nodes=3), cluster, Streams(1).stream("faults"))
         runner = FaultRunner("partition-1", find_fault("partition"), context)
-        scene, op = Scene(dark=frozenset(dark)), Op(process=NEMESIS, f="any")
+        scene = Scene(dark=frozenset(dark))
+        op = Op(process=NEMESIS, f="any")
         return await runner.inject(op, scene), await runner.lift(op, scene)
 
     cut, heal = idle_time.run(main({"n1"}))
@@ -281,7 +291,8 @@ def test_an_injection_records_the_nodes_their_roles_and_the_phase():
 
 
 def test_without_a_leader_command_an_injection_names_no_role_and_no_phase():
-    cluster, plan = FakeCluster(), Plan(nemesis=("kill",), nodes=3, target="n1")
+    cluster = FakeCluster()
+    plan = Plan(nemesis=("kill",), nodes=3, target="n1")
     nemesis = FaultNemesis(plan, [PlannedFault(kind="kill")], cluster, lambda: OwnServer().situation(cluster))
     kill = idle_time.run(nemesis.invoke(Op(process=NEMESIS, f="start-kill", value={"planned": 0})))
     assert kill.value["proven"]

@@ -46,7 +46,9 @@ from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.randomness.streams import Streams
 from tests.support.imperfect import imperfect
 
-A, B, C = Op(f="a"), Op(f="b"), Op(f="c")
+A = Op(f="a")
+B = Op(f="b")
+C = Op(f="c")
 
 
 def perfect_info(generator, concurrency):

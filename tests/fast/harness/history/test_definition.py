@@ -136,7 +136,8 @@ def test_the_fast_check_accepts_only_well_formed_events(model):
 
 
 def test_an_answer_for_another_range_is_recorded_as_malformed():
-    check, scan = AnswerCheck(Header(model="transactions")), Op(f="txn", value=[("rr", ("a", "d"), None)])
+    check = AnswerCheck(Header(model="transactions"))
+    scan = Op(f="txn", value=[("rr", ("a", "d"), None)])
     assert check.sanitize(scan, scan.ok(value=[["rr", ["a", "d"], {}]])).type == "ok"
     assert check.sanitize(scan, scan.ok(value=[["rr", ["a", "b"], {}]])).error.startswith(MALFORMED)
 

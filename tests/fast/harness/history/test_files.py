@@ -42,7 +42,8 @@ def run(tmp_path: Path) -> Run:
 
 
 def test_a_packed_history_takes_the_place_of_the_recorded_one_and_holds_the_same(run: Run) -> None:
-    recorded, events = run.history_path.read_bytes(), read_history(run.path).events
+    recorded = run.history_path.read_bytes()
+    events = read_history(run.path).events
     digest = files.digest_of(run.history_path)
     run.pack_history()
     assert [path.name for path in run.path.iterdir()] == ["history.jsonl.gz"]

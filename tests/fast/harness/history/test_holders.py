@@ -44,7 +44,8 @@ def test_a_lock_is_held_until_its_release_succeeds_or_may_have() -> None:
 
 
 def test_of_several_locks_the_one_granted_last_counts() -> None:
-    first, second = acquired(0, "a", "n1"), acquired(1, "b", "n2")
+    first = acquired(0, "a", "n1")
+    second = acquired(1, "b", "n2")
     assert holder_after(first, second) == "n2"
     assert holder_after(first, second, released(1, "b")) == "n1"
     assert holder_after(first, second, acquired(2, "a", "n3")) == "n3"

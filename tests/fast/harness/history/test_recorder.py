@@ -109,7 +109,8 @@ def test_a_full_disk_is_one_sentence(recorder):
         def close(self):
             recorder_file.close()
 
-    recorder_file, recorder._file = recorder._file, Full()
+    recorder_file = recorder._file
+    recorder._file = Full()
     recorder.record(Op(process=0, f="read"))
     with pytest.raises(StoreError, match=r"history\.jsonl: .*No space left on device\. What was written is readable"):
         recorder.flush()

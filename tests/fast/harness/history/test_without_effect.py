@@ -16,7 +16,8 @@ from splitbrain.harness.plan import Plan
 def fault(kind: str, number: int, between: list[Op], **lifted: Any) -> list[Op]:
     """A proven fault of n1, with events between its injection and its lifting."""
     value = {"fault": f"{kind}-{number}", "kind": kind, "nodes": ["n1"], "proven": True, "evidence": "seen"}
-    start, stop = Op(process=NEMESIS, f=f"start-{kind}"), Op(process=NEMESIS, f=f"stop-{kind}")
+    start = Op(process=NEMESIS, f=f"start-{kind}")
+    stop = Op(process=NEMESIS, f=f"stop-{kind}")
     return [start, start.ok(value), *between, stop, stop.ok({**value, **lifted})]
 
 

@@ -48,7 +48,8 @@ def failure(code: str | None) -> Exception:
 
 
 class Sqlite(Sql):
-    name, ports = "sqlite", MappingProxyType({"client": 1})
+    name = "sqlite"
+    ports = MappingProxyType({"client": 1})
 
     def __init__(self, file: Path) -> None:
         self.file, self.opened = file, list[tuple[str, bool]]()

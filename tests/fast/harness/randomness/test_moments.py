@@ -45,7 +45,9 @@ def test_a_draw_depends_on_its_time_and_not_on_earlier_draws():
 
 def test_draws_are_spread_evenly():
     time = FakeClock()
-    random, tens, bits = MomentRandom(3, time, {}), [0] * 10, [0] * 64
+    random = MomentRandom(3, time, {})
+    tens = [0] * 10
+    bits = [0] * 64
     for moment in range(20_000):
         time.now_ns = moment * 1_000_003
         tens[int(random.random() * 10)] += 1
@@ -58,7 +60,8 @@ def test_draws_are_spread_evenly():
 
 def test_recording_changes_no_draw_and_replays_under_any_seed():
     time = FakeClock()
-    recording, plain = InTurnRandom(7, time), Random(7)
+    recording = InTurnRandom(7, time)
+    plain = Random(7)
     first = draw_at(recording, time, [3, 5, 5000])
     assert first == draw_at(plain, time, [3, 5, 5000])
     again = MomentRandom(99, time, recording.drawn)
@@ -97,7 +100,9 @@ def test_skips_move_with_the_time_that_is_taken_out_before_them():
 
 def test_incarnations_of_a_node_share_a_stream_when_draws_are_keyed_by_time():
     time = FakeClock()
-    by_moment, recording, plain = Streams(1), Streams(1), Streams(1)
+    by_moment = Streams(1)
+    recording = Streams(1)
+    plain = Streams(1)
     by_moment.by_moment(time, {})
     recording.remember(time)
     assert by_moment.stream("node/n1/0") is by_moment.stream("node/n1/7")

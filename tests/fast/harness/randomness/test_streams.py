@@ -4,7 +4,8 @@ from splitbrain.harness.randomness.streams import Streams
 
 
 def test_a_stream_is_decided_by_seed_and_name_alone():
-    first, second = Streams(5), Streams(5)
+    first = Streams(5)
+    second = Streams(5)
     second.stream("other").random()
     assert [first.stream("net").random() for _ in range(5)] == [second.stream("net").random() for _ in range(5)]
 

@@ -67,11 +67,13 @@ def test_a_folder_of_data_is_not_searched_for_crashes(run):
 
 def test_a_plan_chooses_other_checkers_than_its_workload():
     test = resolve(Plan(workload="session"))
-    defaults, left_out = test.checkers, judge.find_unchecked(test)
+    defaults = test.checkers
+    left_out = judge.find_unchecked(test)
     assert ([checker.info.name for checker in defaults[:2]], left_out) == (["sessions", "durability"], [])
     plan = Plan(workload="session", checkers=("durability", "writes-follow-reads"))
     test = resolve(plan)
-    chosen, left_out = test.checkers, judge.find_unchecked(test)
+    chosen = test.checkers
+    left_out = judge.find_unchecked(test)
     assert [checker.info.name for checker in chosen] == ["durability", "writes-follow-reads"]
     assert left_out == ["read-your-writes", "monotonic-reads"], "staleness only measures"
 

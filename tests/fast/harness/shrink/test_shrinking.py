@@ -213,10 +213,12 @@ def test_a_later_start_drops_earlier_events_and_keeps_the_random_draws():
 
 
 def test_denser_is_twice_as_fast_until_it_is_short():
-    plan, rounds = large_plan(), 0
+    plan = large_plan()
+    rounds = 0
     while (denser := edits.denser(plan)) is not None:
         assert edits.end_s(denser) < edits.end_s(plan) and denser.time_limit_s <= plan.time_limit_s
-        plan, rounds = denser, rounds + 1
+        plan = denser
+        rounds = rounds + 1
     assert rounds in (1, 2) and edits.end_s(plan) <= edits.DENSE_UNITS * edits.unit_s(plan)
     assert [fault.duration_s for fault in plan.faults] == [0.777] * 20
 

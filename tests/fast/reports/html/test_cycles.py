@@ -41,7 +41,8 @@ def test_cycles_are_listed_under_their_components_which_may_be_larger(level: str
             for process, own in enumerate(keys):
                 steps = [["append", key, 1] if key == own else ["r", key, seen] for key in keys]
                 lines.append({"process": process, "type": kind, "f": "txn", "value": steps})
-    history, page = tmp_path / "cycles.jsonl", tmp_path / "cycles.html"
+    history = tmp_path / "cycles.jsonl"
+    page = tmp_path / "cycles.html"
     history.write_text("\n".join(map(json.dumps, lines)), encoding="utf-8")
     assert main(["check", str(history), "--html", str(page)]) == 1
     listed = re.findall(r"Component of (\d) transactions, from event (\d).*?: (\d) trans", page.read_text("utf-8"))

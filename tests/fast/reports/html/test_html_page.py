@@ -286,5 +286,6 @@ def perceived(colour: str, sight: str) -> list[float]:
 def test_outcome_colours_are_distinct_under_colour_blindness(theme: str, sight: str) -> None:
     colours = themes()[theme]
     for first, other in itertools.combinations(("ok", "fail", "info"), 2):
-        a, b = perceived(colours[first], sight), perceived(colours[other], sight)
+        a = perceived(colours[first], sight)
+        b = perceived(colours[other], sight)
         assert sum((p - q) ** 2 for p, q in zip(a, b, strict=True)) ** 0.5 >= 40, f"{first} and {other}"

@@ -53,7 +53,8 @@ def test_the_page_never_contradicts_the_checkers() -> None:
 )
 def test_an_order_of_a_linearizable_history_respects_time_and_answers(drawn: list[tuple[str, int, int, int]]) -> None:
     """The history is made from an order, so that it has one: each call around the moment at which it took effect."""
-    calls, state = [], None
+    calls = []
+    state = None
     for at, (f, value, before, after) in enumerate(drawn):
         state = value if f == "write" else state
         calls.append((f, state, 10 * at + 50 - 10 * before, 10 * at + 51 + 10 * after))

@@ -57,7 +57,8 @@ def fault(verb: str, name: str, type_: str = "ok", **value: object) -> Op:
 
 
 def test_a_pipe_gets_the_plan_the_header_each_phase_and_a_line_every_five_seconds() -> None:
-    clock, screen = FakeClock(), console()
+    clock = FakeClock()
+    screen = console()
     with LivePanel(PLAN, clock, header=["repeat  splitbrain run --seed 7"], console=screen) as panel:
         panel.phase("provision")
         clock.now_ns += 90 * SECOND  # a slow start delays no line later on
@@ -81,7 +82,8 @@ def test_a_pipe_gets_the_plan_the_header_each_phase_and_a_line_every_five_second
 
 
 def test_provisioning_progress_is_one_line_per_step_in_a_pipe_and_keeps_the_height_of_the_panel() -> None:
-    clock, screen = FakeClock(), console()
+    clock = FakeClock()
+    screen = console()
     with LivePanel(PLAN, clock, console=screen) as panel:
         panel.phase("provision")
         for line in ("", "fetching", "unpacking"):
@@ -119,7 +121,8 @@ def picture(panel: LivePanel) -> str:
 
 
 def test_piped_output_has_no_control_codes() -> None:
-    clock, screen = FakeClock(), console()
+    clock = FakeClock()
+    screen = console()
     with LivePanel(PLAN, clock, header=["run  \x1b[2Jevil"], console=screen) as panel:
         panel.phase("ma\x1b[31min")
         panel.event(fault("start", "p\x1b-1", detail="\x1b]0;x\x07"))
@@ -148,7 +151,8 @@ def test_the_numbers_are_those_of_the_events() -> None:
 
 
 def test_phases_after_the_last_operation_do_not_repeat_its_numbers() -> None:
-    clock, screen = FakeClock(), console()
+    clock = FakeClock()
+    screen = console()
     with LivePanel(PLAN, clock, console=screen) as panel:
         panel.phase("main")
         feed(panel, clock, list(busy_history(300).events), clock.now_ns)
@@ -190,7 +194,8 @@ def test_events_without_times_are_counted_all_the_same() -> None:
 
 
 def test_quiet_is_silent() -> None:
-    clock, screen = FakeClock(), console()
+    clock = FakeClock()
+    screen = console()
     with LivePanel(PLAN, clock, header=["x"], quiet=True, console=screen) as panel:
         panel.phase("main")
         feed(panel, clock, list(busy_history(300).events), clock.now_ns)
@@ -199,7 +204,8 @@ def test_quiet_is_silent() -> None:
 
 
 def test_a_terminal_gets_a_panel_that_goes_away() -> None:
-    clock, screen = FakeClock(), console(terminal=True)
+    clock = FakeClock()
+    screen = console(terminal=True)
     with LivePanel(PLAN, clock, header=["repeat  splitbrain run --seed 7"], console=screen) as panel:
         panel.phase("main")
         feed(panel, clock, list(busy_history(300).events), clock.now_ns)
@@ -213,7 +219,8 @@ def test_a_terminal_gets_a_panel_that_goes_away() -> None:
 
 @pytest.mark.parametrize("width", [60, 80, 110, 200])
 def test_the_panel_fits_and_its_lines_do_not_jump(width: int) -> None:
-    clock, heights = FakeClock(), set()
+    clock = FakeClock()
+    heights = set()
     panel = LivePanel(PLAN, clock, console=console(width=width))
     events = list(busy_history(900).events)
     for number, phase in enumerate([*PHASES, "one of another name"]):
@@ -231,7 +238,8 @@ def test_the_panel_fits_and_its_lines_do_not_jump(width: int) -> None:
 
 
 def test_recovery_is_shown_between_healing_and_the_quiet_period() -> None:
-    panel, screen = LivePanel(PLAN, FakeClock(), console=console(width=200)), console(width=200)
+    panel = LivePanel(PLAN, FakeClock(), console=console(width=200))
+    screen = console(width=200)
     panel.phase("recover")
     screen.print(panel.picture())
     assert "heal  recover  quiet" in output_of(screen)
@@ -239,7 +247,8 @@ def test_recovery_is_shown_between_healing_and_the_quiet_period() -> None:
 
 
 def test_more_faults_than_fit_are_counted() -> None:
-    panel, screen = LivePanel(PLAN, FakeClock(), console=console()), console()
+    panel = LivePanel(PLAN, FakeClock(), console=console())
+    screen = console()
     for name in range(5):
         panel.event(fault("start", f"partition-{name}", detail="n1 | n2"))
     screen.print(panel.picture())
@@ -273,7 +282,8 @@ def test_the_last_minute_of_each_fault_is_drawn_and_nodes_show_their_faults() ->
 
 
 def test_nodes_show_their_last_log_line_even_if_another_log_is_gone() -> None:
-    panel, asked_all = LivePanel(PLAN, FakeClock(), console=console()), threading.Event()
+    panel = LivePanel(PLAN, FakeClock(), console=console())
+    asked_all = threading.Event()
 
     class FakeLogs:
         nodes = ("n1", "n2", "n3")

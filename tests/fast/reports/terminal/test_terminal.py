@@ -55,7 +55,8 @@ def violation(history: History, **more: object) -> Result:
 def block(
     result: Result, history: History | None, folder: Path, *, details: bool = False, **screen_settings: object
 ) -> str:
-    console, run = screen(**screen_settings), write_run(folder / "run", history or stale_history(), result)
+    console = screen(**screen_settings)
+    run = write_run(folder / "run", history or stale_history(), result)
     print_verdict(result, tell(result, Known(history)), run, console, details=details)
     return output_of(console)
 
@@ -178,7 +179,8 @@ def test_without_a_history_there_is_still_the_sentence(tmp_path: Path) -> None:
 
 
 def test_a_file_that_somebody_else_recorded_has_no_commands(tmp_path: Path) -> None:
-    history, console = stale_history(), screen()
+    history = stale_history()
+    console = screen()
     result = violation(history, plan={}, repeat="", counts=Counts(5, 4, 0, 1))
     print_verdict(result, tell(result, Known(history)), console=console)
     assert "p2 reads k17" in output_of(console)
@@ -268,7 +270,8 @@ def test_the_log_line_of_a_deletion_is_quoted(width: int, place: str) -> None:
         Moment(number=1, time_ns=0, form="deletion", text="Gone.", log=LogLine("n2", "n2/server.log", 9, dropped)),
         Moment(number=2, time_ns=MS, form="election", text="New.", log=LogLine("n4", "n4/server.log", 6, "leader")),
     )
-    story, console = Story(headline="Lost", summary="", moments=moments), screen(width)
+    story = Story(headline="Lost", summary="", moments=moments)
+    console = screen(width)
     print_verdict(violation(stale_history()), story, console=console)
     assert f" log     {place}: {dropped}\n" in output_of(console)
     assert f"{place}: {dropped}" in story_text(story, width)

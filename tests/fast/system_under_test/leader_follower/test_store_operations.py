@@ -181,7 +181,8 @@ def test_later_writes_do_not_change_the_result_of_a_read(machine):
 
 @pytest.mark.parametrize("f", ["append", "add", "enqueue"])
 def test_an_object_that_would_not_fit_into_an_answer_is_not_made(f, machine):
-    errors, count = [], 0
+    errors = []
+    count = 0
     while not errors:
         outcome = machine.do(f, value=f"{count:08d}" * 1000)
         count += outcome.error is None

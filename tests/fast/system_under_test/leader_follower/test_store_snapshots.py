@@ -27,7 +27,8 @@ class FailingDisk:
     """A disk that raises PowerCut after a given number of modifying operations."""
 
     def __init__(self, disk, operations):
-        self.disk, self.left = disk, operations
+        self.disk = disk
+        self.left = operations
 
     def __getattr__(self, name):
         method = getattr(self.disk, name)
@@ -81,7 +82,8 @@ def test_a_power_cut_at_every_operation_loses_nothing_that_was_durable(seed):
     finished = False
     operations = 0
     while not finished:
-        disk, done = SimDisk(Random(seed * 1000 + operations)), []
+        disk = SimDisk(Random(seed * 1000 + operations))
+        done = []
         try:
             write_and_snapshot(FailingDisk(disk, operations), done)
             finished = True

@@ -39,7 +39,8 @@ def test_a_reopened_log_has_its_entries_and_accepts_more():
 
 def test_a_torn_tail_is_cut_at_every_byte():
     whole = disk_with([[entry(1), entry(2)], [entry(3)], [entry(4), entry(5)]]).files["log-00000001"]
-    ends, offset = [0], 0
+    ends = [0]
+    offset = 0
     while (payload := frame_at(whole, offset)) is not None:
         offset += HEADER.size + len(payload)
         ends.append(offset)

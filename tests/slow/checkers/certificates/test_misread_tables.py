@@ -84,7 +84,8 @@ CHECKED = {
 
 def misread(rows, cell, random):
     """Return the columns with one cell changed."""
-    row, source_row = random.randrange(len(rows)), random.randrange(len(rows))
+    row = random.randrange(len(rows))
+    source_row = random.randrange(len(rows))
 
     def changed(name, value):
         column = np.array(getattr(rows, name))
@@ -112,7 +113,8 @@ def misread(rows, cell, random):
 @some_and_many(150)
 @pytest.mark.parametrize("name", CHECKED)
 def test_a_verdict_on_a_misread_table_is_refuted(name, seeds):
-    case, outcomes = CHECKED[name], Count()
+    case = CHECKED[name]
+    outcomes = Count()
     for seed in seeds:
         history = History(case.header, case.events(seed))
         if not len(history.operations):

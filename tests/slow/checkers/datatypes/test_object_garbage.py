@@ -51,14 +51,19 @@ CHECKERS = [
 
 
 def garbage(random):
-    fs, running, events = random.sample(FS, random.choice((1, 2, 2, 3))), {}, []
+    fs = random.sample(FS, random.choice((1, 2, 2, 3)))
+    running = {}
+    events = []
     for index in range(random.randint(1, 16)):
         process = random.randrange(3)
         if process in running:
-            kind, f = random.choice(("ok", "ok", "ok", "fail", "info")), running.pop(process)
+            kind = random.choice(("ok", "ok", "ok", "fail", "info"))
+            f = running.pop(process)
             error = None if kind == "ok" else random.choice(ERRORS)
         else:
-            kind, error, f = "invoke", None, random.choice(fs)
+            kind = "invoke"
+            error = None
+            f = random.choice(fs)
             running[process] = f
         events.append(Op(index, None, process, kind, f, None, random.choice(VALUES), error=error))
     return History(Header(initial=random.choice((None, None, 0, True, [], {}, "x"))), events)
@@ -78,7 +83,8 @@ def test_sets_of_which_only_some_are_read_are_not_rechecked():
     for key, f, argument, result in asked:
         events.append(Op(len(events), None, 0, "invoke", f, key, argument))
         events.append(Op(len(events), None, 0, "ok", f, key, result))
-    history, checker = History(Header(), events), Structure("set")
+    history = History(Header(), events)
+    checker = Structure("set")
     verdict = checker.check(history, Budget(60))
     assert verdict.answer == "valid"
     reason = "not re-checked: some sets are read as a whole, and others element by element"

@@ -76,7 +76,9 @@ def is_valid(model, seed):
 @pytest.mark.parametrize("law", [without_the_unseen, widened, renamed, cut])
 @pytest.mark.parametrize("model", KINDS)
 def test_a_transformation_never_makes_a_valid_history_invalid(model, law):
-    kind, random, changed = KINDS[model], Random(7), 0
+    kind = KINDS[model]
+    random = Random(7)
+    changed = 0
     for seed in range(300):
         events = made.made(seed, kind.fake(seed))
         if is_valid(model, seed):

@@ -98,7 +98,8 @@ def test_a_proof_against_a_valid_history_is_refused(name: str, seeds: Seeds, mon
         monkeypatch.setattr("splitbrain.checkers.certificates.orders.RELAXED_CONFIGURATIONS_MAX", 300)
     refused = 0
     for seed in seeds:
-        history, random = crowd(name, seed, FEW), Random(seed)
+        history = crowd(name, seed, FEW)
+        random = Random(seed)
         ends = {op.process: op.index for op in history.events if op.type == "ok"}
         begun = [op.index for op in history.events if op.type == "invoke" and op.process in ends]
         if not begun or not is_linearizable(list(history.events), OBJECTS[name]):

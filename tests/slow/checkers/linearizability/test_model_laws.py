@@ -108,6 +108,7 @@ def test_keys_in_another_order_get_the_same_verdicts() -> None:
         events = as_keys(random, parts)
         swapped = [msgspec.structs.replace(op, key=(int(op.key) * 5 + 2) % 12) for op in events]
         for general in (True, False):
-            before, after = judge("cas-register", events, general), judge("cas-register", swapped, general)
+            before = judge("cas-register", events, general)
+            after = judge("cas-register", swapped, general)
             broken = {(int(anomaly.key) * 5 + 2) % 12 for anomaly in before.anomalies}
             assert broken == {anomaly.key for anomaly in after.anomalies}

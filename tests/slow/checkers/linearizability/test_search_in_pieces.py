@@ -75,7 +75,8 @@ def test_pieces_agree_with_brute_force(
         for model_object in objects(history, model(name)):
             several += len(blocks_of(model_object.steps)) > 1
             for steps in (model_object.steps, model_object.reduced):
-                result, whole = search(steps, lambda: False), run_to_end(frontier(steps))
+                result = search(steps, lambda: False)
+                whole = run_to_end(frontier(steps))
                 assert isinstance(result, Dead) == isinstance(whole, Dead), seed
                 if isinstance(result, Dead):
                     assert result == whole, seed

@@ -32,7 +32,8 @@ def numbered(events: list[Op]) -> list[Op]:
 
 def of_element(element: int, events: list[Op], moment: int) -> set[Any]:
     """Return the possible states of a set, using only the operations on one element."""
-    values, own = dict[Any, Any](), list[Op]()
+    values = dict[Any, Any]()
+    own = list[Op]()
     for op in events:
         if op.type == "invoke":
             values[op.process] = op.value
@@ -59,7 +60,9 @@ MANY = 500
 @some_and_many(HISTORIES)
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_the_possible_states_of_a_model_match_brute_force(name: str, seeds: Seeds) -> None:
-    spec, several, known = OBJECTS[name], 0, 0
+    spec = OBJECTS[name]
+    several = 0
+    known = 0
     header = spec.header(name)
     for seed in seeds:
         random = Random(seed)
@@ -85,7 +88,8 @@ def test_the_possible_states_of_a_model_match_brute_force(name: str, seeds: Seed
 @some_and_many(HISTORIES)
 @pytest.mark.parametrize("name", sorted(OBJECTS))
 def test_starting_at_a_quiescent_point_gives_the_same_states(name: str, seeds: Seeds) -> None:
-    spec, later = OBJECTS[name], 0
+    spec = OBJECTS[name]
+    later = 0
     header = spec.header(name)
     for seed in seeds:
         random = Random(seed)
@@ -95,10 +99,8 @@ def test_starting_at_a_quiescent_point_gives_the_same_states(name: str, seeds: S
             quiet = all(call.invoke >= first or call.response < first for call in model_object.calls)
             before = (Entering().states(model_object, first) if quiet else None) or []
             if before or not quiet:
-                actual, whole = (
-                    Entering().states(model_object, moment, first, before),
-                    Entering().states(model_object, moment),
-                )
+                actual = Entering().states(model_object, moment, first, before)
+                whole = Entering().states(model_object, moment)
                 if actual is None or whole is None:
                     continue  # too many to look at; seen with a queue and a stack, once in 20,000
                 assert set(actual) == set(whole), seed
@@ -180,7 +182,8 @@ CASES = {
 @some_and_many(1_000)
 @pytest.mark.parametrize("name", CASES)
 def test_a_witness_names_the_states_that_are_possible_before_it(name: str, seeds: Seeds) -> None:
-    case, seen = CASES[name], set()
+    case = CASES[name]
+    seen = set()
     for seed in seeds:
         events = made.made(seed, case.fake())
         verdict = case.checker.check(History(Header(initial=case.initial), events), Budget(60))

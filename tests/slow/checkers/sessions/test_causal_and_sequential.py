@@ -36,7 +36,8 @@ def test_sequential_consistency_matches_brute_force(seeds):
 
 @SEEDS
 def test_each_strategy_for_finding_an_order_is_correct_on_its_own(seeds):
-    ways, tried = Counter(), 0
+    ways = Counter()
+    tried = 0
     for seed in seeds[::2]:
         events = Replicas(seed).history(9, 2)
         moves = Moves(History(Header(1, "register"), events))
@@ -81,9 +82,14 @@ def test_compare_and_sets_and_repeated_values_match_brute_force(seeds):
 
 def test_a_long_history_of_replicas_that_lag_needs_no_search():
     # 40 sessions on replicas that are up to 30 writes behind: a search from left to right gets lost in it.
-    random, log, seen, events = Random(7), [], [0] * 40, []
+    random = Random(7)
+    log = []
+    seen = [0] * 40
+    events = []
     for number in range(4000):
-        session, key, index = random.randrange(40), random.randrange(60), 2 * number
+        session = random.randrange(40)
+        key = random.randrange(60)
+        index = 2 * number
         if random.random() < 0.3:
             log.append((key, number))
             seen[session] = len(log)

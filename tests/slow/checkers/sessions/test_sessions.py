@@ -27,10 +27,14 @@ WORDS += ("session", "initial", "versions", "order", "orders", "closure", "conve
 
 def keys_apart(seed, operations=14):
     """Events of a store that keeps its guarantees for each key alone: one may be new and another old."""
-    random, events = Random(seed), []
-    log, seen = {"a": [None], "b": [None]}, Counter()
+    random = Random(seed)
+    events = []
+    log = {"a": [None], "b": [None]}
+    seen = Counter()
     for number in range(operations):
-        process, key, f = random.randrange(3), random.choice("ab"), random.choice(("write", "read", "read", "read"))
+        process = random.randrange(3)
+        key = random.choice("ab")
+        f = random.choice(("write", "read", "read", "read"))
         if f == "write":
             log[key].append(number)
         at = len(log[key]) - 1 if f == "write" or random.random() < 0.5 else seen[process, key]
@@ -100,7 +104,8 @@ def test_per_key_mode_equals_judging_each_key_alone():
 def test_verdicts_on_longer_histories_are_confirmed(seeds):
     counts = Counter()
     for seed in seeds:
-        history, random = middling(seed), Random(seed)
+        history = middling(seed)
+        random = Random(seed)
         definition = Definition(random.choice(ORDERS), random.random() < 0.2)
         for checker in (Sessions(random.choice(SUBSETS), definition), Sessions(), Causal(), CausalConvergent(), Pram()):
             verdict = checker.check(history, Budget(60))
@@ -116,7 +121,8 @@ def test_the_fast_path_finds_the_same_stale_reads_as_the_exact_judge():
     counts = Counter()
     for seed in range(400):
         for history in (Case(seed).history, middling(seed)):
-            trace, definition = trace_of(history), Definition(ORDERS[seed % 4]).known_by(history.header)
+            trace = trace_of(history)
+            definition = Definition(ORDERS[seed % 4]).known_by(history.header)
             for asked in ((RYW,), (MR,), (RYW, MR)) if len(trace) else ():
                 rules = Rules.of(asked, definition)
                 stale = exact.judge(trace, rules, lambda: False).stale
@@ -129,10 +135,12 @@ def test_the_fast_path_finds_the_same_stale_reads_as_the_exact_judge():
 def test_a_corrupted_certificate_is_confirmed_only_if_its_claim_is_true(seeds):
     counts = Counter()
     for seed in seeds:
-        case, random = Case(seed, most=6), Random(seed)
+        case = Case(seed, most=6)
+        random = Random(seed)
         if not case.usable:
             continue
-        verdict, count = case.judge(random.choice(SUBSETS)), len(case.history.events)
+        verdict = case.judge(random.choice(SUBSETS))
+        count = len(case.history.events)
         for part in flat([verdict]):
             if part.certificate:
                 forged = msgspec.structs.replace(part, certificate=spoiled(random, part.certificate, count, WORDS))

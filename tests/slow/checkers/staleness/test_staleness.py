@@ -33,7 +33,8 @@ def test_k_gamma_and_delta_of_a_key_match_brute_force(seeds):
     for seed in seeds[::5]:
         events = Replicas(seed).history(6, 1)
         history = History(Header(1, "register"), events)
-        samples, case = samples_of(history), Case(events)
+        samples = samples_of(history)
+        case = Case(events)
         if not samples.zones or case.impossible():
             continue
         ((by_index, _, _),) = samples.zones.values()
@@ -41,7 +42,8 @@ def test_k_gamma_and_delta_of_a_key_match_brute_force(seeds):
         scaled = by_index._replace(begin=by_index.begin * 1000, end=end)
         zones = Zones.of(scaled)
         assert Zones.of(by_index).least_k() == oracle.least_k(case), seed
-        gamma, delta = zones.gamma(), zones.delta()
+        gamma = zones.gamma()
+        delta = zones.delta()
         assert oracle.atomic(case, gamma / 2000, gamma / 2000) and gamma >= max(zones.gammas(), default=0), seed
         assert gamma == 0 or not oracle.atomic(case, gamma / 2000 - 0.01, gamma / 2000 - 0.01), seed
         assert zones.gamma() == max([zones.early(), *zones.gammas().tolist()]), seed
@@ -97,7 +99,8 @@ def test_figures_are_verified_where_some_versions_are_wrong_or_missing(seeds):
 def test_conflicts_of_many_values_are_those_of_all_pairs():
     for seed in range(200):
         generator = np.random.default_rng(seed)
-        count, values = generator.integers(1, 60), generator.integers(1, 12)
+        count = generator.integers(1, 60)
+        values = generator.integers(1, 12)
         reads = generator.random(count) < 0.6
         begin = generator.integers(0, 50, count)
         done = Done(reads, generator.integers(0, values, count), begin, begin + generator.integers(1, 30, count))

@@ -61,7 +61,8 @@ def test_no_proof_has_fewer_transactions_than_the_witness(seeds, monkeypatch):
     for seed, level, history in draw_cases(seeds, ORDERED, most=8):
         anomalies = Transactions().check(history, Budget(600)).anomalies
         if anomalies and anomalies[0].rule == "txn-witness":
-            facts, witnesses = TxnHistory(history), witnesses + 1
+            facts = TxnHistory(history)
+            witnesses = witnesses + 1
             fewer = combinations([txn for txn in facts.txns.values() if txn.kind != "fail"], len(anomalies[0].ops) - 1)
             assert not any(witness_of(facts, txns, level).is_confirmed() for txns in fewer), seed
     seeds.note(witnesses)

@@ -64,17 +64,20 @@ def test_answers_equal_those_of_brute_force(seeds, scans, monkeypatch):
         monkeypatch.setattr(checker, limit, 0)
     monkeypatch.setattr(checker.Shrinking, "breaks", lambda *_: False)
     monkeypatch.setattr(np, "flatnonzero", lambda mask: mask.ravel().nonzero()[0])  # the same, with fewer calls
-    answers, batches = Counter(), defaultdict(dict)
+    answers = Counter()
+    batches = defaultdict(dict)
 
     def judge_batch(kind):
-        batch, level = batches.pop(kind), kind[0]
+        batch = batches.pop(kind)
+        level = kind[0]
         initial = concatenate_initial([*map(initial_for, batch)])
         assert judge(concatenate(batch.values()), level, initial) == "valid", (list(batch), level)
 
     # Without scans, repeatable read is serializability.
     levels = [level for level in oracle.LEVELS if scans or not level.endswith("repeatable-read")]
     for seed in seeds:
-        level, initial = levels[seed % len(levels)], initial_for(seed)
+        level = levels[seed % len(levels)]
+        initial = initial_for(seed)
         events = draw(seed, scans, initial)
         is_strict = oracle.holds(events, "strict-serializable", initial)  # the cheapest question; it implies all others
         expected = "valid" if is_strict or oracle.holds(events, level, initial) else "invalid"

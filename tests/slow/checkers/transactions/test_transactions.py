@@ -37,7 +37,8 @@ def with_aborts(seed):
     """A history in which some transactions failed whose work others may have seen, and some lists are shuffled."""
     random = Random(-seed)
     events, lists = made(seed)
-    invocations, rewritten = {}, []
+    invocations = {}
+    rewritten = []
     for op in events:
         if op.type == "invoke":
             invocations[op.process] = op
@@ -114,7 +115,8 @@ def with_initial_state(seed):
     random = Random(f"start {seed}")
     events, lists = made(seed)
     initial = [100, 101][: random.randint(0, 2)] if lists else random.choice((50, "x", 1.5, [100], [], {"a": None}))
-    rewritten, short = [], False
+    rewritten = []
+    short = False
     for op in events:
         steps = []
         for f, key, value in op.value:

@@ -68,10 +68,12 @@ def check_and_verify(history: History, level: str) -> Verdict:
 
 
 def test_every_recorded_history_gets_its_known_verdict_at_every_level(corpus: Path) -> None:
-    wrong, levels = [], 0
+    wrong = []
+    levels = 0
     for path, expected in recorded(corpus):
         history = read_history(path)
-        levels_of, own = header(path).get("levels") or {}, header(path).get("level")
+        levels_of = header(path).get("levels") or {}
+        own = header(path).get("level")
         assert isinstance(levels_of, dict)
         # "snapshot-isolation (Elle rw-register)" is Elle's word for what it did not refute.
         wanted = {name.split(" ")[0]: "valid" if holds else "invalid" for name, holds in levels_of.items()}
@@ -98,7 +100,8 @@ def test_a_differing_verdict_has_the_documented_anomaly(corpus: Path, name: str)
 
 
 def test_the_anomalies_that_elle_reports_are_found(corpus: Path) -> None:
-    missed, compared = [], 0
+    missed = []
+    compared = 0
     for path, _ in recorded(corpus):
         anomalies = header(path).get("anomalies") or []
         assert isinstance(anomalies, list)

@@ -37,13 +37,15 @@ LEVELS = tuple(JUDGES)
 
 @some_and_many(200)
 def test_both_readers_give_the_same_verdict_and_verification(tmp_path, seeds):
-    path, answers = tmp_path / "history.jsonl", Count()
+    path = tmp_path / "history.jsonl"
+    answers = Count()
     for seed in seeds:
         random = Random(seed)
         events, _ = made(seed)
         write_history(path, random, events)
         level = LEVELS[seed % len(LEVELS)]
-        long, plain = read_transactions(path), read_history(path)
+        long = read_transactions(path)
+        plain = read_history(path)
         assert long is not None and long.truncated == plain.truncated, seed
         verdict = Transactions(level).check(long, Budget(60))
         assert verdict == Transactions(level).check(plain, Budget(60)), (seed, level)

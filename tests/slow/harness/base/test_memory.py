@@ -29,7 +29,8 @@ def count_page_faults(first):
 
 
 def test_pages_of_a_freed_block_are_reused():
-    kept, handed_back = count_page_faults("keep_pages()"), count_page_faults("")
+    kept = count_page_faults("keep_pages()")
+    handed_back = count_page_faults("")
     assert kept < handed_back / 3 or platform.libc_ver()[0] != "glibc"  # others keep memory as they like
 
 

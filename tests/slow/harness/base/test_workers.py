@@ -65,7 +65,8 @@ if __name__ == "__main__":
 
 def test_interrupted_workers_clean_up(tmp_path: Path) -> None:
     """Even where the interrupt falls into a finalizer, in which Python drops it."""
-    program, folder = tmp_path / "left.py", tmp_path / "folder"
+    program = tmp_path / "left.py"
+    folder = tmp_path / "folder"
     program.write_text(ABANDONS_POOL)
     folder.mkdir()
     process = subprocess.run([sys.executable, program, folder], capture_output=True, timeout=300, check=False)

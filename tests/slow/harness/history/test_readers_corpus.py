@@ -37,7 +37,8 @@ def count_missing_invocations(path: Path) -> int:
 def test_every_recorded_history_is_read_whole(corpus: Path) -> None:
     read = repaired = 0
     for path, row in manifest(corpus):
-        history, missing = read_history(path), count_missing_invocations(path)
+        history = read_history(path)
+        missing = count_missing_invocations(path)
         read += 1
         repaired += missing > 0
         assert len(history.events) == int(row["events"]) + missing, path

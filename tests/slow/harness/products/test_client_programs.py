@@ -207,7 +207,8 @@ def test_a_program_is_opened_at_the_node_to_ask_unless_its_session_hops(
 def test_a_program_learns_the_new_address_of_a_node(command: str) -> None:
     async def test(programs: ClientPrograms) -> None:
         cluster: Any = ClusterAt(dict.fromkeys(("n1", "n2"), ("127.0.0.1", 1)))
-        client, echo = ProgramClient(programs, cluster, "n1", PATIENT), Op(process=0, f="echo")
+        client = ProgramClient(programs, cluster, "n1", PATIENT)
+        echo = Op(process=0, f="echo")
         assert (await client.invoke(echo)).value["addresses"]["n1"] == "127.0.0.1:1"
         cluster.address = lambda node: ("::1", 2)
         assert (await client.invoke(echo)).type == "fail"
@@ -217,7 +218,8 @@ def test_a_program_learns_the_new_address_of_a_node(command: str) -> None:
 
 
 def test_arguments_and_results_are_not_mistaken_for_each_other() -> None:
-    write, increment = Op(process=0, f="write", value=3), Op(process=0, f="increment", value=1)
+    write = Op(process=0, f="write", value=3)
+    increment = Op(process=0, f="increment", value=1)
     assert [complete(write, Answer("ok", value), "n1").value for value in (None, "OK")] == [3, 3]
     assert [complete(increment, Answer("ok", value), "n1").value for value in (None, 8)] == [None, 8]
     assert complete(increment, Answer("info", None), "n1").value == 1

@@ -19,7 +19,8 @@ from tests.support.key_value_product import Table, invoke_all
 def test_a_node_that_does_not_answer_costs_one_deadline_and_does_not_hold_up_the_next_operation(
     f: str, method: str, outcome: str
 ) -> None:
-    table, released = Table(), threading.Event()
+    table = Table()
+    released = threading.Event()
     table.failures[method] = [lambda: released.wait(20)]
     began = time.monotonic()
     try:

@@ -36,11 +36,13 @@ def long_status_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
 class FakeProduct(System):
     """Its nodes report the given statuses."""
 
-    name, ports = "told", MappingProxyType({"client": 1})
+    name = "told"
+    ports = MappingProxyType({"client": 1})
     versions = MappingProxyType({"3.4.23": apt("a"), "3.5.9": apt("b"), "3.5.16": apt("c")})
 
     def __init__(self, **statuses: Status | Exception) -> None:
-        self.reports, self.prepared = statuses, 0
+        self.reports = statuses
+        self.prepared = 0
 
     def status(self, node: Any) -> Status:
         result = self.reports[node.name]
@@ -60,7 +62,8 @@ def cluster(product: FakeProduct, exited: str | None = None) -> Any:
     return ClusterAt({name: (name, 1) for name in product.reports}, members=members, exited=why)
 
 
-LEADS, FOLLOWS = Status(leads=True, term=3), Status(leads=False, term=3)
+LEADS = Status(leads=True, term=3)
+FOLLOWS = Status(leads=False, term=3)
 
 
 def test_a_version_prefix_selects_the_newest_match() -> None:

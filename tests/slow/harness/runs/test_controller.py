@@ -49,7 +49,10 @@ class FakeProcesses:
 
 class FakeCluster(Cluster):
     def __init__(self, nodes):
-        self.nodes, self.net, self.clocks, self.disks = tuple(nodes), None, None, None
+        self.nodes = tuple(nodes)
+        self.net = None
+        self.clocks = None
+        self.disks = None
         self.processes = FakeProcesses()
         self.logs_fail = False
 
@@ -65,10 +68,12 @@ class FakeCluster(Cluster):
 
 
 class FakeEnvironment(Environment):
-    name, faults = "memory", frozenset({"processes"})
+    name = "memory"
+    faults = frozenset({"processes"})
 
     def __init__(self):
-        self.made, self.undone = [], []
+        self.made = []
+        self.undone = []
         self.provision_error = None
         self.logs_fail = False
 
@@ -113,10 +118,14 @@ class FakeClient:
 
 
 class FakeSystem(System):
-    name, operations, options = "memory", frozenset({"read", "write", "cas"}), ()
+    name = "memory"
+    operations = frozenset({"read", "write", "cas"})
+    options = ()
 
     def __init__(self):
-        self.values, self.clients, self.ready_error = {}, [], None
+        self.values = {}
+        self.clients = []
+        self.ready_error = None
 
     def client(self, cluster, home, options, seed):
         return FakeClient(self.values, self.clients)
@@ -131,7 +140,8 @@ class FakeSystem(System):
 
 class RecordingObserver(Observer):
     def __init__(self):
-        self.phases, self.events = [], []
+        self.phases = []
+        self.events = []
 
     def on_phase(self, name):
         self.phases.append(name)
@@ -216,7 +226,8 @@ class InterruptingObserver(RecordingObserver):
 
     def __init__(self, phase, times):
         super().__init__()
-        self.at, self.left = phase, times
+        self.at = phase
+        self.left = times
 
     def on_event(self, op):
         super().on_event(op)

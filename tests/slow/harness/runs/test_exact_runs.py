@@ -121,7 +121,8 @@ def with_draws(plan, draws, memory=""):
 @pytest.mark.parametrize("setting", SHORT)
 def test_recorded_draws_give_the_same_run_under_any_seed(setting):
     exact = run_plan(short_plan(setting, 3)).exact
-    plain, noted = run_plan(exact), run_plan(with_draws(exact, "noted"))
+    plain = run_plan(exact)
+    noted = run_plan(with_draws(exact, "noted"))
     assert noted.digest == plain.digest and events_of(noted.history) == events_of(plain.history)
     other = msgspec.structs.replace(exact, seed=exact.seed + 1)
     again = run_plan(with_draws(other, "by-moment", format_memory(noted.memory)))

@@ -37,7 +37,8 @@ def test_report_writes_the_page_of_a_history_file(content, headline, tmp_path, m
 
 
 def test_the_page_of_a_run_names_commits_and_the_tested_image(tmp_path, monkeypatch):
-    clone, system = tmp_path / "clone", ModuleType("mine")
+    clone = tmp_path / "clone"
+    system = ModuleType("mine")
     clone.mkdir()
     (clone / "mine.py").write_text("class Mine: pass\n")
     system.__file__ = str(clone / "mine.py")

@@ -43,7 +43,8 @@ def test_the_shrunk_run_is_small_and_every_element_is_needed(shrunk):
     report = json.loads((shrunk.path / "shrunk.json").read_bytes())
     assert report["before"]["operations"] > 100 and report["after"]["operations"] <= 6 and report["is_minimal"]
     assert report["after"]["faults"] == min(1, report["before"]["faults"])
-    plan, wanted = shrunk.plan(), (report["guarantee"], report["anomaly"])
+    plan = shrunk.plan()
+    wanted = (report["guarantee"], report["anomaly"])
     assert wanted in broken_by(plan)
     for element in (*edits.faults(plan), *edits.operations(plan)):
         assert wanted not in broken_by(edits.without(plan, element))

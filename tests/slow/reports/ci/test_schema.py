@@ -39,6 +39,7 @@ def test_the_verdict_of_a_run_fits_the_schema(
     stored = json.loads((tmp_path / "latest" / "verdict.json").read_bytes())
     assert list(json_schema.problems(stored, schema, schema)) == []
     assert {name: value for name, value in printed.items() if name not in ("run", "story")} == stored
-    story, layout = json.loads((tmp_path / "latest" / "story.json").read_bytes()), json.loads(STORY.read_bytes())
+    story = json.loads((tmp_path / "latest" / "story.json").read_bytes())
+    layout = json.loads(STORY.read_bytes())
     assert printed["story"] == story
     assert list(json_schema.problems(story, layout, layout)) == []

@@ -38,7 +38,8 @@ class Unpacked:
 
     def column(self, name: str) -> list[int]:
         described = self.layout[name]
-        blob, rows = self.lines[described["line"]][described["offset"] :], described["rows"]
+        blob = self.lines[described["line"]][described["offset"] :]
+        rows = described["rows"]
         numbers = [0] * rows
         for plane in range(described["width"]):
             part = blob[plane * rows : (plane + 1) * rows]
@@ -49,7 +50,8 @@ class Unpacked:
         return numbers
 
     def texts(self, name: str) -> list[str]:
-        numbers, patterns = iter(self.column(f"{name}.number")), self.layout[name]["patterns"]
+        numbers = iter(self.column(f"{name}.number"))
+        patterns = self.layout[name]["patterns"]
         codes = self.column(f"{name}.pattern")
         return [re.sub("\x01", lambda _: str(next(numbers)), patterns[code]) for code in codes]
 
@@ -75,7 +77,8 @@ TEXTS = ("names", "fs", "keys", "values", "errors")
 
 def unpacked(history: History) -> list[Row]:
     packed = Unpacked(history)
-    columns, words = [packed.column(name) for name in COLUMNS], {name: packed.texts(name) for name in TEXTS}
+    columns = [packed.column(name) for name in COLUMNS]
+    words = {name: packed.texts(name) for name in TEXTS}
     return [_row(dict(zip(COLUMNS, row, strict=True)), words) for row in zip(*columns, strict=True)]
 
 
@@ -192,7 +195,8 @@ def test_the_length_limit_of_values_shrinks_as_their_number_grows() -> None:
         events = [Op(at, at * MS, at, "invoke", "write", "k", rng.randbytes(300).hex()) for at in range(count)]
         return History(Header(), events)
 
-    few, many = Unpacked(values(10)), Unpacked(values(20_000))
+    few = Unpacked(values(10))
+    many = Unpacked(values(20_000))
     assert few.facts["value_limit"] == 400
     assert many.facts["value_limit"] < 400
     assert many.bytes < 8_000_000
@@ -231,8 +235,11 @@ def test_even_among_too_many_failures_the_anomaly_is_kept() -> None:
 def test_counts_over_time_are_those_of_all_operations(rows_max: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("splitbrain.reports.html.operations.ROWS_MAX", rows_max)
     history = busy_history(4000)
-    packed, rows = Unpacked(history), [row for row in expected(history) if row["took"] >= 0]
-    facts, rate, latency = packed.facts, packed.column("rate"), packed.column("latency")
+    packed = Unpacked(history)
+    rows = [row for row in expected(history) if row["took"] >= 0]
+    facts = packed.facts
+    rate = packed.column("rate")
+    latency = packed.column("latency")
     assert facts["rows"] == min(4000, rows_max) or 300 < facts["rows"] <= rows_max
     assert sum(rate) == sum(latency) == len(rows)
     wanted = [0] * (3 * SLICES)

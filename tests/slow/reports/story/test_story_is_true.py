@@ -90,7 +90,8 @@ def test_a_story_reaches_to_the_operation_that_shows_the_bug(
 
 @pytest.mark.torture
 def test_the_stories_of_more_than_a_hundred_failed_runs_are_true(tmp_path: Path) -> None:
-    failed, wrong = 0, {}
+    failed = 0
+    wrong = {}
     for number, (name, plan) in enumerate([*weak_plans(range(1, 13)), *planted_plans(range(1, 7))]):
         outcome, unsupported = check_story(plan, tmp_path / str(number))
         failed += outcome == "violation"

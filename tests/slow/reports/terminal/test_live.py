@@ -34,7 +34,8 @@ EVENT_US_MAX = 40  # about 1 µs on an idle core; the bound is for a machine tha
 
 
 def test_an_event_costs_next_to_nothing() -> None:
-    clock, events = FakeClock(), list(busy_history(20_000).events)
+    clock = FakeClock()
+    events = list(busy_history(20_000).events)
     panel = LivePanel(PLAN, clock, quiet=True, console=console())
     began_ns = time.thread_time_ns()
     for op in events:

@@ -78,7 +78,8 @@ def test_no_increment_is_counted_twice_or_not_at_all(words, run_counter):
         code, result, events = run_counter(*words, *ONCE, seed=seed)
         assert (code, result["outcome"]) == (0, "valid"), result["headline"]
         assert result["faults"]
-        last, done = final_values(events), acknowledged(events)
+        last = final_values(events)
+        done = acknowledged(events)
         assert sum(done.values()) > 100
         assert all(done[key] <= last[key] for key in done)
         assert sum(last.values()) <= sum(done.values()) + count_indeterminate(events)
@@ -97,6 +98,7 @@ def test_increments_are_counted_once_for_many_seeds_and_all_faults(forward, run_
         words = ("--nemesis", "partition,kill,pause,power", "--interval", "1", "--duration", "1", "--forward", forward)
         code, result, events = run_counter(*words, *ONCE, seed=seed, seconds=20)
         assert (code, result["outcome"]) == (0, "valid"), (result["repeat"], result["headline"])
-        last, done = final_values(events), acknowledged(events)
+        last = final_values(events)
+        done = acknowledged(events)
         assert all(done[key] <= last[key] for key in done)
         assert sum(last.values()) <= sum(done.values()) + count_indeterminate(events)

@@ -62,7 +62,8 @@ class Model:
             return None
         kind, content = self.objects.get(key, ("scalar", None))
         if (kind, content) == ("scalar", None):
-            kind, content = CREATES[f], {"list": [], "queue": [], "set": []}.get(CREATES[f])
+            kind = CREATES[f]
+            content = {"list": [], "queue": [], "set": []}.get(CREATES[f])
         if kind != CREATES[f]:
             raise RefusedError("wrong-type", None)
         content, answer = getattr(self, f)(content, value, index)
@@ -129,7 +130,10 @@ def random_command(random, index, model):
 def run(seed):
     """Apply random commands, assert that store and model agree, and return the outcomes."""
     random = Random(seed)
-    store, model, errors, asked = Store(), Model(), [], []
+    store = Store()
+    model = Model()
+    errors = []
+    asked = []
     session = store.apply(Entry(1, 1, ["open", None])).value
     change = random.randrange(2, LENGTH)
     for index in range(2, LENGTH):

@@ -68,7 +68,8 @@ def vote_not_saved(patch):
 
 def reads_unconfirmed(patch):
     def needs_round(state):
-        waiting, state.reads_next = state.reads_next, []
+        waiting = state.reads_next
+        state.reads_next = []
         for read in waiting:
             reads._serve(state, read.request)
         return False

@@ -288,7 +288,8 @@ def test_an_isolated_leader_goes_on_acknowledging_in_async_mode_only():
             leader = await SYSTEM.leader(cluster)
             await cluster.kill(*(node for node in cluster.nodes if node != leader))
             client = cluster.client(leader)
-            wrote, read = await do(client, "write", value=1), await do(client, "read")
+            wrote = await do(client, "write", value=1)
+            read = await do(client, "read")
             await client.close()
             return wrote.type, read.type
 

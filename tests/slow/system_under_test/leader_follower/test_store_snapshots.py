@@ -21,7 +21,8 @@ def test_clusters_with_small_snapshots_keep_every_promise(options):
     for seed in range(40):
         pump = Pump(seed, snapshot_entries=4, **options).run()
         pump.check_end()
-        taken, installed = taken + pump.snapshots, installed + pump.installed
+        taken = taken + pump.snapshots
+        installed = installed + pump.installed
     assert taken > 100
     assert installed > 5 or options == {"replication": "sync"}  # where nobody is left behind
 

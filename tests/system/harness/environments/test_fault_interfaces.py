@@ -145,7 +145,8 @@ def test_power_off_ends_the_process_and_a_start_comes_back_on_what_was_synced(
     check_contract: Callable[[Contract], None],
 ) -> None:
     async def contract(cluster: Cluster) -> None:
-        disks, processes = cluster.disks, cluster.processes
+        disks = cluster.disks
+        processes = cluster.processes
         assert disks is not None and processes is not None
         assert await disks.power_off("n3") >= 0
         assert await processes.state("n3") == "stopped"

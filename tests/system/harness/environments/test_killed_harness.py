@@ -170,7 +170,8 @@ def test_simulations_that_are_killed_leave_nothing_behind(
     temporary.mkdir()
     monkeypatch.setenv("TMPDIR", str(temporary))
     words = [*SPLITBRAIN, name.partition(",")[0], *SIMULATIONS[name], "--store", str(tmp_path / "store")]
-    rng, leftovers = random.Random(name), 0
+    rng = random.Random(name)
+    leftovers = 0
     for _ in range(2):
         with subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as harness:
             wait_for(lambda: any(temporary.iterdir()))

@@ -56,7 +56,9 @@ PROGRAM = ROOT / "tests" / "support" / "beating_server.py"
 
 
 class Beating(System):
-    name, data, ports = "beating", "/var/lib/beating", PORTS
+    name = "beating"
+    data = "/var/lib/beating"
+    ports = PORTS
     search_path = ("/usr/bin",)  # the user nobody may not reach the Python of the tests
 
     def recipe(self) -> Recipe:
@@ -82,7 +84,8 @@ def ask(host: str, port: int) -> dict[str, Any]:
 
 @pytest.fixture(scope="module")
 def beating(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Up]:
-    run_id, product = f"test-beating-{os.getpid()}", Beating()
+    run_id = f"test-beating-{os.getpid()}"
+    product = Beating()
     with ExitStack() as stack:
         environment: Any = {"docker": lambda: DockerEnvironment(None), "ssh": SshEnvironment, "local": LocalEnvironment}
         options: dict[str, Any] = {"disk": "loop"} if request.param == "docker" else {}
@@ -339,7 +342,8 @@ COPY --from=compiler /server /server
 class Static(System):
     """A static program in an image that holds nothing else: no shell, no libraries, no list of users."""
 
-    name, ports = "static", MappingProxyType({"client": 7300})
+    name = "static"
+    ports = MappingProxyType({"client": 7300})
 
     def recipe(self) -> Recipe:
         return Recipe(FROM_SCRATCH, {"static.c": STATIC.encode()})

@@ -30,7 +30,8 @@ def browser() -> Iterator[Any]:
 @pytest.fixture
 def watched(browser: Any) -> Iterator[Callable[..., WatchedPage]]:
     """A factory of pages. The teardown asserts that none had an error or used the network."""
-    contexts, pages = [], []
+    contexts = []
+    pages = []
 
     def make(**settings: Any) -> WatchedPage:
         settings = {

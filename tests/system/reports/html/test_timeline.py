@@ -30,7 +30,8 @@ def show_the_write(opened, history: History) -> tuple[float, float]:
 
 
 def test_a_click_on_an_operation_shows_its_details(opened, run_of_6000) -> None:
-    page, history = opened.page, run_of_6000[1]
+    page = opened.page
+    history = run_of_6000[1]
     middle, y = show_the_write(opened, history)
     page.locator("#canvas").click(position=opened.spot(middle, y))
     details = opened.details()
@@ -149,7 +150,8 @@ def test_the_overview_chooses_a_window(opened) -> None:
 
 def count_matching(history: History, predicate) -> int:
     """Count the operations for which `predicate(invocation, completion)` is true."""
-    running, count = {}, 0
+    running = {}
+    count = 0
     for op in history.events:
         if op.process == "nemesis":
             continue
@@ -220,7 +222,8 @@ def test_outcomes_are_switched_in_the_legend(opened) -> None:
 
 
 def test_rows_by_key_and_the_table_agree_with_the_history(opened, run_of_6000) -> None:
-    page, history = opened.page, run_of_6000[1]
+    page = opened.page
+    history = run_of_6000[1]
     page.locator("#lane").select_option("key")
     number = opened.kept("k:k17 t:21.3..21.32")
     assert number > 0
@@ -277,7 +280,8 @@ def test_the_url_restores_the_view(watched, run_of_6000) -> None:
 
 
 def test_an_address_typed_over_and_the_back_button_are_followed(opened, run_of_6000) -> None:
-    page, anomalies = opened.page, run_of_6000[2]
+    page = opened.page
+    anomalies = run_of_6000[2]
     page.evaluate(f"location.hash = '#op={anomalies[0].culprit}'")
     opened.until("document.querySelector('#details h3')?.textContent === 'read: 3'")
     page.evaluate(f"location.hash = '#op={anomalies[1].culprit}'")
@@ -321,7 +325,8 @@ def test_faults_are_switched_off_singly_and_by_kind(opened) -> None:
 
 
 def test_one_key_shows_only_the_operations_of_an_anomaly(opened, run_of_6000) -> None:
-    page, anomalies = opened.page, run_of_6000[2]
+    page = opened.page
+    anomalies = run_of_6000[2]
     page.keyboard.press("n")
     page.keyboard.press("m")
     assert opened.kept() == len(anomalies[0].ops)
@@ -331,19 +336,22 @@ def test_one_key_shows_only_the_operations_of_an_anomaly(opened, run_of_6000) ->
 
 
 def test_an_anomaly_is_shown_in_the_whole_run_in_its_window_or_alone(opened, run_of_6000) -> None:
-    whole, seen = opened.window(), {}
+    whole = opened.window()
+    seen = {}
     opened.page.keyboard.press("n")
     near = opened.window()
     for name in ("minimal", "whole", "window"):
         opened.page.locator("#details").get_by_role("button", name=name).click()
         seen[name] = opened.kept(), opened.window()
     assert near != whole
-    needed, everything = len(run_of_6000[2][0].ops), OPERATIONS + 5
+    needed = len(run_of_6000[2][0].ops)
+    everything = OPERATIONS + 5
     assert seen == {"minimal": (needed, near), "whole": (everything, whole), "window": (everything, near)}
 
 
 def test_operations_hidden_in_the_minimal_view_are_restored_one_by_one(opened, run_of_6000) -> None:
-    page, anomalies = opened.page, run_of_6000[2]
+    page = opened.page
+    anomalies = run_of_6000[2]
     page.keyboard.press("n")
     page.keyboard.press("m")
     needed = opened.kept()
@@ -452,7 +460,8 @@ def test_cycles_and_their_transactions_lead_to_their_place_on_the_timeline(watch
             for invoked in pair
         ]
         lines += [*pair, *answers]
-    history, path = tmp_path / "cycle.jsonl", tmp_path / "cycle.html"
+    history = tmp_path / "cycle.jsonl"
+    path = tmp_path / "cycle.html"
     history.write_text("\n".join(map(json.dumps, lines)), encoding="utf-8")
     assert main(["check", str(history), "--html", str(path)]) == 1
     opened = watched()

@@ -95,7 +95,8 @@ class Recording:
     """Clients of a cluster whose every operation is recorded, one after another."""
 
     def __init__(self, cluster: Cluster, options: dict[str, Any]) -> None:
-        self.cluster, self.options = cluster, options
+        self.cluster = cluster
+        self.options = options
         self.events: list[Op] = []
 
     async def do(self, node: str, process: int, f: str, value: int | None = None) -> Op:
@@ -135,7 +136,9 @@ async def read_of_a_deposed_leader(jump: bool) -> tuple[Op, Recording, dict[str,
     run_id = f"test-lease-{os.getpid()}"
     async with DockerEnvironment(None).cluster(SYSTEM, NODES, options, run_id) as cluster:
         await SYSTEM.wait_ready(cluster, options, 30.0)
-        net, clocks, record = cluster.net, cluster.clocks, Recording(cluster, options)
+        net = cluster.net
+        clocks = cluster.clocks
+        record = Recording(cluster, options)
         assert net is not None
         assert clocks is not None
         old = await SYSTEM.leader(cluster)

@@ -35,7 +35,8 @@ class FakeCluster:
 @pytest.fixture
 def boundaries(monkeypatch):
     """n1 writes, syncs, and sends a message to n2 and to a client. Then n2 answers."""
-    now_ns, cluster = [0], FakeCluster()
+    now_ns = [0]
+    cluster = FakeCluster()
     monkeypatch.setattr("splitbrain.harness.campaigns.hunt.boundaries.now_ns", lambda: now_ns[0])
     counter = Counter()
     counter.on_cluster(cluster)
@@ -90,7 +91,8 @@ def test_a_kill_after_a_message_is_skipped_if_the_next_effect_follows_at_once(bo
 
 def test_links_between_nodes_are_cut_both_ways_before_and_after_each_message(boundaries):
     cuts = [(fault.after.event, fault.cuts) for fault in single_faults(boundaries, ("partition",), 0.1)]
-    forward, backward = (("n1", "n2"), ("n2", "n1")), (("n2", "n1"), ("n1", "n2"))
+    forward = (("n1", "n2"), ("n2", "n1"))
+    backward = (("n2", "n1"), ("n1", "n2"))
     assert cuts == [("send", forward), ("sent", forward), ("send", backward), ("sent", backward)]
     assert {describe((fault,)) for fault in single_faults(boundaries, KINDS, 0.1)} == {
         "kill at the disk",

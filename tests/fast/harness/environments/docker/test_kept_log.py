@@ -21,7 +21,8 @@ def node_whose_servers_wrote(*logs: list[bytes]) -> node.DockerNode:
     api = SimpleNamespace(
         logs=lambda *_, **__: left.pop(0), remove_container=lambda *_, **__: None, start=lambda _: None
     )
-    threads, product = SimpleNamespace(run=None), System()
+    threads = SimpleNamespace(run=None)
+    product = System()
     test: Any = SimpleNamespace(
         client=SimpleNamespace(api=api), threads=threads, control=None, run_id="", product=product, options={}, image=""
     )

@@ -294,7 +294,8 @@ def test_a_process_number_counts_only_for_the_container_that_it_belongs_to(machi
 
 
 def test_control_groups_are_found_in_both_versions(machine: Path) -> None:
-    host, groups = Host("n1", "abc", 7), machine / "cgroup"
+    host = Host("n1", "abc", 7)
+    groups = machine / "cgroup"
     assert host.cgroup("memory") == groups / "memory/docker/abc"
     assert host.cgroups() == [groups / name / "docker/abc" for name in ("memory", "systemd", "unified")]
     with pytest.raises(InfrastructureError, match="n1: its container has no control group of blkio"):

@@ -65,9 +65,11 @@ class Shelf:
     """An engine that has some images, and a registry that has some more."""
 
     def __init__(self, present: set[str], registry: set[str] = frozenset()) -> None:
-        self.present, self.registry = set(present), registry
+        self.present = set(present)
+        self.registry = registry
         self.asked: list[tuple[str, str]] = []
-        self.images, self.api = self, self
+        self.images = self
+        self.api = self
 
     def get(self, image: str) -> SimpleNamespace:
         if image not in self.present:
@@ -129,7 +131,9 @@ class Builder(Shelf):
 def product(**versions: Recipe) -> System:
     """A product with an official image, and recipes for some versions."""
     made = System()
-    made.name, made.version, made.image = "some-store", "1", "registry/store:{version}"
+    made.name = "some-store"
+    made.version = "1"
+    made.image = "registry/store:{version}"
     made.versions = {name.removeprefix("v"): recipe for name, recipe in versions.items()}
     return made
 
@@ -161,7 +165,8 @@ def test_whoever_waits_for_an_image_hears_each_step_and_its_last_line() -> None:
 
 
 def test_an_image_that_is_there_is_not_talked_about() -> None:
-    shelf, heard = Builder(), list[str]()
+    shelf = Builder()
+    heard = list[str]()
     for _ in range(2):
         heard.clear()
         images.build_node_image(shelf, None, lambda: False, lambda step, _line: heard.append(step))
@@ -176,7 +181,9 @@ def of_product(engine: Shelf, wanted: System, chosen: str = "") -> str:
 
 def test_the_official_image_comes_first_and_a_local_one_takes_its_place_where_no_registry_answers() -> None:
     official = "registry/store:1"
-    here, reachable, lonely = Builder(), Builder(), Builder()
+    here = Builder()
+    reachable = Builder()
+    lonely = Builder()
     here.present.add(official)
     reachable.registry = {official}
     assert of_product(here, product(v1=RECIPE)) == official
@@ -327,7 +334,8 @@ def packed(*members: tuple[str, bytes | None]) -> io.BytesIO:
         for name, content in members:
             member = tarfile.TarInfo(name)
             if content is None:
-                member.type, member.linkname = tarfile.SYMTYPE, "/etc/passwd"
+                member.type = tarfile.SYMTYPE
+                member.linkname = "/etc/passwd"
             else:
                 member.size = len(content)
             tar.addfile(member, io.BytesIO(content or b""))
@@ -355,7 +363,8 @@ def test_of_a_log_that_is_too_long_the_end_is_kept(tmp_path: Path, monkeypatch: 
 class Logs:
     """A node that has a server's log."""
 
-    host, ports = "10.0.0.1", {"client": 7000}
+    host = "10.0.0.1"
+    ports = {"client": 7000}
 
     def write_logs(self, folder: Path) -> None:
         (folder / "server.log").write_text("fine\n")

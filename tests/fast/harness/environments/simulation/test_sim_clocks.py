@@ -21,7 +21,8 @@ def sleeping(notes, seconds=10.0, rounds=3):
     async def program(machine, addresses):
         loop = asyncio.get_running_loop()
         for _ in range(rounds):
-            began, began_ns = loop.time(), loop.now_ns()
+            began = loop.time()
+            began_ns = loop.now_ns()
             await asyncio.sleep(seconds)
             notes.append((machine.name, loop.time() - began, (loop.now_ns() - began_ns) / 1e9))
         await asyncio.sleep(10**6)
@@ -80,7 +81,8 @@ def test_a_deadline_is_over_when_its_timer_rings_whatever_the_drift():
     late = []
 
     async def program(machine, addresses):
-        loop, rng = asyncio.get_running_loop(), random.Random(machine.name)
+        loop = asyncio.get_running_loop()
+        rng = random.Random(machine.name)
         for _ in range(200):
             due = loop.time() + rng.choice((1e-9, 1e-6, 0.1, 3.7)) * rng.random()
             rung = loop.create_future()

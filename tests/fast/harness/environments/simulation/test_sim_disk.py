@@ -178,7 +178,8 @@ def test_in_prefix_mode_a_state_since_the_last_sync_survives(steps, seed):
     disk = SimDisk(Random(seed), world=PREFIX)
     disk.append("log", b"")
     disk.sync("log")
-    now, allowed = b"", {b""}
+    now = b""
+    allowed = {b""}
     for step in steps:
         if step[0] == "append":
             disk.append("log", step[1])

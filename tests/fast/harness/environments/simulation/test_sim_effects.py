@@ -80,7 +80,8 @@ def test_a_kill_can_fall_on_each_side_of_each_effect(step):
     events = [event for _, event in crash_at(step, marks) if event != "log"]
     assert events == list(STEPS[: STEPS.index(step) + 1])
     files = dict([content for what, content in marks if what == "found"][-1])
-    aside, renamed = STEPS.index(step) >= 1, STEPS.index(step) >= 5
+    aside = STEPS.index(step) >= 1
+    renamed = STEPS.index(step) >= 5
     assert files == ({"state": b"hello\n"} if renamed else {"aside": b"hello\n"} if aside else {})
     answers = [answer for what, answer in marks if what == "answered"]
     assert answers == ([b"hello\n"] if step == "sent" else [b""])

@@ -403,7 +403,8 @@ def test_asyncio_runner_accepts_the_loop():
 
 
 def test_garbage_collection_and_clocks_are_as_they_were_afterwards():
-    clock, rng = time.time, os.urandom
+    clock = time.time
+    rng = os.urandom
     run(lambda loop: asyncio.sleep(1))
     assert gc.isenabled()
     assert (time.time, os.urandom) == (clock, rng)

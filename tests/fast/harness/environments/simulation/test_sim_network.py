@@ -46,7 +46,9 @@ def test_streams_go_there_and_back():
 def test_messages_take_time_and_arrive_in_order():
     async def test(cluster, loop):
         reader, writer = await asyncio.open_connection(*cluster.address("n1"))
-        sent, times, lines = [], [], []
+        sent = []
+        times = []
+        lines = []
         for number in range(300):
             sent.append(loop.now_ns())
             writer.write(b"%d\n" % number)
@@ -469,7 +471,8 @@ def test_a_reset_on_a_cut_link_is_lost_and_noticed_later():
 def test_a_listener_of_a_paused_process_fills_up():
     async def test(cluster, loop):
         await cluster.processes.pause("n1")
-        made, refused = 0, None
+        made = 0
+        refused = None
         for _ in range(150):
             try:
                 async with asyncio.timeout(0.5):

@@ -46,14 +46,16 @@ def test_nodes_come_up_one_after_the_other_within_a_moment():
 
 
 def test_a_killed_process_runs_no_further_and_cleans_nothing_up():
-    notes, states = [], []
+    notes = []
+    states = []
 
     async def test(cluster, loop):
         states.append(await cluster.processes.state("n1"))
         await cluster.processes.kill("n1")
         await cluster.processes.kill("n1")
         states.append(await cluster.processes.state("n1"))
-        seen, killed = list(notes), loop.time()
+        seen = list(notes)
+        killed = loop.time()
         await asyncio.sleep(10)
         assert [note for note in notes if note[0] == "n1"] == [note for note in seen if note[0] == "n1"]
         await cluster.processes.resume("n1")
@@ -336,7 +338,8 @@ def test_a_kill_loses_no_written_data(sync):
 
 def power_cuts(sync, cuts=25):
     """Cut the power of n1 repeatedly. Returns the reported losses, and the file's content at each start."""
-    steps, lost = {}, []
+    steps = {}
+    lost = []
 
     async def test(cluster, loop):
         for _ in range(cuts):

@@ -137,7 +137,8 @@ def test_a_recording_is_bounded_and_says_what_it_left_out():
 
 def play_twice(*program):
     """The first difference between two runs with one seed, and whether their digests are equal."""
-    first, second = SimEnvironment(1, record=True), SimEnvironment(1, record=True)
+    first = SimEnvironment(1, record=True)
+    second = SimEnvironment(1, record=True)
     play(first, *program)
     play(second, *program)
     return compare(first.recording(), second.recording()), first.digest() == second.digest()
@@ -183,7 +184,8 @@ def test_a_difference_that_no_event_shows_is_found_by_the_digest():
 
 
 def test_a_run_that_ends_early_differs_where_it_ends():
-    long, short = Recording(), Recording()
+    long = Recording()
+    short = Recording()
     for number in range(5):
         long.add(number, "n1", "log", f"line {number}")
     for number in range(3):

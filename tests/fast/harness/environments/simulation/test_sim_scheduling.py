@@ -88,7 +88,8 @@ def hit_rate(depth, seeds=400, steps=24):
 
 
 def test_pct_finds_a_bug_of_depth_two_as_often_as_promised_and_never_at_depth_one():
-    owners, steps = 4, 24
+    owners = 4
+    steps = 24
     assert hit_rate(depth=1, steps=steps) == 0
     assert hit_rate(depth=2, steps=steps) >= 1 / (owners * steps)
 

@@ -282,7 +282,8 @@ def test_a_read_may_flip_a_bit_and_the_next_one_not():
 
 def test_a_wall_clock_runs_fast_slow_and_not_at_all_and_keeps_what_it_gained():
     async def test(cluster, loop):
-        clocks, seen = cluster.clocks, []
+        clocks = cluster.clocks
+        seen = []
 
         async def gained():
             before = await clocks.offset_ns("n1")

@@ -86,7 +86,8 @@ def test_every_kind_is_drawn_however_short_the_run(combine, time_limit_s, interv
 def test_a_refused_fault_operation_is_retried(verb, error):
     """A partition whose links have no power cannot be lifted; it must not stay for the rest of the run."""
     script = FaultScript.of([PlannedFault(kind="partition", at_s=1.0, duration_s=1.0)], overlap=True)
-    refusals, done = 2, []
+    refusals = 2
+    done = []
 
     def answer(op):
         nonlocal refusals

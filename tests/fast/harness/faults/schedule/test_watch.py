@@ -31,7 +31,8 @@ class FakeCluster:
 
 
 def start_watch(*faults, leader=None):
-    announced, cluster = [], FakeCluster()
+    announced = []
+    cluster = FakeCluster()
     watch = Watch(faults, EVENTS, announced.append, lambda: 5, leader)
     watch.begin(cluster)
     return watch, cluster, announced

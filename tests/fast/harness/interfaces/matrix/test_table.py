@@ -6,7 +6,8 @@ import pytest
 from splitbrain.harness.interfaces.matrix import Promise, RunReport, Table, named_cells, row_of, state_of
 from tests.support.made_promises import JUDGED, NOTHING, MadePromises
 
-HOLDS, MAY = Promise(True, "it holds"), Promise(False, "it may break")
+HOLDS = Promise(True, "it holds")
+MAY = Promise(False, "it may break")
 (CELL,) = named_cells(MadePromises(), JUDGED)  # linearizability holds, durability may break
 
 

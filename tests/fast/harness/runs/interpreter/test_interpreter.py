@@ -34,7 +34,8 @@ class FakeClient:
     """Answers each operation with `await behave(op)`."""
 
     def __init__(self, behave, log_to):
-        self.behave, self.log_to = behave, log_to
+        self.behave = behave
+        self.log_to = log_to
         log_to.append("open")
 
     async def invoke(self, op):
@@ -255,7 +256,8 @@ def test_stop_starts_nothing_new_and_waits_for_operations_in_flight(tmp_path):
 
 def test_stop_drops_an_operation_that_was_taken_from_the_generator_for_a_later_moment(tmp_path):
     async def main():
-        harness, stop = Harness(tmp_path, succeed), asyncio.Event()
+        harness = Harness(tmp_path, succeed)
+        stop = asyncio.Event()
         asyncio.get_running_loop().call_later(0.05, stop.set)
         later = Op(f="read", key="k", time=300_000_000)
         return await asyncio.wait_for(harness.run(clients(phases(READ, later)), stop=stop), 5)
@@ -265,7 +267,8 @@ def test_stop_drops_an_operation_that_was_taken_from_the_generator_for_a_later_m
 
 def test_nothing_begins_after_the_event_that_sets_stop(tmp_path):
     async def main():
-        harness, stop = Harness(tmp_path, succeed), asyncio.Event()
+        harness = Harness(tmp_path, succeed)
+        stop = asyncio.Event()
         harness.recorder.listeners.append(lambda op: stop.set())
         return await asyncio.wait_for(harness.run(clients(repeat(READ)), stop=stop), 5)
 
@@ -350,7 +353,8 @@ def test_a_full_disk_ends_the_run(tmp_path):
         def full():
             raise StoreError("history.jsonl: no space left.")
 
-        flush, harness.recorder.flush = harness.recorder.flush, full
+        flush = harness.recorder.flush
+        harness.recorder.flush = full
         try:
             await asyncio.wait_for(harness.interpreter.run(clients(stagger(0.01, repeat(READ)))), 10)
         finally:

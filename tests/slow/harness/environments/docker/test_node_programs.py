@@ -43,7 +43,8 @@ def test_a_write_that_does_not_come_back_is_told_as_that(tmp_path: Path) -> None
 def test_connections_are_told_apart_by_what_comes_back() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))  # taken, and nobody listens
-        open_port, closed_port = server.getsockname()[1], closed.getsockname()[1]
+        open_port = server.getsockname()[1]
+        closed_port = closed.getsockname()[1]
         assert connect.connect([("127.0.0.1", closed_port), ("127.0.0.1", open_port)], 5.0) == ["refused", "open"]
         assert connect.connect([], 5.0) == []
 

@@ -30,7 +30,8 @@ def own_image() -> bytes:
     """The vDSO of this process."""
     found = re.search(r"^([0-9a-f]+)-([0-9a-f]+) .*\[vdso\]$", Path("/proc/self/maps").read_text(), re.MULTILINE)
     assert found is not None
-    start, end = int(found[1], 16), int(found[2], 16)
+    start = int(found[1], 16)
+    end = int(found[2], 16)
     return ctypes.string_at(start, end - start)
 
 

@@ -11,8 +11,12 @@ from tests.support.little import run
 
 async def queues_and_locks():
     """Producers, consumers, a lock, a semaphore, a condition, a barrier."""
-    queue, lock, gate = asyncio.Queue(maxsize=2), asyncio.Lock(), asyncio.Semaphore(2)
-    changed, meeting, events = asyncio.Condition(), asyncio.Barrier(2), []
+    queue = asyncio.Queue(maxsize=2)
+    lock = asyncio.Lock()
+    gate = asyncio.Semaphore(2)
+    changed = asyncio.Condition()
+    meeting = asyncio.Barrier(2)
+    events = []
 
     async def produce(name):
         for number in range(3):

@@ -175,6 +175,7 @@ def test_a_closed_connection_stays_closed(server: Server, connected) -> None:
 
 
 def test_every_key_is_new_and_its_public_line_has_no_secret() -> None:
-    first, second = ssh.generate_key(), ssh.generate_key()
+    first = ssh.generate_key()
+    second = ssh.generate_key()
     assert ssh.public_line(first, "me") != ssh.public_line(second, "me")
     assert ssh.public_line(first, "me").split() == [first.get_name(), first.get_base64(), "me"]

@@ -60,7 +60,9 @@ class BackgroundRun:
 @contextmanager
 def relay(path: Path, target: str = "/var/run/docker.sock") -> Iterator[threading.Event]:
     """A proxy for the engine's socket, which shuts down when the event is set."""
-    gone, pairs, forwarders = threading.Event(), [], []
+    gone = threading.Event()
+    pairs = []
+    forwarders = []
 
     def forward(source: socket.socket, sink: socket.socket) -> None:
         try:

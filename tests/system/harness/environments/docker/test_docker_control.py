@@ -121,7 +121,9 @@ def test_nodes_are_reached_by_other_ways_than_ssh(way: str) -> None:
         options = {"control": way}
         async with DockerEnvironment(None).cluster(CountingSystem(), ("n1", "n2"), options, run_id) as cluster:
             await CountingSystem().wait_ready(cluster, {}, 60.0)
-            control, processes, net = cluster.net._control, cluster.processes, cluster.net
+            control = cluster.net._control
+            processes = cluster.processes
+            net = cluster.net
             assert await control.check("n1", ["printf", "%s|%s", NASTY, ""]) == f"{NASTY}|"
             assert await control.check("n1", ["cat"], stdin=NASTY.encode() * 5_000) == NASTY * 5_000
             done = await control.run("n2", ["sh", "-c", "echo out; echo err >&2; exit 3"])

@@ -211,7 +211,8 @@ def test_packet_capture_excludes_ssh(breakable: Up, tmp_path: Path) -> None:
     breakable.do(breakable.cluster.collect_logs(tmp_path))
     data = (tmp_path / "n2" / "packets.pcap").read_bytes()
     assert struct.unpack_from("=I", data) == (0xA1B2C3D4,)
-    ports, at = set(), 24
+    ports = set()
+    at = 24
     while at < len(data):
         kept = struct.unpack_from("=IIII", data, at)[2]
         packet = data[at + 16 : at + 16 + kept]

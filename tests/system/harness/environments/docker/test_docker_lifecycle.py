@@ -213,7 +213,8 @@ def test_removing_everything_includes_live_runs() -> None:
 
 
 def test_a_server_is_resumed_though_programs_were_just_entering_its_container(up: Up) -> None:
-    node, processes = up.cluster.members["n1"], up.processes
+    node = up.cluster.members["n1"]
+    processes = up.processes
 
     async def run_programs() -> None:
         while not over.is_set():

@@ -44,7 +44,9 @@ class Runs:
     """Starts the selected runs a few tests ahead of the one that needs them."""
 
     def __init__(self, folder: Path, kinds: list[str], threads: ThreadPoolExecutor) -> None:
-        self._folder, self._kinds, self._threads = folder, kinds, threads
+        self._folder = folder
+        self._kinds = kinds
+        self._threads = threads
         self._begun: dict[str, Future[subprocess.CompletedProcess[str]]] = {}
 
     def of(self, kind: str) -> tuple[Path, subprocess.CompletedProcess[str]]:

@@ -39,7 +39,8 @@ class Up:
     """A cluster that is up, and the event loop that it lives on."""
 
     def __init__(self, runner, cluster):
-        self.cluster, self._runner = cluster, runner
+        self.cluster = cluster
+        self._runner = runner
 
     def do(self, work, within_s=30.0):
         async def bounded():

@@ -38,9 +38,11 @@ SIZE_GOES_AHEAD = [
 
 def random_script(random):
     """Random steps that are valid on both disks."""
-    steps, sizes = [], {}
+    steps = []
+    sizes = {}
     for _ in range(random.randint(1, 14)):
-        name, other = random.choice(NAMES), random.choice(NAMES)
+        name = random.choice(NAMES)
+        other = random.choice(NAMES)
         kind = random.choice(("append", "append", "append", "write", "sync", "sync", "rename", "truncate", "remove"))
         data = bytes([random.randint(1, 255)]) * random.choice(SIZES)
         if kind in ("append", "write"):
@@ -138,12 +140,15 @@ def describe_files(files):
 
 @pytest.mark.volume
 def test_the_simulated_disk_allows_the_state_of_a_real_volume_after_a_power_loss(volume):
-    random, seen_lost, seen_zeros = Random(11), 0, 0
+    random = Random(11)
+    seen_lost = 0
+    seen_zeros = 0
     for number in range(SCRIPTS):
         root = volume.root / f"s{number}"
         root.mkdir()
         volume.sync()
-        real, simulated = RealDisk(root), SimDisk(Random(number), world=World(survivors="ext4"))
+        real = RealDisk(root)
+        simulated = SimDisk(Random(number), world=World(survivors="ext4"))
         steps = random_script(random) if number else SIZE_GOES_AHEAD
         for call, *arguments in steps:
             getattr(real, call)(*arguments)

@@ -62,7 +62,8 @@ def nothing_is_left(machines: Machines) -> Iterator[None]:
 
 def with_cluster(machines: Machines, work: Any, system: Any = None, **changed: Any) -> Any:
     """Run work(cluster) on all three machines."""
-    system, options = system or Installed(), machines.options | changed
+    system = system or Installed()
+    options = machines.options | changed
 
     async def main() -> Any:
         async with SshEnvironment().cluster(system, NODES, options, f"test-{os.getpid()}") as cluster:
@@ -75,7 +76,8 @@ def with_cluster(machines: Machines, work: Any, system: Any = None, **changed: A
 
 def test_process_faults_partitions_and_log_collection_work(machines: Machines, tmp_path: Path) -> None:
     async def work(cluster):
-        net, processes = cluster.net, cluster.processes
+        net = cluster.net
+        processes = cluster.processes
         await net.cut([("n1", "n2")])
         reached = [await net.reaches("n1", "n2"), await net.reaches("n2", "n1"), await net.reaches("n1", "n3")]
         await net.heal()
@@ -241,7 +243,8 @@ def test_a_machine_that_cannot_be_reached_any_more_is_named_and_cleaned_once_it_
     # The open connection goes silent. New ones are refused, so that only one command waits for its deadline.
     to_sshd = ["INPUT", "-p", "tcp", "--dport", "22"]
     rules = [[*to_sshd, "-j", "REJECT"], [*to_sshd, "--syn", "-j", "REJECT", "--reject-with", "tcp-reset"]]
-    kill, inserted = NodeProcesses.kill, []
+    kill = NodeProcesses.kill
+    inserted = []
 
     async def cut_before_first_kill(processes: NodeProcesses, node: str) -> None:
         while rules:
