@@ -163,7 +163,7 @@ def guarded() -> Iterator[None]:
             sys.stdout, sys.stderr = before
 
 
-class Table:
+class MarkdownTable:
     """A Markdown table on standard output that grows row by row.
 
     Args:

@@ -36,7 +36,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class _Pool(ProcessPoolExecutor):
+class _InterruptiblePool(ProcessPoolExecutor):
     """A pool whose tasks can be interrupted."""
 
     def submit(self, task: Callable[P, T], /, *args: P.args, **settings: P.kwargs) -> Future[T]:
@@ -50,7 +50,7 @@ def workers(count: int) -> Iterator[ProcessPoolExecutor]:
     Submit tasks from the thread that entered the block, because a worker dies with the thread that started it.
     """
     others = set(active_children())
-    with _Pool(count, mp_context=get_context("spawn"), initializer=begin, initargs=(os.getpid(),)) as pool:
+    with _InterruptiblePool(count, mp_context=get_context("spawn"), initializer=begin, initargs=(os.getpid(),)) as pool:
         try:
             yield pool
         except BaseException:

@@ -13,7 +13,7 @@ import msgspec
 from splitbrain.harness.archive import trust
 from splitbrain.harness.archive.store import Run, default_store, open_run
 from splitbrain.harness.base.errors import SplitbrainError, UsageError
-from splitbrain.harness.base.output import Table
+from splitbrain.harness.base.output import MarkdownTable
 from splitbrain.harness.campaigns import planted_bugs
 from splitbrain.harness.campaigns.reduction import (
     REAL_LIMIT_S,
@@ -146,7 +146,7 @@ def _shrink_bugs(given: Any) -> int:
     sizes = ("operations", "faults", "clients", "nodes")
     bugs = planted_bugs.load()
     rows = []
-    table = Table(("bug", "anomaly", *sizes, "runs", "seconds", "minimal"), quiet=given.json)
+    table = MarkdownTable(("bug", "anomaly", *sizes, "runs", "seconds", "minimal"), quiet=given.json)
     for name in bugs.choose(given.bugs):
         _, first = bugs.first_failure(name, 1, SEARCH_LIMIT)
         if first is None or first.exact is None:

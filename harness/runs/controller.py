@@ -45,7 +45,7 @@ from splitbrain.harness.faults.schedule.overtime import WithOvertime
 from splitbrain.harness.faults.schedule.pacing import EpisodeScript
 from splitbrain.harness.faults.schedule.recording import exact_plan
 from splitbrain.harness.faults.schedule.script import FaultScript, final_script, main_script
-from splitbrain.harness.faults.schedule.watch import ELECTED, POLL_S, Watch
+from splitbrain.harness.faults.schedule.watch import ELECTED, POLL_S, TriggerWatch
 from splitbrain.harness.faults.targets import needs_leader
 from splitbrain.harness.generator import Generator, clients, nemesis, phases, sleep, time_limit
 from splitbrain.harness.generator import any_ as either
@@ -323,12 +323,12 @@ class Controller:
         cluster: Cluster,
         recorder: Recorder,
         interpreter: Interpreter,
-    ) -> AsyncIterator[Watch | None]:
+    ) -> AsyncIterator[TriggerWatch | None]:
         """While inside, count file calls and the events that faults wait for; None if nothing is counted."""
         if all(fault.after is None for fault in faults) and not self.plan.watch_files:
             yield None
             return
-        watch = Watch(faults, self.system.events, interpreter.announce, recorder.elapsed_ns, leader)
+        watch = TriggerWatch(faults, self.system.events, interpreter.announce, recorder.elapsed_ns, leader)
         recorder.listeners.append(watch.client_event)
         watch.begin(cluster)
 
@@ -363,7 +363,7 @@ class Controller:
         interpreter: Interpreter,
         faults: Sequence[PlannedFault],
         fault_nemesis: FaultNemesis,
-        triggers: AbstractAsyncContextManager[Watch | None],
+        triggers: AbstractAsyncContextManager[TriggerWatch | None],
         stop: asyncio.Event,
     ) -> None:
         """Run the main phase with the workload's operations and the plan's faults. Then heal."""

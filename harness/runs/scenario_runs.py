@@ -17,7 +17,7 @@ from splitbrain.harness.base.errors import PlanError, SplitbrainError
 from splitbrain.harness.history.verdict import FAILED, Outcome, Verdict, flat
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve, select
-from splitbrain.harness.runs.scenario.language import OPERATIONS, Scenario, ScenarioError, Step, names, typed
+from splitbrain.harness.runs.scenario.language import OPERATIONS, Scenario, ScenarioError, ScenarioStep, names, typed
 from splitbrain.harness.runs.scenario.play import KINDS
 
 PLAYED: Final = "played.json"
@@ -118,7 +118,7 @@ def _check_steps(scenario: Scenario, test: Test, fields: dict[str, Any]) -> None
             possible_faults.add(fault)
 
 
-def _find_nodes(step: Step) -> list[str]:
+def _find_nodes(step: ScenarioStep) -> list[str]:
     """The names of nodes that a step uses."""
     nodes = [step.when[0]] if step.when is not None else []
     if "node" in step.words:
@@ -170,7 +170,7 @@ def compare_with_scenario(finished: FinishedRun) -> Played:
     )
 
 
-def _find_unexpected(steps: Sequence[Step], malfunctions: Sequence[Verdict]) -> list[str]:
+def _find_unexpected(steps: Sequence[ScenarioStep], malfunctions: Sequence[Verdict]) -> list[str]:
     """A sentence for each kind of malfunction that no `expect` names."""
     expected = {step.words["what"] for step in steps if step.kind == "expect"}
     # A malfunction that is not a violation is an error of the client, which nothing can expect.
@@ -185,7 +185,7 @@ def _find_unexpected(steps: Sequence[Step], malfunctions: Sequence[Verdict]) -> 
     return errors + [f"no line expects {name}: {sentence}" for name, sentence in sentences.items()]
 
 
-def _compare_verdict(steps: Sequence[Step], broken: set[str]) -> list[str]:
+def _compare_verdict(steps: Sequence[ScenarioStep], broken: set[str]) -> list[str]:
     """A sentence for each `expect` that the verdict doesn't fulfil; `broken`: names of anomalies and guarantees."""
     surprises = []
     for step in (step for step in steps if step.kind == "expect"):

@@ -25,7 +25,7 @@ import pytest
 from splitbrain.harness.base import output
 from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.randomness import set_order
-from splitbrain.harness.testing.seeds import MARK, Simulation
+from splitbrain.harness.testing.seeds import MARK, SimulateArguments
 
 if TYPE_CHECKING:
     from splitbrain.harness.runs.finished import FinishedRun
@@ -87,7 +87,7 @@ def _parse_count(text: str) -> int:
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """One test for each seed."""
-    simulation: Simulation | None = getattr(metafunc.function, MARK, None)
+    simulation: SimulateArguments | None = getattr(metafunc.function, MARK, None)
     if simulation is None:
         return
     if "judged" not in metafunc.fixturenames:
@@ -96,7 +96,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     metafunc.parametrize("judged", seeds, indirect=True, ids=[f"seed-{seed}" for seed in seeds])
 
 
-def _choose_seeds(config: pytest.Config, simulation: Simulation) -> list[int]:
+def _choose_seeds(config: pytest.Config, simulation: SimulateArguments) -> list[int]:
     only_seed = config.getoption("--splitbrain-seed")
     if only_seed is not None:
         return [only_seed]
@@ -147,7 +147,7 @@ def judged(request: pytest.FixtureRequest) -> FinishedRun:
     from splitbrain.harness.runs.resolve import select
     from splitbrain.harness.testing.plans import allow_if_file, run_plan
 
-    simulation: Simulation = getattr(request.function, MARK)
+    simulation: SimulateArguments = getattr(request.function, MARK)
     fields = {**simulation.fields, "seed": request.param}
     processor_limit.error_output = request.config.stash[TERMINAL]
     try:

@@ -16,7 +16,7 @@ MARK = "splitbrain_simulation"
 
 
 @dataclass(frozen=True)
-class Simulation:
+class SimulateArguments:
     """The arguments of `@simulate`. `system` and `workload` are None unless they were given as objects."""
 
     fields: dict[str, Any]
@@ -54,7 +54,7 @@ def simulate(
     if isinstance(workload, str):
         plan["workload"] = workload
         workload = None
-    simulation = Simulation(fields=plan, system=system, workload=workload, seeds=seeds, first_seed=first_seed)
+    simulation = SimulateArguments(fields=plan, system=system, workload=workload, seeds=seeds, first_seed=first_seed)
 
     def mark(test: F) -> F:
         setattr(test, MARK, simulation)

@@ -35,7 +35,7 @@ BLIND_SHARE: Final = 0.2
 """Where no leader can be seen, an election is assumed to take at least this share of the longest wait for one."""
 
 
-class Step(msgspec.Struct, frozen=True, kw_only=True):
+class FaultProgress(msgspec.Struct, frozen=True, kw_only=True):
     """The progress of one fault of the current episode. Times are those of the history; None means not yet.
 
     Attributes:
@@ -132,7 +132,7 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
     pace: Pace
     end_ns: int
     number: int = -1
-    steps: tuple[Step, ...] = ()
+    steps: tuple[FaultProgress, ...] = ()
     healed_ns: int = 0
     recovered_ns: int | None = None
     leader: str | None = None
@@ -213,7 +213,7 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
         kind = self.faults[self.steps[position].index].kind
         return any(self.faults[step.index].kind == kind and step.ended_ns is None for step in self.steps[:position])
 
-    def _find_release_ns(self, step: Step) -> int | None:
+    def _find_release_ns(self, step: FaultProgress) -> int | None:
         """When the duration of a fault in force begins to count; None if it waits for another step."""
         assert step.began_ns is not None
         fault = self.faults[step.index]
@@ -320,10 +320,10 @@ class EpisodeScript(msgspec.Struct, frozen=True, kw_only=True):
     def _begin_next_episode(self, now_ns: int) -> EpisodeScript:
         number = self.number + 1
         indexes = self.episodes[number] if number < len(self.episodes) else ()
-        steps = tuple(Step(index=index) for index in indexes)
+        steps = tuple(FaultProgress(index=index) for index in indexes)
         return replace(self, number=number, steps=steps, healed_ns=now_ns, recovered_ns=None)
 
-    def _with_step(self, position: int, step: Step) -> EpisodeScript:
+    def _with_step(self, position: int, step: FaultProgress) -> EpisodeScript:
         return replace(self, steps=(*self.steps[:position], step, *self.steps[position + 1 :]))
 
 

@@ -34,7 +34,7 @@ STRIKING: Final = ("kill", "power")
 PARTITION: Final = "partition"
 
 
-class Watch:
+class TriggerWatch:
     """Counts events for the triggers of a list of faults.
 
     Attributes:

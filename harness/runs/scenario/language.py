@@ -80,7 +80,7 @@ class ScenarioError(UsageError):
 
 
 @dataclass(frozen=True)
-class Step:
+class ScenarioStep:
     """One step of a scenario.
 
     Attributes:
@@ -115,7 +115,7 @@ class Scenario:
     name: str
     text: str
     title: str
-    steps: tuple[Step, ...]
+    steps: tuple[ScenarioStep, ...]
     nodes: int = 3
     workload: str = "register"
     seed: int = 1
@@ -135,7 +135,7 @@ def parse(text: str, name: str = "scenario") -> Scenario:
         raise ScenarioError(f"{name}: the file is empty; its first line is the title.")
     settings: dict[str, str] = {}
     options: dict[str, str] = {}
-    steps: list[Step] = []
+    steps: list[ScenarioStep] = []
     for number, line in lines[1:]:
         where = f"{name}, line {number}"
         if line.startswith("with "):
@@ -199,7 +199,7 @@ def _parse_options(text: str, where: str) -> dict[str, str]:
     return {name.replace("-", "_"): value for name, value in pairs}
 
 
-def _parse_step(line: str, number: int, where: str) -> Step:
+def _parse_step(line: str, number: int, where: str) -> ScenarioStep:
     text, arrow, expected = line.partition("->")
     text = text.strip()
     when = None
@@ -215,7 +215,7 @@ def _parse_step(line: str, number: int, where: str) -> Step:
             if (arrow or meanwhile) and kind not in OPERATIONS:
                 raise ScenarioError(f"{where}: only a read or a write has an outcome or takes `meanwhile`: {line!r}.")
             words = {part: value for part, value in match.groupdict().items() if value is not None}
-            return Step(kind, words, number, line, expected.strip() if arrow else None, meanwhile, when)
+            return ScenarioStep(kind, words, number, line, expected.strip() if arrow else None, meanwhile, when)
     raise ScenarioError(f"{where}: not understood: {line!r}.{_hint(text)}")
 
 
@@ -258,6 +258,6 @@ def typed(
     return result
 
 
-def names(steps: Iterable[Step]) -> set[str]:
+def names(steps: Iterable[ScenarioStep]) -> set[str]:
     """Return the names of the clients in these steps."""
     return {step.words["client"] for step in steps if "client" in step.words}

@@ -22,7 +22,7 @@ from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.recorder import Recorder
 from splitbrain.harness.interfaces.protocols import Client, Clocks, Cluster, Cut, ProcessState
 from splitbrain.harness.interfaces.system import System
-from splitbrain.harness.runs.scenario.language import Scenario, ScenarioError, Step
+from splitbrain.harness.runs.scenario.language import Scenario, ScenarioError, ScenarioStep
 
 POLL_S: Final = 0.01
 PATIENCE_S: Final = 30.0
@@ -141,13 +141,13 @@ class Player:
             nodes = sorted({fault["nodes"][0] for fault in self._active_faults if fault["kind"] == kind})
             for node in nodes[:1] if kind == "partition" else nodes:
                 words = {} if kind == "partition" else {"node": node}
-                await self._run_fault(Step(kind=lifting, words=words, line=0, text=lifting))
+                await self._run_fault(ScenarioStep(kind=lifting, words=words, line=0, text=lifting))
 
     def _leave_if_stopped(self) -> None:
         if self._stop.is_set():
             raise _Stopped
 
-    async def _run_step(self, step: Step) -> None:
+    async def _run_step(self, step: ScenarioStep) -> None:
         if step.when is not None:
             await self._wait_for_event(*step.when)
         if step.kind in ("write", "read"):
@@ -162,7 +162,7 @@ class Player:
         if step.kind != "expect":
             self.playback.steps.append((begun_ns, step.text))
 
-    async def _act(self, step: Step) -> None:
+    async def _act(self, step: ScenarioStep) -> None:
         words = step.words
         match step.kind:
             case "call":
@@ -182,12 +182,12 @@ class Player:
 
     # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _run_operation(self, step: Step) -> None:
+    async def _run_operation(self, step: ScenarioStep) -> None:
         """Send a read or a write. A client that still waits for an answer, after `meanwhile`, gets that first."""
         async with self._turns.setdefault(step.words["client"], asyncio.Lock()):
             await self._send(step)
 
-    async def _send(self, step: Step) -> None:
+    async def _send(self, step: ScenarioStep) -> None:
         words = step.words
         node = self._node(words["node"]) if "node" in words else None
         process, client = self._client(words["client"], node)
@@ -294,7 +294,7 @@ class Player:
 
     # ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _run_fault(self, step: Step) -> None:
+    async def _run_fault(self, step: ScenarioStep) -> None:
         """Start or end a fault, and record that in the history."""
         node = self._node(step.words["node"]) if "node" in step.words else ""
         kind, begins = KINDS[step.kind]
@@ -317,7 +317,7 @@ class Player:
         for value in completions:
             self.recorder.record(Op(process=NEMESIS, type="ok", f=f, value=value))
 
-    async def _apply_fault(self, step: Step, node: str) -> Evidence:
+    async def _apply_fault(self, step: ScenarioStep, node: str) -> Evidence:
         cluster = self.cluster
         match step.kind:
             case "clock":
@@ -334,7 +334,7 @@ class Player:
                 await getattr(_require(cluster.processes, step), step.kind)(node)
         return await prove_state(_require(cluster.processes, step), [node], STATES[step.kind])
 
-    async def _cut(self, step: Step, node: str, fault: dict[str, Any]) -> list[dict[str, Any]]:
+    async def _cut(self, step: ScenarioStep, node: str, fault: dict[str, Any]) -> list[dict[str, Any]]:
         """Cut links. They are probed in the background, because the next step may have to beat a timeout."""
         net = _require(self.cluster.net, step)
         others = [other for other in self.cluster.nodes if other != node]
@@ -351,7 +351,7 @@ class Player:
         self._probes[fault["fault"]] = cuts, asyncio.create_task(self._probe(cuts))
         return [fault]
 
-    async def _heal(self, step: Step, faults: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    async def _heal(self, step: ScenarioStep, faults: list[dict[str, Any]]) -> list[dict[str, Any]]:
         """Heal all links, and return each fault with what the probes found before and after."""
         before = []
         for fault in faults:
@@ -389,7 +389,7 @@ async def _set_clock(clocks: Clocks, node: str, before_ns: int, wanted_ns: int) 
     return Evidence(f"{node} is off by {actual_ns / 1e6:+.0f} ms", proven=abs(actual_ns - wanted_ns) <= tolerance_ns)
 
 
-def _require(interface: Any, step: Step) -> Any:
+def _require(interface: Any, step: ScenarioStep) -> Any:
     if interface is None:
         raise PlanError(f"Line {step.line}: this environment cannot do {step.kind!r}.")
     return interface

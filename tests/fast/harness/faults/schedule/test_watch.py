@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.faults.schedule.watch import Watch, check_triggers
+from splitbrain.harness.faults.schedule.watch import TriggerWatch, check_triggers
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.plan.script import PlannedFault, Trigger
 
@@ -33,7 +33,7 @@ class FakeCluster:
 def start_watch(*faults, leader=None):
     announced = []
     cluster = FakeCluster()
-    watch = Watch(faults, EVENTS, announced.append, lambda: 5, leader)
+    watch = TriggerWatch(faults, EVENTS, announced.append, lambda: 5, leader)
     watch.begin(cluster)
     return watch, cluster, announced
 
@@ -70,7 +70,7 @@ def test_only_kills_and_power_strike_within_an_event_of_the_disk():
 def test_without_node_events_a_polled_leader_change_counts_as_an_election():
     fault = PlannedFault(kind="kill", after=Trigger("elected"))
     announced = []
-    watch = Watch([fault], {}, announced.append, lambda: 0, "n1")
+    watch = TriggerWatch([fault], {}, announced.append, lambda: 0, "n1")
     watch.begin(object())
     assert watch.wants_polling()
     watch.polled("n1")
