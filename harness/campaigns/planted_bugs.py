@@ -110,7 +110,7 @@ class PlantedBugs:
 
 
 @dataclass(frozen=True)
-class Violation:
+class Detection:
     """The checkers that found a violation in a run, and the smallest witness."""
 
     checkers: tuple[str, ...]
@@ -118,7 +118,7 @@ class Violation:
 
 
 @dataclass(frozen=True, kw_only=True)
-class BugCase(Case[Violation]):
+class BugCase(Case[Detection]):
     """One run of a search for a bug, or of the correct system.
 
     Attributes:
@@ -130,7 +130,7 @@ class BugCase(Case[Violation]):
 
     is_always_kept: ClassVar[bool] = False
 
-    def make(self, bench: Workbench) -> CaseResult[Violation]:
+    def make(self, bench: Workbench) -> CaseResult[Detection]:
         finished = bench.execute(resolve(self.plan), is_search=True)
         outcome = finished.result.outcome
         violation = _describe_violation(finished.result) if outcome == "violation" else None
@@ -138,14 +138,14 @@ class BugCase(Case[Violation]):
         return bench.conclude(finished, violation, is_worth_keeping=is_alarming)
 
 
-def _describe_violation(result: Result) -> Violation:
+def _describe_violation(result: Result) -> Detection:
     broken = [verdict for verdict in flat(result.verdicts) if verdict.answer == "invalid"]
     witnesses = []
     for verdict in broken:
         for anomaly in verdict.anomalies:
             witnesses.append(Witness(verdict.checker, anomaly.sentence, len(anomaly.ops), result.repeat))
     smallest = min(witnesses, key=lambda witness: (witness.operations, len(witness.sentence), witness.checker))
-    return Violation(tuple(verdict.checker for verdict in broken if not verdict.parts), smallest)
+    return Detection(tuple(verdict.checker for verdict in broken if not verdict.parts), smallest)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -169,7 +169,7 @@ class SearchOptions:
 class _Searches:
     """The searches for one bug that have ended. `found` has the runs that each took and its violation, by seed."""
 
-    found: dict[int, tuple[int, Violation]] = field(default_factory=dict)
+    found: dict[int, tuple[int, Detection]] = field(default_factory=dict)
     given_up: int = 0
 
 
@@ -211,11 +211,11 @@ class BugsCampaign(Campaign):
     def next_case(self) -> BugCase | None:
         return self._continued.popleft() if self._continued else next(self._remaining, None)
 
-    def wants_run(self, _case: BugCase, _result: CaseResult[Violation]) -> bool:
+    def wants_run(self, _case: BugCase, _result: CaseResult[Detection]) -> bool:
         self._kept += 1
         return self._kept <= ALARMS_KEPT
 
-    def add(self, case: BugCase, result: CaseResult[Violation]) -> None:
+    def add(self, case: BugCase, result: CaseResult[Detection]) -> None:
         if case.expect is Expect.HOLDS:
             if result.facts is not None:
                 self._alarms[case.name][case.plan.seed] = result.facts.witness

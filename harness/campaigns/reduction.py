@@ -25,7 +25,7 @@ from splitbrain.harness.base.errors import SplitbrainError, StoreError, UsageErr
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect, Workbench
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.runner import Campaign, run_campaign
-from splitbrain.harness.campaigns.tally import Tally
+from splitbrain.harness.campaigns.tally import RunTally
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.environment_kind import environment_traits
@@ -220,7 +220,7 @@ class _Trials(Campaign):
             wanted=self._wanted,
         )
 
-    def describe_progress(self, _total: Tally) -> str:
+    def describe_progress(self, _total: RunTally) -> str:
         return ""  # `add` reports each trial
 
     def add(self, case: _TrialCase, result: CaseResult[TrialOutcome]) -> None:

@@ -33,7 +33,7 @@ from splitbrain.harness.campaigns.cases import Case, CaseResult, MistakeInPlanEr
 from splitbrain.harness.campaigns.executors import Workers
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.storing import index_run, store_run
-from splitbrain.harness.campaigns.tally import CampaignResult, Tally
+from splitbrain.harness.campaigns.tally import CampaignResult, RunTally
 from splitbrain.harness.history.verdict import FAILED
 from splitbrain.harness.runs import overview
 from splitbrain.harness.runs.progress import StatusLine
@@ -97,7 +97,7 @@ class Campaign:
         """Whether its time is up. The cases that are under way are then ended, and only their violations count."""
         return False
 
-    def describe_progress(self, total: Tally) -> str:
+    def describe_progress(self, total: RunTally) -> str:
         """One line that says how far it is; "" if it shows its progress itself."""
         size = "" if self.size is None else f" of {self.size}"
         outcomes = f": {total.format_outcomes()}" if total.runs else ""
@@ -180,7 +180,7 @@ def run_campaign(campaign: Campaign, workers: Workers, store: Path) -> CampaignR
 
 
 @dataclass(frozen=True)
-class _Attempt:
+class _RunningCase:
     """A case that is under way. `position` counts the cases from 0, and `number` its attempts from 1."""
 
     case: Case[Any]
@@ -195,7 +195,7 @@ class _Runner:
         self._workers = workers
         self._store = store
         self._status = StatusLine()
-        self._running: dict[Future[CaseResult[Any]], _Attempt] = {}
+        self._running: dict[Future[CaseResult[Any]], _RunningCase] = {}
         self._arrived: dict[int, tuple[Case[Any], CaseResult[Any]]] = {}  # by position, until they are delivered
         self._started = 0
         self._delivered = 0
@@ -269,10 +269,10 @@ class _Runner:
             case = self._campaign.next_case()
             if case is None:
                 return
-            self._submit(_Attempt(case, self._started))
+            self._submit(_RunningCase(case, self._started))
             self._started += 1
 
-    def _submit(self, attempt: _Attempt) -> None:
+    def _submit(self, attempt: _RunningCase) -> None:
         try:
             future = self._workers.executor.submit(self._workers.make, attempt.case, self._store)
         except Exception as error:  # each executor has errors of its own
@@ -292,7 +292,7 @@ class _Runner:
             result = replace(result, reason=f"The run was lost in each of {ATTEMPTS} attempts. {result.reason}")
         self._accept(attempt, result)
 
-    def _report_lost(self, attempt: _Attempt, result: CaseResult[Any]) -> None:
+    def _report_lost(self, attempt: _RunningCase, result: CaseResult[Any]) -> None:
         case = attempt.case
         text = f"Attempt {attempt.number} of {case.name} with seed {case.plan.seed} was lost, so it is made again."
         text += f" {result.reason}"
@@ -301,7 +301,7 @@ class _Runner:
         self._status.clear()
         sys.stderr.write(f"{text}\n")
 
-    def _accept(self, attempt: _Attempt, result: CaseResult[Any]) -> None:
+    def _accept(self, attempt: _RunningCase, result: CaseResult[Any]) -> None:
         """Record a case's final result. A run with a record of its own is stored at once, whatever the order."""
         case = attempt.case
         self._status.clear()

@@ -88,7 +88,7 @@ class _WorkerPool:
     """The workers that one command has in this process."""
 
     is_dismissed: bool = False
-    _idle: list[_Worker] = field(default_factory=list)
+    _idle: list[_WorkerProcess] = field(default_factory=list)
     _busy: int = 0
     _changed: threading.Condition = field(default_factory=threading.Condition)
 
@@ -125,7 +125,7 @@ class _WorkerPool:
 
     def _judge_remains(self, case: Case[Any], run: Run, cut_off: CaseResult[Any]) -> CaseResult[Any]:
         """A real run cannot be repeated, so a violation in what it recorded stands. Otherwise `cut_off` does."""
-        worker = _Worker(case.plan.on)
+        worker = _WorkerProcess(case.plan.on)
         try:
             judged = worker.make(case, run, self, cut_off_by=cut_off.reason)
         finally:
@@ -143,14 +143,14 @@ class _WorkerPool:
             while self._idle:
                 self._idle.pop().kill()
 
-    def _take_worker(self, case: Case[Any]) -> _Worker:
+    def _take_worker(self, case: Case[Any]) -> _WorkerProcess:
         with self._changed:
             while case.is_simulated and self._idle:
                 worker = self._idle.pop()
                 if worker.is_alive():
                     return worker
                 worker.kill()
-        return _Worker(case.plan.on)
+        return _WorkerProcess(case.plan.on)
 
 
 _pools: Final[dict[str, _WorkerPool]] = {}
@@ -161,7 +161,7 @@ def _find_pool(pool_id: str) -> _WorkerPool:
     return _pools.setdefault(pool_id, _WorkerPool())
 
 
-class _Worker(ChildProcess):
+class _WorkerProcess(ChildProcess):
     """A process that runs `worker.serve`.
 
     Attributes:

@@ -20,7 +20,7 @@ URGENCY: Final = (0, 2, 255, 1)
 
 
 @dataclass
-class Tally:
+class RunTally:
     """Counts of runs.
 
     Attributes:
@@ -73,8 +73,8 @@ class CampaignResult:
         error: What else ended it early, such as a full disk.
     """
 
-    total: Tally = field(default_factory=Tally)
-    configurations: dict[tuple[str, Expect], Tally] = field(default_factory=dict)
+    total: RunTally = field(default_factory=RunTally)
+    configurations: dict[tuple[str, Expect], RunTally] = field(default_factory=dict)
     folder: Run | None = None
     workers: int = 0
     receipt: Run | None = None
@@ -90,7 +90,7 @@ class CampaignResult:
     def add(self, case: Case[Any], result: CaseResult[Any]) -> None:
         """Count one run."""
         self.total.add(case, result)
-        self.configurations.setdefault((case.name, case.expect), Tally()).add(case, result)
+        self.configurations.setdefault((case.name, case.expect), RunTally()).add(case, result)
 
     @property
     def exit_code(self) -> int:
@@ -137,7 +137,7 @@ def most_urgent(*exit_codes: int) -> int:
     return max(exit_codes, key=URGENCY.index, default=0)
 
 
-def _exit_code(expect: Expect, tally: Tally) -> int:
+def _exit_code(expect: Expect, tally: RunTally) -> int:
     if tally.surprises:
         return 1
     if expect is Expect.SHOWS and tally.outcomes["violation"]:

@@ -1,6 +1,6 @@
 """Runs the candidates of a search for a smaller plan, and says how each fails.
 
-    with Candidates(test, frozenset({("linearizability", "stale-read")}), slowness=1.5, width=2) as trials:
+    with CandidateRunner(test, frozenset({("linearizability", "stale-read")}), slowness=1.5, width=2) as trials:
         failures = trials(plans)
 
 The result doesn't depend on the number of processes: of the candidates that fail, the first one is taken.
@@ -59,7 +59,7 @@ def find_wanted(finished: FinishedRun, wanted: Wanted) -> Anomaly | None:
     return None
 
 
-class Candidates:
+class CandidateRunner:
     """Runs plans in this process, or in worker processes. Use as a context manager.
 
     Args:

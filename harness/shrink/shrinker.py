@@ -35,7 +35,7 @@ from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink import draws, edits
-from splitbrain.harness.shrink.candidates import Candidates, Wanted
+from splitbrain.harness.shrink.candidates import CandidateRunner, Wanted
 from splitbrain.harness.shrink.deletion import delete_all
 from splitbrain.harness.shrink.failure import FailingRun
 from splitbrain.harness.shrink.replay_passes import SEEDS_MIN, remember, shrink_quickly, trim_end
@@ -181,7 +181,7 @@ def shrink_run(
     assert finished.exact is not None
     test = finished.test
     plan = _without_stop(finished.exact)
-    with Candidates(test, wanted, _measure_slowness(test, plan), jobs) as trials:
+    with CandidateRunner(test, wanted, _measure_slowness(test, plan), jobs) as trials:
         shrunk = shrink(plan, trials, trials.now_ns, budget_s, report, jobs)
     return shrunk, _with_plan(test, shrunk.plan)
 

@@ -35,7 +35,7 @@ COUNTS: Final = (1, 2, 3, 5, 8, 13)
 
 
 @dataclass(frozen=True)
-class _Window:
+class _TimeWindow:
     """A span of the main phase, in seconds.
 
     Attributes:
@@ -65,7 +65,7 @@ def guesses(failure: FailingRun) -> Iterator[Plan]:
 
 
 def _distinct_plans(
-    failure: FailingRun, count: int, select_ops: Callable[[FailingRun, _Window], list[PlannedOp]]
+    failure: FailingRun, count: int, select_ops: Callable[[FailingRun, _TimeWindow], list[PlannedOp]]
 ) -> Iterator[Plan]:
     seen: set[bytes] = set()
     for window in _find_windows(failure, count):
@@ -76,7 +76,7 @@ def _distinct_plans(
                 yield plan
 
 
-def _find_windows(failure: FailingRun, count: int) -> list[_Window]:
+def _find_windows(failure: FailingRun, count: int) -> list[_TimeWindow]:
     """Return a window for every `count` consecutive faults, those with most of the witness first."""
     plan = failure.exact
     unit = edits.unit_s(failure.exact)
@@ -89,7 +89,7 @@ def _find_windows(failure: FailingRun, count: int) -> list[_Window]:
             return []
         from_s = max(0.0, min(moments) - BEFORE_UNITS * unit)
         to_s = max(moments) + unit
-        return [_Window((), from_s, to_s, ((from_s, to_s),))]
+        return [_TimeWindow((), from_s, to_s, ((from_s, to_s),))]
     windows = []
     for first in range(len(order) - count + 1):
         fault_indexes = tuple(order[first : first + count])
@@ -104,7 +104,7 @@ def _find_windows(failure: FailingRun, count: int) -> list[_Window]:
         spans = [(starts_s[index], _lifted_s(faults[index], starts_s[index])) for index in fault_indexes]
         spans += [(at_s, at_s) for at_s in near]
         padded = tuple((from_s - NEAR_UNITS * unit, to_s + 2 * NEAR_UNITS * unit) for from_s, to_s in spans)
-        windows.append(_Window(fault_indexes, from_s, to_s, padded))
+        windows.append(_TimeWindow(fault_indexes, from_s, to_s, padded))
     middle = sum(moments) / len(moments) if moments else plan.time_limit_s
     return sorted(windows, key=lambda window: (-_count_inside(window, moments), abs(window.to_s - middle)))
 
@@ -113,11 +113,11 @@ def _lifted_s(fault: PlannedFault, start_s: float) -> float:
     return start_s + (fault.duration_s or 0.0)
 
 
-def _count_inside(window: _Window, moments: Sequence[float]) -> int:
+def _count_inside(window: _TimeWindow, moments: Sequence[float]) -> int:
     return sum(window.from_s <= at_s <= window.to_s for at_s in moments)
 
 
-def _build_plans(failure: FailingRun, window: _Window, ops: Sequence[PlannedOp]) -> Iterator[Plan]:
+def _build_plans(failure: FailingRun, window: _TimeWindow, ops: Sequence[PlannedOp]) -> Iterator[Plan]:
     """Yield the window as a plan that starts at time 0: first with fixed times, then with the faults' triggers."""
     if not ops:
         return
@@ -143,21 +143,21 @@ def _build_plans(failure: FailingRun, window: _Window, ops: Sequence[PlannedOp])
         yield edits.with_faults(smaller, [*others, *recounted])
 
 
-def _contains(window: _Window, op: PlannedOp) -> bool:
+def _contains(window: _TimeWindow, op: PlannedOp) -> bool:
     return op.phase == "final" or window.from_s <= op.at_s <= window.to_s
 
 
-def _select_witness(failure: FailingRun, window: _Window) -> list[PlannedOp]:
+def _select_witness(failure: FailingRun, window: _TimeWindow) -> list[PlannedOp]:
     """Select the witness, if it has several operations and the window contains them all."""
     ops = list(failure.witness)
     return ops if len(ops) > 1 and all(_contains(window, op) for op in ops) else []
 
 
-def _select_by_keys(failure: FailingRun, window: _Window) -> list[PlannedOp]:
+def _select_by_keys(failure: FailingRun, window: _TimeWindow) -> list[PlannedOp]:
     keys = {op.key for op in failure.witness if isinstance(op.key, str | int)}
     return [op for op in _select_all(failure, window) if op.key in keys] if keys else []
 
 
-def _select_all(failure: FailingRun, window: _Window) -> list[PlannedOp]:
+def _select_all(failure: FailingRun, window: _TimeWindow) -> list[PlannedOp]:
     ops = (op for op in edits.operations(failure.exact) if _contains(window, op))
     return [op for op in ops if op.phase == "final" or any(start <= op.at_s <= end for start, end in window.near)]

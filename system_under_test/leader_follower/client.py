@@ -40,7 +40,7 @@ from msgspec import structs
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.protocols import Cluster
 
-from .connection import Connection, Lost, Unreachable
+from .connection import ClientConnection, ConnectionLost, Unreachable
 from .core.commands import ARGUMENTS
 from .core.fencing import FENCED
 from .core.messages import NOTHING, Version
@@ -71,7 +71,7 @@ class StoreClient:
         self._wait_s = int(options.get("wait_ms", 1000)) / 1000
         self._bugs = frozenset(str(options.get("bug", "")).split(","))
         self._fences = bool(options.get("fencing", True)) and not self._has_bug("no-fencing")
-        self._connections: dict[str, Connection] = {}
+        self._connections: dict[str, ClientConnection] = {}
         self._leader: str | None = None
         self._session: int | None = None
         self._number = 0
@@ -181,7 +181,7 @@ class StoreClient:
         except Unreachable:
             self._give_up(node)
             return op.fail(f"unreachable: {node}")
-        except Lost:
+        except ConnectionLost:
             self._give_up(node)
             return _complete_indeterminate(op, f"connection-lost: {node}", None)
         except TimeoutError:
@@ -190,9 +190,9 @@ class StoreClient:
         except ValueError as error:
             return op.fail(f"bad-request: {error}")
 
-    async def _connect(self, node: str) -> Connection:
+    async def _connect(self, node: str) -> ClientConnection:
         self._disconnect(node)
-        connection = await Connection.open(self._cluster.address(node), CONNECT_TIMEOUT_S)
+        connection = await ClientConnection.open(self._cluster.address(node), CONNECT_TIMEOUT_S)
         self._connections[node] = connection
         return connection
 

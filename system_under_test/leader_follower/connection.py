@@ -1,7 +1,7 @@
 """A client's connection to one node.
 
 The outcome of a failed request depends on whether it may have been sent. So there are two exceptions: `Unreachable`
-(nothing was sent) and `Lost` (the request may have arrived).
+(nothing was sent) and `ConnectionLost` (the request may have arrived).
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ class Unreachable(Exception):  # noqa: N818 - it names what happened, and is rea
     """No connection: nothing was sent."""
 
 
-class Lost(Exception):  # noqa: N818 - as above
+class ConnectionLost(Exception):  # noqa: N818 - as above
     """The connection closed or delivered a malformed frame after the request was sent."""
 
 
-class Connection(asyncio.Protocol):
+class ClientConnection(asyncio.Protocol):
     """An open connection, with at most one request in flight."""
 
     def __init__(self) -> None:
@@ -31,7 +31,7 @@ class Connection(asyncio.Protocol):
         self._lost = ""
 
     @classmethod
-    async def open(cls, address: tuple[str, int], timeout_s: float) -> Connection:
+    async def open(cls, address: tuple[str, int], timeout_s: float) -> ClientConnection:
         """Connect; Unreachable when refused or too slow."""
         try:
             async with asyncio.timeout(timeout_s):
@@ -50,14 +50,14 @@ class Connection(asyncio.Protocol):
         """Send a request and return its answer. Late answers to earlier requests are ignored.
 
         Raises:
-            Lost: no answer will come; the request may have arrived.
+            ConnectionLost: no answer will come; the request may have arrived.
             TimeoutError: no answer came by `deadline`, which is in seconds on the loop's clock.
         """
         loop = asyncio.get_running_loop()
         self._last_id += 1
         self._transport.write(encode({"id": self._last_id, **request}))
         if self._lost:
-            raise Lost(self._lost)
+            raise ConnectionLost(self._lost)
         answer: asyncio.Future[dict[str, Any]] = loop.create_future()
         self._answer = answer
         timer = None if deadline is None else loop.call_at(deadline, self._fail, TimeoutError())
@@ -96,7 +96,7 @@ class Connection(asyncio.Protocol):
 
     def _lose(self, why: str) -> None:
         self._lost = self._lost or why
-        self._fail(Lost(self._lost))
+        self._fail(ConnectionLost(self._lost))
 
     def _fail(self, error: Exception) -> None:
         if self._answer is not None and not self._answer.done():
@@ -105,12 +105,12 @@ class Connection(asyncio.Protocol):
 
 async def ask_once(address: tuple[str, int], request: dict[str, Any], timeout_s: float) -> dict[str, Any] | None:
     """Send one `request` to `address` on a new connection. Returns None if no answer comes within `timeout_s`."""
-    connection: Connection | None = None
+    connection: ClientConnection | None = None
     try:
         async with asyncio.timeout(timeout_s):
-            connection = await Connection.open(address, timeout_s)
+            connection = await ClientConnection.open(address, timeout_s)
             return await connection.ask(request)
-    except (Unreachable, Lost, TimeoutError):
+    except (Unreachable, ConnectionLost, TimeoutError):
         return None
     finally:
         if connection is not None:

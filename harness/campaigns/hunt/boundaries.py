@@ -68,7 +68,7 @@ def now_ns() -> int:
     return round(asyncio.get_running_loop().time() * 1e9)
 
 
-class Counter(Observer):
+class BoundaryCollector(Observer):
     """Collects the boundaries of a run, after the first `warm_up_s` of its main phase."""
 
     def __init__(self, warm_up_s: float = 0.0) -> None:
@@ -161,7 +161,7 @@ def find_boundaries(plan: Plan, warm_up_s: float = 0.0) -> list[Boundary]:
     Raises:
         InfrastructureError: That run failed.
     """
-    counter = Counter(warm_up_s)
+    counter = BoundaryCollector(warm_up_s)
     result = execute_in_scratch(resolve(golden(plan)), [counter]).result
     if result.outcome in FAILED:
         raise InfrastructureError(f"The run without faults failed: {result.reason}")

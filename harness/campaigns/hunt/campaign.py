@@ -31,7 +31,7 @@ from splitbrain.harness.campaigns.hunt.rounds import Draw, Round, RoundFacts, is
 from splitbrain.harness.campaigns.hunt.swarm import NO_FAULTS, Swarm
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.campaigns.runner import Campaign, identify
-from splitbrain.harness.campaigns.tally import CampaignResult, Tally
+from splitbrain.harness.campaigns.tally import CampaignResult, RunTally
 from splitbrain.harness.history.verdict import FAILED, are_enough_decided
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields
@@ -244,7 +244,7 @@ class Hunt(Campaign):
     def _seconds(self) -> float:
         return 0.0 if self._began_ns is None else (clock.monotonic_ns() - self._began_ns) / 1e9
 
-    def describe_progress(self, total: Tally) -> str:
+    def describe_progress(self, total: RunTally) -> str:
         limit = f" for {self._limit_s:g} s" if self._limit_s < math.inf else ""
         if not total.runs:
             usual_s = self.swarm.choose_length_s() + OVERHEAD_GUESS_S
@@ -403,7 +403,7 @@ class Hunt(Campaign):
             return f"It ended {left_s:.0f} s before its time limit, because there was no time for another round."
         return ""
 
-    def _judge(self, total: Tally) -> Literal["valid", "violation", "untested", "harness"]:
+    def _judge(self, total: RunTally) -> Literal["valid", "violation", "untested", "harness"]:
         if self.findings:
             return "violation"
         if any(total.outcomes[outcome] for outcome in FAILED):

@@ -61,7 +61,7 @@ class _Sightings:
     settings: set[Column] = field(default_factory=set)
 
 
-class CrashPoints:
+class CrashPointCatalog:
     """What the rounds so far have shown of the server's files."""
 
     def __init__(self) -> None:

@@ -19,7 +19,7 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.base.words import join_words
-from splitbrain.harness.campaigns.hunt.crash_points import Crash, CrashPoints
+from splitbrain.harness.campaigns.hunt.crash_points import Crash, CrashPointCatalog
 from splitbrain.harness.campaigns.hunt.dealer import Dealer
 from splitbrain.harness.campaigns.hunt.rounds import Draw, RoundFacts
 from splitbrain.harness.faults.blind_spots import BUGS, describe_blind_spots
@@ -140,7 +140,7 @@ class Swarm:
         self._unpromised: list[str] = []
         self._keep_promised()
         self._settings = self._list_settings()
-        self._crash_points = CrashPoints()
+        self._crash_points = CrashPointCatalog()
         self._crash_kinds = self._list_crash_kinds()
         self._supported = self.test.system.find_operations()
         self._has_opened_clients = False

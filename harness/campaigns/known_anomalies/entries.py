@@ -14,7 +14,7 @@ from splitbrain.harness.base.errors import UsageError, nearest
 FOLDER: Final = Path(system_under_test.__file__).with_name("anomalies")
 
 
-class Entry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class KnownAnomaly(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """One known anomaly.
 
     Attributes:
@@ -43,20 +43,20 @@ class Entry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     ci: bool = False
 
 
-class _File(msgspec.Struct, forbid_unknown_fields=True):
-    anomaly: list[Entry]
+class _AnomalyFile(msgspec.Struct, forbid_unknown_fields=True):
+    anomaly: list[KnownAnomaly]
 
 
-def read_entries() -> list[Entry]:
+def read_entries() -> list[KnownAnomaly]:
     """Read all entries, sorted by product.
 
     Raises:
         UsageError: A file is broken, or two entries have the same name.
     """
-    entries: dict[str, Entry] = {}
+    entries: dict[str, KnownAnomaly] = {}
     for path in sorted(FOLDER.glob("*.toml")):
         try:
-            content = msgspec.toml.decode(path.read_bytes(), type=_File)
+            content = msgspec.toml.decode(path.read_bytes(), type=_AnomalyFile)
         except msgspec.MsgspecError as error:
             raise UsageError(f"{path} is broken: {error}.") from error
         for entry in content.anomaly:
@@ -66,7 +66,7 @@ def read_entries() -> list[Entry]:
     return sorted(entries.values(), key=lambda entry: entry.product)
 
 
-def select_entries(names: Sequence[str]) -> list[Entry]:
+def select_entries(names: Sequence[str]) -> list[KnownAnomaly]:
     """Return the entries that have one of these names or products. No names select all entries.
 
     Raises:

@@ -14,7 +14,7 @@ import msgspec
 
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import StoreError
-from splitbrain.harness.campaigns.known_anomalies.entries import Entry
+from splitbrain.harness.campaigns.known_anomalies.entries import KnownAnomaly
 from splitbrain.harness.history.verdict import Outcome
 
 FOLDER: Final = "known-anomalies"
@@ -55,7 +55,7 @@ class Trial(msgspec.Struct, frozen=True):
 class Results:
     """The trials of one entry, oldest first. `controls_wanted` runs of its control must be valid."""
 
-    entry: Entry
+    entry: KnownAnomaly
     controls_wanted: int = CONTROLS
     trials: list[Trial] = field(default_factory=list)
 
@@ -124,7 +124,7 @@ def summarize(all_results: list[Results]) -> str:
     return f"{text} Controls valid: {valid}."
 
 
-def read_trials(store: Path, entry: Entry) -> list[Trial]:
+def read_trials(store: Path, entry: KnownAnomaly) -> list[Trial]:
     """Read an entry's trials. Those of a command that has changed since are left out.
 
     Raises:
@@ -149,7 +149,7 @@ def write_trials(store: Path, results: Results) -> None:
 
 
 @contextmanager
-def locked(store: Path, entry: Entry) -> Iterator[None]:
+def locked(store: Path, entry: KnownAnomaly) -> Iterator[None]:
     """Wait until no other process works on the entry. The kernel releases the lock of a process that is killed."""
     path = Run(store / FOLDER).file(f".{entry.name}.lock")
     try:

@@ -14,7 +14,7 @@ from __future__ import annotations
 from typing import Any
 
 from .messages import NO_CLIENT, ForwardAnswer, Reference, Reply, Version
-from .sessions import EXPIRED, FORGOTTEN, TOO_LATE, Outcome
+from .sessions import EXPIRED, FORGOTTEN, TOO_LATE, CommandResult
 from .state import State
 
 
@@ -32,7 +32,7 @@ def served(state: State, reference: Reference, status: str, value: Any, version:
     _reply(state, reference, answer)
 
 
-def decided(state: State, reference: Reference, outcome: Outcome) -> None:
+def decided(state: State, reference: Reference, outcome: CommandResult) -> None:
     """Answer with the outcome of an applied entry.
 
     Args:

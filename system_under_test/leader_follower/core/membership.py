@@ -16,12 +16,12 @@ from collections.abc import Iterable
 from .commands import CHANGES
 from .messages import NOTHING, Command, Entry
 from .roles import become_follower
-from .state import Membership, State
+from .state import MembershipChange, State
 
 
-def begin(state: State, index: int = 0, known: Membership | None = None) -> None:
+def begin(state: State, index: int = 0, known: MembershipChange | None = None) -> None:
     """Reset `state` to the membership `known` at `index` (default: the configured one); replay the log after it."""
-    state.memberships = [known or Membership(NOTHING, state.configuration.first_members)]
+    state.memberships = [known or MembershipChange(NOTHING, state.configuration.first_members)]
     on_appended(state, [state.log.entry(i) for i in range(max(index, state.log.base[1]) + 1, state.log.last_index + 1)])
 
 
@@ -29,7 +29,7 @@ def on_appended(state: State, entries: Iterable[Entry]) -> None:
     """Adopt the membership changes in new entries."""
     for entry in entries:
         if is_change(entry.command):
-            state.memberships.append(Membership(entry.version(), _apply_change(state.members, entry.command)))
+            state.memberships.append(MembershipChange(entry.version(), _apply_change(state.members, entry.command)))
             state.note(f"members from entry {entry.index} on: {', '.join(state.members)}")
 
 
@@ -53,7 +53,7 @@ def on_applied(state: State) -> None:
         become_follower(state, state.generation, None)
 
 
-def membership_at(state: State, index: int) -> Membership:
+def membership_at(state: State, index: int) -> MembershipChange:
     """The members as the log up to `index` says."""
     return next(membership for membership in reversed(state.memberships) if membership.version[1] <= index)
 

@@ -2,7 +2,7 @@
 
 All are named tuples of plain values, so they are cheap to create and encode directly as JSON arrays.
 
-    event ──▶ Node.handle(event, now_ns) ──▶ [effect, ...]
+    event ──▶ StoreNode.handle(event, now_ns) ──▶ [effect, ...]
 
 A generation (Raft's term) numbers a leader's time in office. Generation and log index identify an entry.
 """
@@ -55,7 +55,7 @@ class Snapshot(NamedTuple):
     """The version of the last membership change."""
     members: tuple[str, ...]
     state: str
-    """`Store.dump()` as ASCII JSON; empty for the initial state."""
+    """`StateMachine.dump()` as ASCII JSON; empty for the initial state."""
 
 
 # ── between nodes ────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -227,12 +227,12 @@ Message = (
 # ── events ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-class Start(NamedTuple):
+class Started(NamedTuple):
     """The node is up, with what it had on disk."""
 
 
 class Tick(NamedTuple):
-    """Time has passed, at least up to `Node.next_deadline_ns()`."""
+    """Time has passed, at least up to `StoreNode.next_deadline_ns()`."""
 
 
 class Flush(NamedTuple):
@@ -276,7 +276,7 @@ class Request(NamedTuple):
     generation: int = 0
 
 
-Event = Start | Tick | Flush | Received | Persisted | DiskFull | Request
+Event = Started | Tick | Flush | Received | Persisted | DiskFull | Request
 
 # ── effects ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 

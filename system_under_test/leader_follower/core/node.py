@@ -4,8 +4,8 @@ It does no I/O and receives its time and randomness as arguments, so equal event
 between any two effects.
 
     >>> from random import Random
-    >>> node = Node(Configuration("n1", ("n1", "n2", "n3")), Random(1))
-    >>> node.handle(Start(), now_ns=0)
+    >>> node = StoreNode(Configuration("n1", ("n1", "n2", "n3")), Random(1))
+    >>> node.handle(Started(), now_ns=0)
     []
 
 The driver (`server.py`, or a test) must:
@@ -61,7 +61,7 @@ from .messages import (
     SnapshotAnswer,
     SnapshotRequest,
     StandNow,
-    Start,
+    Started,
     Tick,
     Vote,
     VoteAnswer,
@@ -73,7 +73,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.randomness.streams import Random
 
 
-class Node:
+class StoreNode:
     """One node of the store. Callers may read `state`, but must not change it."""
 
     def __init__(
@@ -126,7 +126,7 @@ class Node:
             forwarding.expire(state)
             reads.expire(state)
             election.tick(state)
-        elif isinstance(event, Start):
+        elif isinstance(event, Started):
             election.start(state)
         elif isinstance(event, DiskFull):
             state.disk_full = event.full

@@ -9,8 +9,8 @@
 A key that holds null counts as unwritten, and the first operation decides its kind. Later operations for another kind
 are refused with "wrong-type". `delete` resets any key to null.
 
-An operation changes the object in place and returns a value, or raises `Refused` without changing it. Operations are
-deterministic, so every node gets the same result.
+An operation changes the object in place and returns a value, or raises `OperationRefused` without changing it.
+Operations are deterministic, so every node gets the same result.
 
 A lock's token is the index of the entry that acquired it. Tokens therefore grow, and a guarded resource can reject an
 older one. Locks do not time out and are not reentrant.
@@ -45,7 +45,7 @@ EMPTY: dict[str, Callable[[], Any]] = {
 """The initial content of each kind. A set maps `type_tagged(element)` to element; a held lock is (holder, token)."""
 
 
-class Refused(Exception):  # noqa: N818 - it names what happened, and is read as such
+class OperationRefused(Exception):  # noqa: N818 - it names what happened, and is read as such
     """The object rejects the operation. `error` is a short code; `value` is its content, where that is useful."""
 
     def __init__(self, error: str, value: Any = None) -> None:
@@ -125,7 +125,7 @@ def change(target: Object, f: str, arguments: list[Any], index: int) -> Any:
     """Apply an operation and return its result.
 
     Args:
-        target: An object of the operation's kind. It is unchanged if Refused is raised.
+        target: An object of the operation's kind. It is unchanged if OperationRefused is raised.
         f, arguments: The operation, as in its command.
         index: The log index of the entry, which becomes a lock's token.
     """
@@ -147,17 +147,17 @@ def _write(target: Object, value: Any) -> Any:
 
 def _cas(target: Object, old: Any, new: Any) -> Any:
     if not same(target.content, old):
-        raise Refused("mismatch", target.content)
+        raise OperationRefused("mismatch", target.content)
     return _write(target, new)
 
 
 def _increment(target: Object, delta: int) -> int:
     number = 0 if target.content is None else target.content
     if type(number) is not int:
-        raise Refused("wrong-type")
+        raise OperationRefused("wrong-type")
     total = number + delta
     if abs(total) >= NUMBER_MAX:
-        raise Refused("overflow")
+        raise OperationRefused("overflow")
     target.content = total
     return total
 
@@ -168,7 +168,7 @@ def _increment(target: Object, delta: int) -> int:
 def _grow(target: Object, element: Any) -> None:
     size = target.size + size_of(element)
     if size > OBJECT_BYTES_MAX:
-        raise Refused("too-large")
+        raise OperationRefused("too-large")
     target.size = size
 
 
@@ -191,7 +191,7 @@ def _remove(target: Object, element: Any) -> None:
 
 def _dequeue(target: Object) -> Any:
     if not target.content:
-        raise Refused("empty")
+        raise OperationRefused("empty")
     element = target.content.popleft()
     target.size -= size_of(element)
     return element
@@ -202,14 +202,14 @@ def _dequeue(target: Object) -> Any:
 
 def _acquire(target: Object, owner: str, token: int) -> int:
     if target.is_held():
-        raise Refused("held")
+        raise OperationRefused("held")
     target.content = (owner, token)
     return token
 
 
 def _release(target: Object, token: int) -> None:
     if not target.is_held() or target.content[1] != token:
-        raise Refused("not-holder")
+        raise OperationRefused("not-holder")
     target.content = None
 
 

@@ -35,7 +35,7 @@ from . import lease
 from .leading import become_leader
 from .messages import AcceptAnswer, AcceptRequest, Decided, PrepareAnswer, PrepareRequest
 from .roles import become_follower, restart_election_timer, save_hard_state
-from .state import Ballot, Promise, Proposal, State
+from .state import Ballot, PaxosPromise, Proposal, State
 
 NO_BALLOT: Ballot = (0, "")
 
@@ -59,7 +59,7 @@ def propose(state: State, released: int = 0) -> None:
     state.note(f"proposing in generation {generation}, ballot {number}")
     state.role = "candidate"
     state.leader = None
-    state.proposal = Proposal(number, {name: Promise(accepted, leader, state.log.last_version())})
+    state.proposal = Proposal(number, {name: PaxosPromise(accepted, leader, state.log.last_version())})
     restart_election_timer(state)
     _send_to_others(state, PrepareRequest(generation, number, *state.memberships[-1].version, released))
     _count_promises(state)
@@ -111,7 +111,7 @@ def on_prepare_answer(state: State, source: str, message: PrepareAnswer) -> None
         state.ballot_floor = max(state.ballot_floor, message.promised_number)
         return
     accepted = (message.accepted_number, message.accepted_by)
-    proposal.promises[source] = Promise(accepted, message.leader, (message.last_generation, message.last_index))
+    proposal.promises[source] = PaxosPromise(accepted, message.leader, (message.last_generation, message.last_index))
     _count_promises(state)
 
 
@@ -188,12 +188,12 @@ def _count_promises(state: State) -> None:
     _count_accepted(state)
 
 
-def choose(promises: dict[str, Promise], proposer: str) -> str:
+def choose(promises: dict[str, PaxosPromise], proposer: str) -> str:
     """Choose the leader to propose: the one accepted in the largest ballot, else the most up-to-date node.
 
-    >>> choose({"n1": Promise((0, ""), "", (3, 7)), "n2": Promise((0, ""), "", (3, 9))}, "n1")
+    >>> choose({"n1": PaxosPromise((0, ""), "", (3, 7)), "n2": PaxosPromise((0, ""), "", (3, 9))}, "n1")
     'n2'
-    >>> choose({"n1": Promise((0, ""), "", (3, 7)), "n2": Promise((4, "n3"), "n3", (3, 9))}, "n1")
+    >>> choose({"n1": PaxosPromise((0, ""), "", (3, 7)), "n2": PaxosPromise((4, "n3"), "n3", (3, 9))}, "n1")
     'n3'
     """
     latest = max(promises.values(), key=lambda promise: promise.accepted)

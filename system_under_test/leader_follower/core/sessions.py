@@ -8,11 +8,11 @@ The table is bounded and evicts the least recently used session. The log alone d
 agree. A request of an evicted session is not applied. It is answered as indeterminate ("session-expired"), because its
 first attempt may have succeeded.
 
->>> sessions = Sessions()
+>>> sessions = SessionTable()
 >>> sessions.open(4)
->>> sessions.remember(4, 1, Outcome(None, 5, (2, 9)))
+>>> sessions.remember(4, 1, CommandResult(None, 5, (2, 9)))
 >>> sessions.recall(4, 1), sessions.recall(4, 2)
-(Outcome(error=None, value=5, version=(2, 9)), None)
+(CommandResult(error=None, value=5, version=(2, 9)), None)
 
 Limits: an answer above `REMEMBERED_BYTES_MAX` is not kept; its repetition is answered "answer-forgotten".
 """
@@ -31,7 +31,7 @@ FORGOTTEN = "answer-forgotten"
 TOO_LATE = "request-superseded"
 
 
-class Outcome(NamedTuple):
+class CommandResult(NamedTuple):
     """The result of an applied entry: an error code or None, a value, and the version that it wrote or saw."""
 
     error: str | None
@@ -39,12 +39,12 @@ class Outcome(NamedTuple):
     version: Version
 
 
-class Sessions:
+class SessionTable:
     """Each session's last request number and outcome, least recently used first."""
 
     def __init__(self, most: int = SESSIONS_MAX) -> None:
         self._most = most
-        self._last: dict[int, tuple[int, Outcome | None]] = {}
+        self._last: dict[int, tuple[int, CommandResult | None]] = {}
 
     def __len__(self) -> int:
         return len(self._last)
@@ -55,19 +55,19 @@ class Sessions:
         if len(self._last) > self._most:
             del self._last[next(iter(self._last))]
 
-    def recall(self, session: int, number: int) -> Outcome | None:
+    def recall(self, session: int, number: int) -> CommandResult | None:
         """Return the outcome for a duplicate or expired request; None if the request is new and must be applied."""
         if session not in self._last:
-            return Outcome(EXPIRED, None, NOTHING)
+            return CommandResult(EXPIRED, None, NOTHING)
         # Pop and reinsert, to mark the session as most recently used.
         last, outcome = self._last[session] = self._last.pop(session)
         if number > last:
             return None
         if number < last:
-            return Outcome(TOO_LATE, None, NOTHING)
-        return outcome or Outcome(FORGOTTEN, None, NOTHING)
+            return CommandResult(TOO_LATE, None, NOTHING)
+        return outcome or CommandResult(FORGOTTEN, None, NOTHING)
 
-    def remember(self, session: int, number: int, outcome: Outcome) -> None:
+    def remember(self, session: int, number: int, outcome: CommandResult) -> None:
         """Store the `outcome` of the request with this `session` and `number`."""
         fits = len(json.dumps(outcome.value)) <= REMEMBERED_BYTES_MAX
         self._last[session] = (number, outcome if fits else None)
@@ -83,5 +83,5 @@ class Sessions:
         """Restore the table from the result of `dump`."""
         self._last = {}
         for session, number, kept in data:
-            outcome = None if kept is None else Outcome(kept[0], kept[1], (kept[2][0], kept[2][1]))
+            outcome = None if kept is None else CommandResult(kept[0], kept[1], (kept[2][0], kept[2][1]))
             self._last[session] = (number, outcome)

@@ -5,7 +5,7 @@ the request arrives, and log the result. So they miss the entries that are still
 
 >>> from random import Random
 >>> from splitbrain.system_under_test.leader_follower.core.node import Configuration, Node
->>> state = Node(Configuration("n1", ("n1",), bug="cas-outside-log"), Random(1)).state
+>>> state = StoreNode(Configuration("n1", ("n1",), bug="cas-outside-log"), Random(1)).state
 >>> rewrite_command(state, ["cas", "x", None, 6])    # x holds nothing yet
 ['write', 'x', 6]
 

@@ -17,8 +17,8 @@ import json
 from . import membership
 from .log import Log
 from .messages import NOTHING, SaveSnapshot, Snapshot, SnapshotAnswer, SnapshotRequest
-from .state import Incoming, Membership, Progress, State
-from .store import Store
+from .state import Incoming, MembershipChange, Progress, State
+from .store import StateMachine
 
 PART_CHARACTERS = 128 * 1024
 """Characters of state per message. Escaping JSON within JSON may double the size."""
@@ -31,13 +31,13 @@ def begin(state: State, snapshot: Snapshot) -> None:
     restore(state)
     if state.has_bug("snapshot-wrong-generation"):
         state.store.applied = state.log.base = (state.generation, snapshot.version[1])
-    known = Membership(snapshot.members_version, snapshot.members) if snapshot.members else None
+    known = MembershipChange(snapshot.members_version, snapshot.members) if snapshot.members else None
     membership.begin(state, snapshot.version[1], known)
 
 
 def restore(state: State) -> None:
     """Reset the state machine to the latest snapshot."""
-    state.store = Store()
+    state.store = StateMachine()
     if state.snapshot.state:
         state.store.load(json.loads(state.snapshot.state))
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 from ..configuration import Configuration
 from .log import Log
 from .messages import NOTHING, Effect, Message, Note, Reference, Request, Send, Snapshot, Version, Vote, fast_tuple
-from .store import Store
+from .store import StateMachine
 
 if TYPE_CHECKING:
     from splitbrain.harness.randomness.streams import Random
@@ -42,7 +42,7 @@ class WaitingWrite(NamedTuple):
     reference: Reference
 
 
-class Membership(NamedTuple):
+class MembershipChange(NamedTuple):
     """The members from the entry `version` on. Version (0, 0) holds the initial members."""
 
     version: Version
@@ -70,13 +70,13 @@ class Proposal:
     """What a candidate in a Paxos election knows; see `paxos.py`."""
 
     number: int
-    promises: dict[str, Promise] = field(default_factory=dict)
+    promises: dict[str, PaxosPromise] = field(default_factory=dict)
     leader: str = ""
     """The value proposed; empty before a majority has promised."""
     accepted: set[str] = field(default_factory=set)
 
 
-class Promise(NamedTuple):
+class PaxosPromise(NamedTuple):
     """What an acceptor answered: the ballot and value it accepted last, and where its log ends."""
 
     accepted: Ballot
@@ -126,12 +126,12 @@ class State:
     log: Log
     generation: int
     vote: Vote
-    store: Store = field(default_factory=Store)
+    store: StateMachine = field(default_factory=StateMachine)
     effects: list[Effect] = field(default_factory=list)
     now_ns: int = 0
     wall_ns: int = 0
     """The wall clock at that time. Only the unsafe `wall` lease reads it."""
-    memberships: list[Membership] = field(default_factory=list)
+    memberships: list[MembershipChange] = field(default_factory=list)
     """The memberships in the log, oldest first."""
 
     snapshot: Snapshot = NO_SNAPSHOT

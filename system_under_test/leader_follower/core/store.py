@@ -1,10 +1,10 @@
 """The replicated state machine, to which every node applies the log in order.
 
->>> store = Store()
+>>> store = StateMachine()
 >>> store.apply(Entry(1, 1, ["write", "x", 5]))
-Outcome(error=None, value=5, version=(1, 1))
+CommandResult(error=None, value=5, version=(1, 1))
 >>> store.apply(Entry(1, 2, ["cas", "x", 4, 6]))
-Outcome(error='mismatch', value=5, version=(1, 1))
+CommandResult(error='mismatch', value=5, version=(1, 1))
 >>> store.read("x"), store.applied
 ((5, (1, 1)), (1, 2))
 
@@ -16,7 +16,7 @@ A transaction is one entry, so it is isolated and atomic: if one part is refused
 
 `dump` and `load` serialize the whole state, including the sessions:
 
->>> other = Store()
+>>> other = StateMachine()
 >>> other.load(store.dump())
 >>> other.read("x"), other.applied
 ((5, (1, 1)), (1, 2))
@@ -29,8 +29,8 @@ from typing import Any
 
 from .commands import CHANGES, COMPARISONS
 from .messages import NOTHING, Command, Entry, Version
-from .objects import Object, Refused, change, kind_of, type_tagged
-from .sessions import Outcome, Sessions
+from .objects import Object, OperationRefused, change, kind_of, type_tagged
+from .sessions import CommandResult, SessionTable
 
 ANSWER_BYTES_MAX = 768 * 1024
 """The most that a transaction may have read, as JSON, so that its answer fits into a frame."""
@@ -39,12 +39,12 @@ MICRO_WRITES = {"w": "write", "append": "append"}
 Objects = dict[tuple[str, Any], Object]
 
 
-class Store:
+class StateMachine:
     """Objects by key, and sessions."""
 
     def __init__(self) -> None:
         self._objects: Objects = {}
-        self.sessions = Sessions()
+        self.sessions = SessionTable()
         self.applied: Version = NOTHING
         """Version of the last applied entry."""
         self.tears_transactions = False
@@ -56,7 +56,7 @@ class Store:
         stored = self._objects.get(type_tagged(key))
         return (None, NOTHING) if stored is None else (stored.render(), stored.version)
 
-    def apply(self, entry: Entry) -> Outcome:
+    def apply(self, entry: Entry) -> CommandResult:
         """Apply the next entry of the log."""
         assert entry.index == self.applied[1] + 1, f"entry {entry.index} applied after {self.applied}"
         self.applied = entry.version()
@@ -66,7 +66,7 @@ class Store:
         self._objects.update(late)
         return outcome
 
-    def _recall_or_decide(self, entry: Entry) -> Outcome:
+    def _recall_or_decide(self, entry: Entry) -> CommandResult:
         if entry.command is None or entry.command[0] != "once":
             return self._decide(entry.command)
         _, session, number, command = entry.command
@@ -91,26 +91,26 @@ class Store:
         self._objects = {type_tagged(key): Object.load(parts) for key, *parts in data["objects"]}
         self.sessions.load(data["sessions"])
 
-    def _decide(self, command: Command) -> Outcome:
+    def _decide(self, command: Command) -> CommandResult:
         """Execute the command of the entry at `self.applied`."""
         if command is None or command[0] in CHANGES:
-            return Outcome(None, None, NOTHING)
+            return CommandResult(None, None, NOTHING)
         f, key, *arguments = command
         if f == "txn":
             return self._transact(arguments[0])
         if f == "open":
             self.sessions.open(self.applied[1])
-            return Outcome(None, self.applied[1], self.applied)
+            return CommandResult(None, self.applied[1], self.applied)
         if f == "delete":
             self._objects[type_tagged(key)] = Object(version=self.applied)
-            return Outcome(None, None, self.applied)
+            return CommandResult(None, None, self.applied)
         try:
-            return Outcome(None, _apply_to_key(self._objects, f, key, arguments, self.applied), self.applied)
-        except Refused as refusal:
+            return CommandResult(None, _apply_to_key(self._objects, f, key, arguments, self.applied), self.applied)
+        except OperationRefused as refusal:
             stored = self._objects.get(type_tagged(key))
-            return Outcome(refusal.error, refusal.value, NOTHING if stored is None else stored.version)
+            return CommandResult(refusal.error, refusal.value, NOTHING if stored is None else stored.version)
 
-    def _transact(self, parts: list[list[Any]]) -> Outcome:
+    def _transact(self, parts: list[list[Any]]) -> CommandResult:
         """Run all parts on copies of the objects, and keep the copies if no part was refused."""
         written = dict.fromkeys(type_tagged(key) for f, key, _ in parts if f in MICRO_WRITES)
         staged = {name: self._objects[name].copy() for name in written if name in self._objects}
@@ -126,13 +126,13 @@ class Store:
                     _apply_to_key(staged, MICRO_WRITES[f], key, [value], self.applied)
                     results.append([f, key, value])
             if len(json.dumps(results, separators=(",", ":"))) > ANSWER_BYTES_MAX:
-                raise Refused("too-large")
-        except Refused as refusal:
-            return Outcome(refusal.error, None, self.applied)
+                raise OperationRefused("too-large")
+        except OperationRefused as refusal:
+            return CommandResult(refusal.error, None, self.applied)
         if self.tears_transactions and len(staged) > 1:
             self._late = dict([staged.popitem()])
         self._objects.update(staged)
-        return Outcome(None, results, self.applied)
+        return CommandResult(None, results, self.applied)
 
 
 def _scan(objects: Objects, f: str, query: list[Any]) -> dict[str, Any]:
@@ -145,14 +145,14 @@ def _scan(objects: Objects, f: str, query: list[Any]) -> dict[str, Any]:
 
 
 def _apply_to_key(objects: Objects, f: str, key: Any, arguments: list[Any], version: Version) -> Any:
-    """Apply one operation to one key. If it raises Refused, `objects` is unchanged."""
+    """Apply one operation to one key. If it raises OperationRefused, `objects` is unchanged."""
     name = type_tagged(key)
     kind = kind_of(f)
     target = objects.get(name)
     if target is None or (target.kind != kind and target.is_null()):
         target = Object(kind)
     if target.kind != kind:
-        raise Refused("wrong-type")
+        raise OperationRefused("wrong-type")
     value = change(target, f, arguments, version[1])
     target.version = version
     objects[name] = target

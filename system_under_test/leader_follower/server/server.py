@@ -36,12 +36,12 @@ from ..core.messages import (
     SaveHardState,
     SaveSnapshot,
     Send,
-    Start,
+    Started,
     Tick,
     Version,
     fast_tuple,
 )
-from ..core.node import Node
+from ..core.node import StoreNode
 from ..core.requests import parse_request, request_id
 from ..core.state import NEVER_NS
 from .peers import PeerLink, patience_ns
@@ -72,10 +72,10 @@ async def serve(machine: Machine, addresses: Mapping[str, tuple[str, int]], conf
         CorruptLog: the disk is damaged; the node does not start.
         OSError: the address is taken, or the disk failed.
     """
-    await Server(machine, addresses, configuration).run()
+    await NodeServer(machine, addresses, configuration).run()
 
 
-class Server:
+class NodeServer:
     """One node on a loop."""
 
     def __init__(
@@ -101,10 +101,10 @@ class Server:
         if configuration.has_bug("vote-not-persisted"):
             generation = 0
             vote = None
-        self._node = Node(configuration, machine.random, generation, vote, entries, snapshot)
+        self._node = StoreNode(configuration, machine.random, generation, vote, entries, snapshot)
         patience = patience_ns(configuration.election_timeout_ms)
         self._links = {peer: PeerLink(addresses[peer], patience) for peer in configuration.peers}
-        self._connections: dict[int, Connection] = {}
+        self._connections: dict[int, InboundConnection] = {}
         self._next_connection = 0
         self._unsaved: SaveHardState | None = None
         self._unsaved_snapshot: SaveSnapshot | None = None
@@ -127,10 +127,10 @@ class Server:
 
     async def run(self) -> None:
         """Listen and serve until cancelled or failed."""
-        listener = await self._loop.create_server(lambda: Connection(self), *self._address)
+        listener = await self._loop.create_server(lambda: InboundConnection(self), *self._address)
         links = [self._loop.create_task(link.run()) for link in self._links.values()]
         try:
-            self._handle(Start())
+            self._handle(Started())
             self._sync_at_intervals()
             await self._failed
         finally:
@@ -333,7 +333,7 @@ class Server:
 
     # ── connections ──────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def accept(self, connection: Connection) -> int:
+    def accept(self, connection: InboundConnection) -> int:
         """Register a connection so that `_stop` closes it. Returns its number, or 0 if it is refused."""
         if len(self._connections) >= CONNECTIONS_MAX or self._failed.done():
             return 0
@@ -376,13 +376,13 @@ class Server:
         self._handle(request)
 
 
-class Connection(asyncio.Protocol):
+class InboundConnection(asyncio.Protocol):
     """A connection that a client or another node opened to this one.
 
     It is a plain protocol, not a stream: frames are handled where they arrive, so no task has to be woken for them.
     """
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: NodeServer) -> None:
         self._server = server
         self._decoder = Decoder()
         self._transport: Any = None

@@ -5,7 +5,7 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     Forward,
     Received,
     Send,
-    Start,
+    Started,
 )
 from tests.support.leader_follower.nodes import make_node, of_type
 from tests.support.leader_follower.store_pump import MS
@@ -14,7 +14,7 @@ from tests.support.leader_follower.store_pump import MS
 def follower(**options):
     """n1, which follows n2 in generation 4."""
     node = make_node(**{"forward": True} | options)
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Received("n2", AppendRequest(4, 0, 0, [], 0, 1)), MS)
     return node
 

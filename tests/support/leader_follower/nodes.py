@@ -3,11 +3,11 @@
 from splitbrain.system_under_test.leader_follower.configuration import Configuration
 from splitbrain.system_under_test.leader_follower.core.messages import (
     Received,
-    Start,
+    Started,
     Tick,
     VoteAnswer,
 )
-from splitbrain.system_under_test.leader_follower.core.node import Node
+from splitbrain.system_under_test.leader_follower.core.node import StoreNode
 from tests.support.leader_follower.store_pump import MS
 
 
@@ -21,12 +21,12 @@ def of_type(effects, kind):
 
 
 def make_node(name="n1", nodes=("n1", "n2", "n3"), entries=(), generation=0, vote=None, **options):
-    return Node(Configuration(name, nodes, **options), FixedRandom(), generation, vote, entries)
+    return StoreNode(Configuration(name, nodes, **options), FixedRandom(), generation, vote, entries)
 
 
 def elect(node):
     """Elect one of three nodes with the vote of n2. Returns the generation."""
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Tick(), 450 * MS)
     node.handle(Received("n2", VoteAnswer(node.state.generation + 1, True, True)), 451 * MS)
     node.handle(Received("n2", VoteAnswer(node.state.generation, True, False)), 452 * MS)

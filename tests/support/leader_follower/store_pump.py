@@ -26,10 +26,10 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     SaveHardState,
     SaveSnapshot,
     Send,
-    Start,
+    Started,
     Tick,
 )
-from splitbrain.system_under_test.leader_follower.core.node import Node
+from splitbrain.system_under_test.leader_follower.core.node import StoreNode
 
 MS = 1_000_000
 
@@ -45,7 +45,7 @@ class Host:
         self.pending: list[Entry] = []
         self.snapshot = self.unsaved = None
         self.replaced = False
-        self.node: Node | None = None
+        self.node: StoreNode | None = None
         self.incarnation = 0
         self.flush_due = self.sync_due = False
         self.tick_due_ns = None
@@ -190,8 +190,10 @@ class Pump:
         host.incarnation += 1
         host.flush_due = host.sync_due = False
         host.tick_due_ns = None
-        host.node = Node(host.configuration, self.random, host.generation, host.vote, list(host.entries), host.snapshot)
-        self.handle(name, Start())
+        host.node = StoreNode(
+            host.configuration, self.random, host.generation, host.vote, list(host.entries), host.snapshot
+        )
+        self.handle(name, Started())
 
     def die(self, name: str) -> None:
         host = self.hosts[name]

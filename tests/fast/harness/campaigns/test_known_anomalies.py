@@ -8,7 +8,7 @@ import shlex
 import pytest
 
 from splitbrain.harness.campaigns.known_anomalies.document import render_document
-from splitbrain.harness.campaigns.known_anomalies.entries import Entry, read_entries
+from splitbrain.harness.campaigns.known_anomalies.entries import KnownAnomaly, read_entries
 from splitbrain.harness.campaigns.known_anomalies.results import Results
 from splitbrain.harness.cli import planning
 from splitbrain.harness.faults.catalogue import validate_names
@@ -30,7 +30,7 @@ def plan_of(arguments: str) -> Plan:
 
 @pytest.mark.parametrize("entry", ENTRIES, ids=lambda entry: entry.name)
 def test_a_control_changes_either_the_configuration_or_the_kind_of_fault(
-    entry: Entry, monkeypatch: pytest.MonkeyPatch
+    entry: KnownAnomaly, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pretend_docker_works(monkeypatch)
     run = plan_of(entry.run)

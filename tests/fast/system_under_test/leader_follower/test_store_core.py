@@ -14,7 +14,7 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     Request,
     SaveHardState,
     Send,
-    Start,
+    Started,
     Tick,
     VoteAnswer,
     VoteRequest,
@@ -39,7 +39,7 @@ def test_equal_seeds_give_equal_runs():
 
 def test_a_pre_vote_does_not_raise_the_generation():
     node = make_node()
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     effects = node.handle(Tick(), 450 * MS)
     assert effects == [Send(peer, VoteRequest(1, 0, 0, True)) for peer in ("n2", "n3")]
     assert node.state.generation == 0
@@ -47,7 +47,7 @@ def test_a_pre_vote_does_not_raise_the_generation():
 
 def test_a_vote_is_saved_before_it_is_given_and_given_once():
     node = make_node()
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     first = node.handle(Received("n2", VoteRequest(3, 0, 0, False)), 1)
     assert first[-2:] == [SaveHardState(3, "n2"), Send("n2", VoteAnswer(3, True, False))]
     assert node.handle(Received("n3", VoteRequest(3, 0, 0, False)), 2) == [Send("n3", VoteAnswer(3, False, False))]
@@ -55,7 +55,7 @@ def test_a_vote_is_saved_before_it_is_given_and_given_once():
 
 def test_a_pre_vote_is_refused_while_a_leader_is_alive():
     node = make_node()
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Received("n2", AppendRequest(1, 0, 0, [], 0, 0)), 10 * MS)
     assert node.handle(Received("n3", VoteRequest(2, 0, 0, True)), 300 * MS) == [Send("n3", VoteAnswer(1, False, True))]
     assert node.handle(Received("n3", VoteRequest(2, 0, 0, True)), 311 * MS) == [Send("n3", VoteAnswer(2, True, True))]
@@ -136,7 +136,7 @@ def test_a_leader_that_steps_down_leaves_writes_indeterminate_and_refuses_reads(
 @pytest.mark.parametrize("fencing", [True, False])
 def test_entries_of_an_older_generation_are_rejected_only_with_fencing(fencing):
     node = make_node("n2", fencing=fencing)
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Received("n3", AppendRequest(5, 0, 0, [], 0, 0)), 1)
     stale = AppendRequest(4, 0, 0, [Entry(4, 1, None)], 0, 0)
     effects = node.handle(Received("n1", stale), 2)
@@ -169,7 +169,7 @@ def test_writes_of_one_turn_go_in_one_message_and_the_next_does_not_wait_for_its
 def test_a_divergent_tail_is_replaced():
     old = [Entry(1, 1, None), Entry(1, 2, ["write", "x", 1]), Entry(1, 3, ["write", "x", 2])]
     node = make_node("n2", entries=old, generation=1)
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     new = [Entry(2, 2, None)]
     node.handle(Received("n1", AppendRequest(2, 1, 1, new, 0, 0)), 1)
     assert node.state.log.last_version() == (2, 2)
@@ -182,7 +182,7 @@ def test_a_token_of_an_older_generation_is_not_compared_by_index():
     """A replaced leader has applied (1, 9); a token of (2, 5) must wait there, although 9 > 5."""
     entries = [Entry(1, index, None) for index in range(1, 10)]
     node = make_node("n2", entries=entries, generation=1)
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Received("n1", AppendRequest(1, 1, 9, [], 9, 0)), 1)
     assert node.state.applied() == (1, 9)
     assert node.handle(Request((1, 1), "read", "x", mode="session", token=(2, 5)), 2) == []
@@ -198,7 +198,7 @@ def test_a_full_disk_refuses_writes_and_followers_go_on_hearing_heartbeats():
     refused = of_type(node.handle(Request((1, 1), "write", "x", 5), 454 * MS), Reply)
     assert [reply.answer["error"] for reply in refused] == ["disk-full"]
     follower = make_node("n2")
-    follower.handle(Start(), 0)
+    follower.handle(Started(), 0)
     follower.handle(DiskFull(True), 1)
     effects = follower.handle(Received("n1", AppendRequest(1, 0, 0, [Entry(1, 1, None)], 0, 0)), 2)
     assert of_type(effects, Send) == [Send("n1", AppendAnswer(1, True, 0, 0))]
@@ -220,7 +220,7 @@ def test_a_write_that_times_out_is_indeterminate():
 
 def test_cas_is_decided_where_it_is_applied_and_tells_true_from_one():
     node = make_node(nodes=("n1",), election="none")
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Persisted(1, 1), 1)
     node.handle(Request((1, 1), "write", "x", 1), 2)
     node.handle(Request((1, 2), "cas", "x", [True, 5]), 2)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.system_under_test.leader_follower.core.messages import Reply, Request, Start
+from splitbrain.system_under_test.leader_follower.core.messages import Reply, Request, Started
 from splitbrain.system_under_test.leader_follower.core.requests import BadRequest, parse_request
 from tests.support.leader_follower.followers import follower, forwarded
 from tests.support.leader_follower.nodes import elect, make_node, of_type
@@ -57,7 +57,7 @@ def test_without_fencing_the_leader_accepts_the_write(switch):
 
 def test_a_fixed_leader_refuses_but_does_not_step_down():
     node = make_node(election="none")
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     assert errors(ask(node, node.state.generation + 1)) == FENCED
     assert node.state.role == "leader"
 

@@ -10,7 +10,7 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     Reply,
     Request,
     Send,
-    Start,
+    Started,
     Tick,
 )
 from tests.support.leader_follower.followers import follower, forwarded
@@ -55,7 +55,7 @@ def test_a_command_is_indeterminate_as_soon_as_the_leader_changes():
 
 def test_without_a_leader_or_the_switch_a_command_is_refused():
     leaderless = make_node(forward=True)
-    leaderless.handle(Start(), 0)
+    leaderless.handle(Started(), 0)
     for node in (leaderless, follower(forward=False)):
         effects = node.handle(REQUEST, 2 * MS)
         assert forwarded(effects) == []

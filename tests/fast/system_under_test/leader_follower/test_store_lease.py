@@ -13,7 +13,7 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     Received,
     Reply,
     Request,
-    Start,
+    Started,
     Tick,
     VoteAnswer,
     VoteRequest,
@@ -104,7 +104,7 @@ def test_random_schedules_detect_the_mistake(mistake, options, monkeypatch):
 @pytest.mark.parametrize("trial", [True, False])
 def test_a_follower_grants_no_vote_during_a_lease(trial):
     node = make_node("n2", lease="monotonic", lease_ms=400)
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Received("n1", heartbeat()), 100 * MS)
     request = VoteRequest(2, 5, 5, trial)
     (refusal,) = node.handle(Received("n3", request), 499 * MS)
@@ -115,7 +115,7 @@ def test_a_follower_grants_no_vote_during_a_lease(trial):
 
 def test_a_follower_refuses_ballots_during_a_lease():
     node = make_node("n2", lease="monotonic", lease_ms=400, election="paxos")
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Received("n1", heartbeat()), 100 * MS)
     (refusal,) = node.handle(Received("n3", PrepareRequest(2, 1, 0, 0)), 499 * MS)
     assert (refusal.message.granted, node.state.generation) == (False, 1)
@@ -124,7 +124,7 @@ def test_a_follower_refuses_ballots_during_a_lease():
 
 def test_a_follower_starts_no_election_during_a_lease():
     node = make_node("n2", lease="monotonic", lease_ms=2000)
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Received("n1", heartbeat()), 100 * MS)
     for time_ms in range(150, 2100, 50):
         assert node.handle(Tick(), time_ms * MS) == []
@@ -134,7 +134,7 @@ def test_a_follower_starts_no_election_during_a_lease():
 
 def test_a_node_that_restarts_holds_back_for_a_whole_lease():
     node = make_node("n2", lease="monotonic", lease_ms=400, generation=3)
-    node.handle(Start(), 10 * MS)
+    node.handle(Started(), 10 * MS)
     (refusal,) = node.handle(Received("n3", VoteRequest(4, 5, 5, False)), 409 * MS)
     assert not refusal.message.granted
     assert node.handle(Received("n3", VoteRequest(4, 5, 5, False)), 410 * MS)[-1].message.granted
@@ -142,7 +142,7 @@ def test_a_node_that_restarts_holds_back_for_a_whole_lease():
 
 def test_a_follower_votes_early_only_if_its_leader_released_the_lease():
     node = make_node("n2", lease="monotonic", lease_ms=400)
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Received("n1", heartbeat(generation=2)), 100 * MS)
     (refusal,) = node.handle(Received("n3", VoteRequest(3, 5, 5, False, 1)), 110 * MS)
     assert not refusal.message.granted
@@ -190,7 +190,7 @@ def test_in_async_a_leader_without_a_lease_refuses_instead_of_asking():
 
 def test_a_wall_clock_that_is_set_back_makes_the_lease_longer():
     node = make_node(lease="wall", lease_ms=300)
-    node.handle(Start(), 0, 0)
+    node.handle(Started(), 0, 0)
     node.handle(Tick(), 450 * MS, 9000 * MS)
     node.handle(Received("n2", VoteAnswer(1, True, True)), 451 * MS, 9001 * MS)
     node.handle(Received("n2", VoteAnswer(1, True, False)), 452 * MS, 9002 * MS)
@@ -206,13 +206,13 @@ def test_a_wall_clock_that_is_set_back_makes_the_lease_longer():
 def test_leader_local_reads_ask_nobody_and_are_refused_by_followers():
     assert read_outcomes(leader(), "leader-local", 5000) == ["ok"]
     node = make_node("n2")
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     assert read_outcomes(node, "leader-local", 1) == ["not-leader"]
 
 
 def test_a_follower_is_as_fresh_as_its_latest_answer_that_is_vouched_for():
     node = make_node("n2", max_lag_ms=200)
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Received("n1", heartbeat(number=1)), 100 * MS)
     node.handle(Received("n1", heartbeat(number=2)), 150 * MS)
     assert read_outcomes(node, "bounded", 151) == ["too-stale"]
@@ -223,7 +223,7 @@ def test_a_follower_is_as_fresh_as_its_latest_answer_that_is_vouched_for():
 
 def test_a_vouched_answer_counts_once_everything_committed_then_is_applied():
     node = make_node("n2", max_lag_ms=500)
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Received("n1", heartbeat(number=1)), 100 * MS)
     first = Entry(1, 1, ["write", "x", 5])
     node.handle(Received("n1", heartbeat(number=2, vouched=1, commit=2, entries=[first])), 150 * MS)
@@ -235,7 +235,7 @@ def test_a_vouched_answer_counts_once_everything_committed_then_is_applied():
 
 def test_delayed_heartbeats_do_not_make_a_follower_fresh():
     node = make_node("n2", max_lag_ms=200)
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     for number, at_ms in ((1, 100), (2, 150)):
         node.handle(Received("n1", heartbeat(number=number)), at_ms * MS)
     node.handle(Received("n1", heartbeat(number=3, vouched=2)), 5000 * MS)
@@ -256,7 +256,7 @@ def test_the_leader_vouches_for_an_answer_after_a_majority_answered_a_later_roun
 
 def test_a_leader_alone_is_as_fresh_as_its_latest_round():
     node = make_node(nodes=("n1",), election="none", max_lag_ms=200)
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Persisted(1, 1), 1)
     node.handle(Tick(), 50 * MS)
     assert read_outcomes(node, "bounded", 250) == ["ok"]

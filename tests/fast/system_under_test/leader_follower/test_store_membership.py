@@ -14,7 +14,7 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     Request,
     Send,
     StandNow,
-    Start,
+    Started,
     Tick,
     VoteAnswer,
     VoteRequest,
@@ -80,7 +80,7 @@ def test_an_impossible_change_is_refused(f, name, error):
 @pytest.mark.parametrize("f", ["add-node", "remove-node", "transfer"])
 def test_only_a_leader_changes_anything(f):
     node = make_node(nodes=FOUR)
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     assert ask(node, f, "n2")[0] == ["not-leader"]
 
 
@@ -101,7 +101,7 @@ def test_no_change_before_the_leader_has_committed_something_itself():
 
 def test_the_last_member_stays():
     node = make_node(nodes=("n1", "n2"), members="n1", election="none")
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Persisted(1, 1), 1 * MS)
     assert ask(node, "remove-node", "n1")[0] == ["last-member"]
 
@@ -130,7 +130,7 @@ def test_a_removed_node_is_dropped_and_its_answers_are_not_counted():
 def test_a_node_whose_removal_is_uncommitted_campaigns_without_its_own_vote():
     entries = [Entry(1, 1, None), Entry(1, 2, ["remove-node", "n1"])]
     node = make_node(entries=entries, generation=1)
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     assert {send.to for send in of_type(node.handle(Tick(), 450 * MS), Send)} == {"n2", "n3"}
     node.handle(Received("n2", VoteAnswer(2, True, True)), 451 * MS)
     assert node.state.role == "pre-candidate"
@@ -140,7 +140,7 @@ def test_a_node_whose_removal_is_uncommitted_campaigns_without_its_own_vote():
 
 def test_a_node_that_is_not_yet_a_member_does_not_campaign():
     node = make_node("n4", nodes=FOUR, members="n1,n2,n3")
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     for time_ms in range(100, 3000, 100):
         assert node.handle(Tick(), time_ms * MS) == []
 
@@ -148,7 +148,7 @@ def test_a_node_that_is_not_yet_a_member_does_not_campaign():
 def test_an_overwritten_change_is_rolled_back():
     entries = [Entry(1, 1, None), Entry(1, 2, ["add-node", "n4"])]
     node = make_node("n2", nodes=FOUR, members="n1,n2,n3", entries=entries, generation=1)
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     assert node.state.members == FOUR
     assert membership.membership_at(node.state, 1).members == ("n1", "n2", "n3")
     node.handle(Received("n3", AppendRequest(2, 1, 1, [Entry(2, 2, None)], 0, 1)), 1)
@@ -183,7 +183,7 @@ def test_a_transfer_waits_for_the_successor_to_catch_up_and_releases_the_lease()
 
 def test_the_successor_campaigns_without_a_pre_vote():
     node = make_node("n2")
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Received("n1", AppendRequest(1, 0, 0, [], 0, 1)), 1)
     assert node.handle(Received("n3", StandNow(1)), 2) == []
     sent = of_type(node.handle(Received("n1", StandNow(1)), 3), Send)
@@ -192,7 +192,7 @@ def test_the_successor_campaigns_without_a_pre_vote():
 
 def test_a_transfer_works_under_paxos():
     node = make_node("n2", election="paxos", lease="monotonic")
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Received("n1", AppendRequest(1, 0, 0, [], 0, 1)), 1)
     sent = of_type(node.handle(Received("n1", StandNow(1)), 3), Send)
     assert {(send.message.generation, send.message.released) for send in sent} == {(2, 1)}
@@ -245,7 +245,7 @@ def test_the_status_shows_the_health_and_progress_of_each_follower():
 
 def test_the_status_of_a_follower_shows_its_leader_and_its_lag():
     node = make_node("n2")
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     node.handle(Received("n1", AppendRequest(1, 0, 0, [], 0, 1)), 100 * MS)
     assert of(node.state)["lag_ms"] is None
     node.handle(Received("n1", AppendRequest(1, 0, 0, [], 0, 2, 1)), 160 * MS)

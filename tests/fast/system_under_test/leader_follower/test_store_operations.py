@@ -8,14 +8,14 @@ from splitbrain.system_under_test.leader_follower.core.commands import BadReques
 from splitbrain.system_under_test.leader_follower.core.messages import Entry
 from splitbrain.system_under_test.leader_follower.core.objects import OBJECT_BYTES_MAX
 from splitbrain.system_under_test.leader_follower.core.sessions import REMEMBERED_BYTES_MAX, SESSIONS_MAX
-from splitbrain.system_under_test.leader_follower.core.store import Store
+from splitbrain.system_under_test.leader_follower.core.store import StateMachine
 
 
 class Machine:
     """Applies client commands to a store, as entries of generation 2."""
 
     def __init__(self):
-        self.store = Store()
+        self.store = StateMachine()
 
     def do(self, f, key="k", value=None, session=None):
         return self.apply(once(session, command_of(f, key, value)))
@@ -34,7 +34,7 @@ def machine():
 
 def copy_of(store):
     """Copy a store through JSON, as a snapshot does."""
-    other = Store()
+    other = StateMachine()
     other.load(json.loads(json.dumps(store.dump())))
     return other
 

@@ -12,12 +12,12 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     Received,
     SaveHardState,
     Send,
-    Start,
+    Started,
     Tick,
     VoteAnswer,
     VoteRequest,
 )
-from splitbrain.system_under_test.leader_follower.core.state import Promise
+from splitbrain.system_under_test.leader_follower.core.state import PaxosPromise
 from splitbrain.system_under_test.leader_follower.server.saved import load_hard_state, save_hard_state
 from tests.support.leader_follower.nodes import make_node, of_type
 from tests.support.leader_follower.store_pump import MS
@@ -25,7 +25,7 @@ from tests.support.leader_follower.store_pump import MS
 
 def paxos_node(name="n1", **options):
     node = make_node(name, election="paxos", **options)
-    node.handle(Start(), 0)
+    node.handle(Started(), 0)
     return node
 
 
@@ -143,9 +143,9 @@ def test_an_accepted_leader_is_proposed_again():
 
 def test_of_several_accepted_the_largest_ballot_counts():
     promises = {
-        "n1": Promise((2, "n1"), "n1", (1, 1)),
-        "n2": Promise((2, "n2"), "n3", (1, 1)),
-        "n3": Promise((0, ""), "", (1, 9)),
+        "n1": PaxosPromise((2, "n1"), "n1", (1, 1)),
+        "n2": PaxosPromise((2, "n2"), "n3", (1, 1)),
+        "n3": PaxosPromise((0, ""), "", (1, 9)),
     }
     assert paxos.choose(promises, "n1") == "n3"
 
@@ -198,5 +198,5 @@ def test_votes_of_raft_mean_nothing_under_paxos_nor_ballots_under_raft():
     node = paxos_node("n2")
     assert node.handle(Received("n1", VoteRequest(1, 0, 0, False)), 1) == []
     other = make_node("n2")
-    other.handle(Start(), 0)
+    other.handle(Started(), 0)
     assert other.handle(Received("n1", PrepareRequest(1, 1, 0, 0)), 1) == []

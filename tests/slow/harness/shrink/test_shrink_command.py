@@ -12,7 +12,7 @@ from splitbrain.harness.cli import main
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.shrink import edits
-from splitbrain.harness.shrink.candidates import Candidates, choose_anomalies
+from splitbrain.harness.shrink.candidates import CandidateRunner, choose_anomalies
 from splitbrain.harness.testing import run_plan
 from tests.support.torture import gate_or_torture
 
@@ -84,7 +84,7 @@ def test_candidates_fail_alike_with_one_job_and_with_two(shrunk):
     answers = []
     finished = run_plan(plan)
     for jobs in (1, 2):
-        with Candidates(finished.test, choose_anomalies(finished.result), slowness=1000.0, width=jobs) as trials:
+        with CandidateRunner(finished.test, choose_anomalies(finished.result), slowness=1000.0, width=jobs) as trials:
             answers.append(trials(plans))
     assert answers[0] == answers[1]
     assert [failure is None for failure in answers[0]] == [False, *[True] * (len(plans) - 2), False]

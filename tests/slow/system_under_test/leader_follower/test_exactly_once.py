@@ -12,7 +12,7 @@ import pytest
 
 from splitbrain.harness.cli import main
 from splitbrain.harness.history.files import read_content
-from splitbrain.system_under_test.leader_follower.core.sessions import Sessions
+from splitbrain.system_under_test.leader_follower.core.sessions import SessionTable
 from tests.support.torture import many
 
 KILLS = ("--nemesis", "kill", "--target", "leader", "--interval", "0.6", "--duration", "0.6")
@@ -86,7 +86,7 @@ def test_no_increment_is_counted_twice_or_not_at_all(words, run_counter):
 
 
 def test_retries_without_deduplication_are_a_violation(run_counter, monkeypatch):
-    monkeypatch.setattr(Sessions, "recall", lambda *asked: None)
+    monkeypatch.setattr(SessionTable, "recall", lambda *asked: None)
     runs = (run_counter(*KILLS, *ONCE, seed=seed) for seed in range(1, 5))
     assert 2 in accumulate(code == 1 and result["outcome"] == "violation" for code, result, _ in runs), "fewer than two"
 

@@ -11,7 +11,7 @@ from random import Random
 from splitbrain.system_under_test.leader_follower.core.commands import ARGUMENTS, CHANGES, BadRequest
 from splitbrain.system_under_test.leader_follower.core.messages import AppendRequest, Entry, Forward, Request
 from splitbrain.system_under_test.leader_follower.core.requests import parse_request
-from splitbrain.system_under_test.leader_follower.core.store import Store
+from splitbrain.system_under_test.leader_follower.core.store import StateMachine
 from splitbrain.system_under_test.leader_follower.core.writes import command_in
 from splitbrain.system_under_test.leader_follower.server.wire import BadFrame, decode_message
 from tests.support.torture import some_and_many
@@ -81,7 +81,7 @@ def json_round_trip(value):
 
 
 def store_with_some_of_each():
-    store = Store()
+    store = StateMachine()
     for command in (["open", None], *COMMANDS[:9]):
         store.apply(Entry(1, store.applied[1] + 1, command))
     return store

@@ -11,7 +11,7 @@ from random import Random
 
 from splitbrain.system_under_test.leader_follower.core.commands import command_of, is_command, once
 from splitbrain.system_under_test.leader_follower.core.messages import Entry
-from splitbrain.system_under_test.leader_follower.core.store import Store
+from splitbrain.system_under_test.leader_follower.core.store import StateMachine
 from tests.support.torture import some_and_many
 
 SEEDS = some_and_many(120, least=120)
@@ -130,7 +130,7 @@ def random_command(random, index, model):
 def run(seed):
     """Apply random commands, assert that store and model agree, and return the outcomes."""
     random = Random(seed)
-    store = Store()
+    store = StateMachine()
     model = Model()
     errors = []
     asked = []
@@ -139,7 +139,7 @@ def run(seed):
     for index in range(2, LENGTH):
         if index == change:
             dump = store.dump()
-            store = Store()
+            store = StateMachine()
             store.load(json.loads(json.dumps(dump)))
             assert store.dump() == dump
         if asked and random.random() < 0.1:

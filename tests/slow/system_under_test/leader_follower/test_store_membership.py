@@ -28,7 +28,7 @@ def change_takes_hold_when_committed(patch):
         committed = state.log.entry(state.commit_index)
         if membership.is_change(committed.command) and committed.version() != state.memberships[-1].version:
             members = membership._apply_change(state.members, committed.command)
-            state.memberships.append(membership.Membership(committed.version(), members))
+            state.memberships.append(membership.MembershipChange(committed.version(), members))
 
     patch.setattr(membership, "on_applied", on_applied)
 

@@ -10,7 +10,7 @@ import pytest
 from splitbrain.system_under_test.leader_follower.client import StoreClient
 from splitbrain.system_under_test.leader_follower.connection import ask_once
 from splitbrain.system_under_test.leader_follower.core.messages import Request
-from splitbrain.system_under_test.leader_follower.core.sessions import Sessions
+from splitbrain.system_under_test.leader_follower.core.sessions import SessionTable
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support import idle_time
 from tests.support.leader_follower.loopback import LoopCluster, do
@@ -198,7 +198,7 @@ def test_retried_increments_count_once_under_random_schedules(forward):
 
 
 def test_random_schedules_detect_nodes_that_do_not_deduplicate(monkeypatch):
-    monkeypatch.setattr(Sessions, "recall", lambda *asked: None)
+    monkeypatch.setattr(SessionTable, "recall", lambda *asked: None)
     noticed = 0
     for seed in range(10):
         try:

@@ -14,7 +14,7 @@ from splitbrain.harness.base.errors import SetupError
 from splitbrain.harness.environments.disk import RealDisk
 from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.system_under_test.leader_follower.connection import Connection, Lost
+from splitbrain.system_under_test.leader_follower.connection import ClientConnection, ConnectionLost
 from splitbrain.system_under_test.leader_follower.core.objects import OBJECT_BYTES_MAX
 from splitbrain.system_under_test.leader_follower.server.wal import CorruptLog
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
@@ -161,7 +161,7 @@ BAD_REQUESTS = (
 def test_bad_requests_are_refused_and_the_connection_stays_open():
     async def run():
         async with LoopCluster(count=1) as cluster:
-            connection = await Connection.open(cluster.address("n1"), 2)
+            connection = await ClientConnection.open(cluster.address("n1"), 2)
             for request in BAD_REQUESTS:
                 answer = await connection.ask(request)
                 assert (answer["status"], answer["error"].split(":")[0]) == ("refused", "bad-request"), request
@@ -177,11 +177,11 @@ def test_bad_requests_are_refused_and_the_connection_stays_open():
 def test_a_malformed_frame_closes_the_connection_that_it_came_on_and_no_other(nonsense):
     async def run():
         async with LoopCluster(count=1) as cluster:
-            good, bad = [await Connection.open(cluster.address("n1"), 2) for _ in range(2)]
+            good, bad = [await ClientConnection.open(cluster.address("n1"), 2) for _ in range(2)]
             for connection in (good, bad):
                 assert (await connection.ask({"f": "enqueue", "key": "x", "value": 1}))["status"] == "ok"
             bad._transport.write(nonsense)
-            with pytest.raises(Lost):
+            with pytest.raises(ConnectionLost):
                 await bad.ask({"f": "dequeue", "key": "x"})
             assert [(await good.ask({"f": "dequeue", "key": "x"}))["status"] for _ in range(3)] == [
                 "ok",
@@ -198,7 +198,7 @@ def test_a_malformed_frame_closes_the_connection_that_it_came_on_and_no_other(no
 def test_the_largest_object_and_the_largest_transaction_fit_into_an_answer():
     async def run():
         async with LoopCluster(count=1) as cluster:
-            connection = await Connection.open(cluster.address("n1"), 2)
+            connection = await ClientConnection.open(cluster.address("n1"), 2)
             request = {"f": "append", "key": "x", "value": "\N{GRINNING FACE}" * 2000}
             while (answer := await connection.ask(request))["status"] == "ok":
                 pass

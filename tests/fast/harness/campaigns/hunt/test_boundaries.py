@@ -5,7 +5,7 @@ from itertools import combinations
 import pytest
 
 from splitbrain.harness.campaigns.hunt.boundaries import (
-    Counter,
+    BoundaryCollector,
     describe,
     evenly,
     golden,
@@ -38,7 +38,7 @@ def boundaries(monkeypatch):
     now_ns = [0]
     cluster = FakeCluster()
     monkeypatch.setattr("splitbrain.harness.campaigns.hunt.boundaries.now_ns", lambda: now_ns[0])
-    counter = Counter()
+    counter = BoundaryCollector()
     counter.on_cluster(cluster)
     cluster.emit("n1", "append", "wal")
     counter.on_phase("main")

@@ -77,13 +77,13 @@ def test_a_run_that_is_the_same_twice_is_judged_as_usual(judged):
 
 def test_a_run_that_is_not_the_same_twice_is_an_error_that_names_the_first_difference(judged, monkeypatch):
     count = [0]
-    real = server.Server._reply
+    real = server.NodeServer._reply
 
     def leaking(self, connection, answer):
         count[0] += 1
         real(self, connection, {**answer, "leak": "x" * (count[0] // 500)})
 
-    monkeypatch.setattr(server.Server, "_reply", leaking)
+    monkeypatch.setattr(server.NodeServer, "_reply", leaking)
     code, result = judged("--twice", "--nemesis", "none", "--seed", "3")
     assert (code, result["outcome"]) == (255, "harness")
     assert "Two runs of the same plan differ. At event" in result["reason"]
@@ -92,13 +92,13 @@ def test_a_run_that_is_not_the_same_twice_is_an_error_that_names_the_first_diffe
 
 def test_a_hunt_names_the_first_step_that_differs_though_no_client_saw_it(monkeypatch):
     count = [0]
-    real = server.Server._reply
+    real = server.NodeServer._reply
 
     def leaking(self, connection, answer):
         count[0] += 1
         real(self, connection, {**answer, "leak": "x" * (count[0] // 100)})
 
-    monkeypatch.setattr(server.Server, "_reply", leaking)
+    monkeypatch.setattr(server.NodeServer, "_reply", leaking)
     plan = resolve({"nodes": 3, "concurrency": 3, "rate": 60.0, "time_limit_s": 3.0, "quiet_s": 0.2, "seed": 3}).plan
     finding = make_here(Round(name="leak", plan=plan, twice=True)).facts
     assert finding.differs.startswith("At event ") and "first run" in finding.differs and "n" in finding.differs
