@@ -153,7 +153,7 @@ class LogConsistency:
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        analysis = _Analysis(history)
+        analysis = _LogAnalysis(history)
         analysis.run()
         messages = [message for log in analysis.logs.values() for message in log.messages.values()]
         read = sum(message.reader is not None for message in messages)
@@ -173,7 +173,7 @@ class LogConsistency:
         return verdict_of(self.info.name, analysis.anomalies, counts, summary, undecided, **certificate)
 
 
-class _Message(msgspec.Struct, gc=False, eq=False):
+class _LogMessage(msgspec.Struct, gc=False, eq=False):
     """What is known of one value in one log.
 
     Attributes:
@@ -200,7 +200,7 @@ class _Message(msgspec.Struct, gc=False, eq=False):
 
 
 @dataclass
-class _Log:
+class _KeyLog:
     """The log of one key.
 
     Attributes:
@@ -211,13 +211,13 @@ class _Log:
         due: The messages that no drain has missed so far, by the time of their commit.
     """
 
-    messages: dict[Token, _Message] = field(default_factory=dict)
-    slots: dict[int, _Message] = field(default_factory=dict)
-    conflicts: dict[tuple[int, _Message], Call] = field(default_factory=dict)
-    read: list[tuple[int, _Message]] = field(default_factory=list)
-    unread: list[tuple[int, _Message]] = field(default_factory=list)
+    messages: dict[Token, _LogMessage] = field(default_factory=dict)
+    slots: dict[int, _LogMessage] = field(default_factory=dict)
+    conflicts: dict[tuple[int, _LogMessage], Call] = field(default_factory=dict)
+    read: list[tuple[int, _LogMessage]] = field(default_factory=list)
+    unread: list[tuple[int, _LogMessage]] = field(default_factory=list)
     successors: dict[int, int] = field(default_factory=dict)
-    due: list[_Message] = field(default_factory=list)
+    due: list[_LogMessage] = field(default_factory=list)
 
     def sort(self) -> None:
         for pair in sorted([*self.slots.items(), *self.conflicts], key=_offset):
@@ -234,14 +234,14 @@ def _answered_steps(call: Call) -> Any:
     return [step for step in steps if shapes.fits(shapes.LOG_ANSWERED, [step])] if isinstance(steps, list) else []
 
 
-def _show_offset(message: _Message) -> Call | None:
+def _show_offset(message: _LogMessage) -> Call | None:
     """The call that shows best where a message is: its acknowledged send, or else a read."""
     if message.writer is not None and message.writer.ok and message.promised == message.offset:
         return message.writer
     return message.witness
 
 
-class _Analysis:
+class _LogAnalysis:
     """The passes over one history.
 
     Attributes:
@@ -251,16 +251,16 @@ class _Analysis:
 
     def __init__(self, history: History) -> None:
         self.anomalies: list[Anomaly] = []
-        self.logs: defaultdict[str, _Log] = defaultdict(_Log)
+        self.logs: defaultdict[str, _KeyLog] = defaultdict(_KeyLog)
         self.doubt = ""
         self.lag = 0
         self._history = history
         self._is_isolated = "read-uncommitted" not in history.header.level
-        self._senders: list[tuple[Call, list[_Message]]] = []
+        self._senders: list[tuple[Call, list[_LogMessage]]] = []
         self._consumers: list[tuple[Call, int, Any]] = []  # each with its completion and its answered steps
         self._relays: set[int] = set()  # invocations of the calls that both send and poll
         self._sources: dict[int, tuple[Call, dict[int, Call]]] = {}  # readers, each with the writers that it read
-        self._inputs: dict[int, list[_Message]] = {}  # by invocation, what each transaction among the relays read
+        self._inputs: dict[int, list[_LogMessage]] = {}  # by invocation, what each transaction among the relays read
         self._ending: dict[int, Call] = {}  # the consumers that have an answer, by completion
         self._failed_polls: dict[Any, Call] = {}  # the latest of each process
         self._order: list[int] = []  # the relays, each after those that it read from
@@ -296,7 +296,7 @@ class _Analysis:
         }
         return {"logs": logs, "order": self._order}
 
-    def _report(self, name: str, ops: list[Call | None], sentence: str, *messages: _Message, **more: Any) -> None:
+    def _report(self, name: str, ops: list[Call | None], sentence: str, *messages: _LogMessage, **more: Any) -> None:
         """Note an anomaly. The last of `ops` is the culprit, and its process is the subject of the sentence."""
         culprit = ops[-1]
         assert culprit is not None
@@ -312,7 +312,7 @@ class _Analysis:
         sent = []
         for step in call.argument:
             if step[0] == "send":
-                message = _Message(step[1], step[2], call, None, None, call.response if call.status == OK else NEVER)
+                message = _LogMessage(step[1], step[2], call, None, None, call.response if call.status == OK else NEVER)
                 if self.logs[step[1]].messages.setdefault(token_of(step[2]), message) is not message:
                     raise HistoryError(f"{message} is sent twice; the values of one log must differ.")
                 sent.append(message)
@@ -333,7 +333,7 @@ class _Analysis:
         for key, records in (batch for step in steps if step[0] == "poll" for batch in step[1].items()):
             messages = self.logs[key].messages
             for offset, value in records:
-                message = messages.get(token_of(value)) or messages.setdefault(token_of(value), _Message(key, value))
+                message = messages.get(token_of(value)) or messages.setdefault(token_of(value), _LogMessage(key, value))
                 message.reader, writer = message.reader or call, message.writer
                 if offset != message.offset:
                     self._place(message, offset, call)
@@ -354,7 +354,7 @@ class _Analysis:
         if self._is_isolated and (call.invoke in self._relays or not self._relays.isdisjoint(writers)):
             self._sources[call.invoke] = call, writers
 
-    def _place(self, message: _Message, offset: int, call: Call) -> None:
+    def _place(self, message: _LogMessage, offset: int, call: Call) -> None:
         """Note that a call shows a message at an offset other than its first known one."""
         log = self.logs[message.key]
         other = log.slots.setdefault(offset, message)
@@ -397,7 +397,7 @@ class _Analysis:
                         message.committed = committed
                         stack.append(message.writer.invoke)
 
-    def _check_real_time(self, log: _Log) -> None:
+    def _check_real_time(self, log: _KeyLog) -> None:
         """Check that no message lies before one that was committed before its own send began."""
         oldest = None  # of the messages at higher offsets, the first to be committed
         for offset in with_checkpoints(sorted(log.slots, reverse=True)):
@@ -417,9 +417,9 @@ class _Analysis:
 
     def _check_sends(self) -> None:
         """Place the committed messages, and check that the offsets of each producer grow."""
-        acknowledged: defaultdict[Any, dict[str, tuple[int, _Message]]] = defaultdict(dict)
+        acknowledged: defaultdict[Any, dict[str, tuple[int, _LogMessage]]] = defaultdict(dict)
         for call, sent in with_checkpoints(self._senders):
-            own: dict[str, tuple[int, _Message]] = {}
+            own: dict[str, tuple[int, _LogMessage]] = {}
             earlier = acknowledged[call.process]
             for message in sent:
                 if message.promised is not None and message.promised != message.offset and message.committed != NEVER:
@@ -485,7 +485,7 @@ class _Analysis:
                             self._check_jump(call, log, position, record)
                         positions[key] = record[0], call
 
-    def _check_jump(self, call: Call, log: _Log, position: tuple[int, Call | None], record: list[Any]) -> None:
+    def _check_jump(self, call: Call, log: _KeyLog, position: tuple[int, Call | None], record: list[Any]) -> None:
         """Judge a reader that did not get the next message."""
         (last, before), (offset, value) = position, record
         prefix = "int-" if before is call else ""
@@ -522,7 +522,7 @@ class _Analysis:
             log.due[: len(due)] = [message for message in due if message in got]
 
     def _lose(
-        self, messages: Iterable[_Message], ops: list[Call | None], did: str, acknowledged_by: int = NEVER
+        self, messages: Iterable[_LogMessage], ops: list[Call | None], did: str, acknowledged_by: int = NEVER
     ) -> None:
         """Report each message as lost, once.
 

@@ -173,7 +173,7 @@ class _Placement(NamedTuple):
 
 
 @dataclass
-class _Choice:
+class _ChoicePoint:
     """A goal, and the ways to reach it that are left.
 
     Attributes:
@@ -189,7 +189,7 @@ class _Choice:
     dead_end: DeadEnd | None = None
 
 
-class _Pool:
+class _FloatingWrites:
     """Floating writes, which are added in order of invocation. So their floors grow."""
 
     def __init__(self) -> None:
@@ -212,12 +212,12 @@ class _Pool:
 
 
 @dataclass
-class _Key:
+class _KeyTimeline:
     """The versions of a key and the facts about it, both by position."""
 
     versions: list[Version] = field(default_factory=lambda: [Version(FIRST, ABSENT, None)])
     facts: list[Fact] = field(default_factory=list)
-    floating: _Pool = field(default_factory=_Pool)
+    floating: _FloatingWrites = field(default_factory=_FloatingWrites)
 
     def version_before(self, position: Position) -> Version:
         return self.versions[max(1, bisect_left(self.versions, position, key=_position)) - 1]
@@ -247,8 +247,8 @@ class StoreSearch:
         self._is_watched = is_watched
         self._edges = edges
         self._floating = [write for write in writes if write.position is None]
-        self._keys: defaultdict[str, _Key] = defaultdict(_Key)
-        self._makers: defaultdict[tuple[str, Token], _Pool] = defaultdict(_Pool)
+        self._keys: defaultdict[str, _KeyTimeline] = defaultdict(_KeyTimeline)
+        self._makers: defaultdict[tuple[str, Token], _FloatingWrites] = defaultdict(_FloatingWrites)
         self._owned: set[int] = set()  # the revisions of fixed writes
         self._by_position: list[Write] = []  # the floating writes that are placed
         self._by_invoke: list[Write] = []  # the same
@@ -294,13 +294,13 @@ class StoreSearch:
         goals += [write for write in self._floating if write.call.ok]
         goals += [fact for key in self._keys.values() for fact in key.facts if not self._is_reached(fact)]
         agenda = _push(sorted(goals, key=_find_end), None)
-        choices: list[_Choice] = []
+        choices: list[_ChoicePoint] = []
         while agenda:
             goal, agenda = agenda
             if self._is_reached(goal):
                 continue
             blame: set[Write] = set()
-            choices.append(_Choice(goal=goal, rest=agenda, options=self._list_options(goal, blame), blame=blame))
+            choices.append(_ChoicePoint(goal=goal, rest=agenda, options=self._list_options(goal, blame), blame=blame))
             while (placement := next(choices[-1].options, None)) is None:
                 dead_end = self._jump_back(choices)
                 if not choices:
@@ -347,7 +347,7 @@ class StoreSearch:
             return goal.position is not None
         return bool(self._list_placed((goal, AT), (goal, IDLE)))
 
-    def _jump_back(self, choices: list[_Choice]) -> DeadEnd:
+    def _jump_back(self, choices: list[_ChoicePoint]) -> DeadEnd:
         """Drop the last choice, which has no option left, and undo all up to the latest placement that it blames."""
         checkpoint()
         failed = choices.pop()

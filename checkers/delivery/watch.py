@@ -180,7 +180,7 @@ class WatchConsistency:
 
     @gc_paused()
     def check(self, history: History, budget: Budget) -> Verdict:
-        analysis = _Analysis(history)
+        analysis = _WatchAnalysis(history)
         analysis.run()
         streams = len(analysis.streams)
         events = sum(len(stream.seen) for stream in analysis.streams)
@@ -202,12 +202,12 @@ class _Sight(NamedTuple):
 
 
 @dataclass
-class _Stream:
+class _StreamState:
     """One stream.
 
     Attributes:
         batches: Its successful calls of `events`.
-        seen: The call that delivered each change, in order of arrival. The changes are those of `_Analysis.known`.
+        seen: The call that delivered each change, in order of arrival. The changes are those of `_WatchAnalysis.known`.
         progress: The highest revision of an event or bookmark after each batch.
     """
 
@@ -239,7 +239,7 @@ def _list_steps(call: Call) -> list[Any]:
     return [[call.f, call.key, call.argument if call.f == "put" else call.result]]
 
 
-class _Analysis:
+class _WatchAnalysis:
     """The passes over one history.
 
     Attributes:
@@ -249,19 +249,19 @@ class _Analysis:
 
     def __init__(self, history: History) -> None:
         self.anomalies: dict[tuple[str, int], Anomaly] = {}
-        self.streams: list[_Stream] = []
+        self.streams: list[_StreamState] = []
         self.known: defaultdict[int, dict[str, Change]] = defaultdict(dict)
         self.execution: list[list[int]] = []
         self._history = history
         self._final = _find_final_phase(history)
-        self._final_streams: dict[Any, _Stream | None] = {}
+        self._final_streams: dict[Any, _StreamState | None] = {}
         self._writes: list[Write] = []
         self._failed: list[Call] = []
         self._owners: dict[int, Write] = {}  # by revision, the write that was acknowledged with it
         self._sights: list[_Sight] = []  # after `_check_real_time`: by completion, each higher than all before
         self._facts: dict[tuple[Change, Token], Fact] = {}  # what events tell of the state before them, once each
         self._ordered: defaultdict[str | None, list[Change]] = defaultdict(list)  # by key; None has them all
-        self._watchers: dict[str, list[tuple[int, _Stream]]] = {}
+        self._watchers: dict[str, list[tuple[int, _StreamState]]] = {}
 
     def run(self) -> None:
         self._read_calls()
@@ -297,7 +297,7 @@ class _Analysis:
         key: str | None,
         revision: int,
         others: Iterable[Call | None] = (),
-        stream: _Stream | None = None,
+        stream: _StreamState | None = None,
     ) -> None:
         """Note an anomaly, once for each stream or write. The culprit's process is the subject of the sentence."""
         first = stream.watch if stream else culprit
@@ -307,7 +307,12 @@ class _Analysis:
             self.anomalies[name, first.invoke] = msgspec.structs.replace(anomaly, key=key)
 
     def _report_change(
-        self, name: str, change: Change, sentence: str, others: Iterable[Call | None], stream: _Stream | None = None
+        self,
+        name: str,
+        change: Change,
+        sentence: str,
+        others: Iterable[Call | None],
+        stream: _StreamState | None = None,
     ) -> None:
         self._report(
             name, change.call, sentence, key=change.key, revision=change.revision, others=others, stream=stream
@@ -316,7 +321,7 @@ class _Analysis:
     # ── which changes there were ─────────────────────────────────────────────────────────────────────────────────────
 
     def _read_calls(self) -> None:
-        current: dict[Any, _Stream] = {}
+        current: dict[Any, _StreamState] = {}
         for call, revision in zip(calls_of(self._history), self._history.operations.log_index.tolist(), strict=True):
             has_revision = call.ok and revision >= 0
             if has_revision and call.f in ("put", "delete", "txn", "watch"):
@@ -330,7 +335,7 @@ class _Analysis:
             elif call.ok and call.f == "watch":
                 if not (start := call.argument.get("from") or revision + 1):
                     raise HistoryError(f'the watch of event {call.response} needs "from" in its value, or a version.')
-                current[call.process] = _Stream(call, start)
+                current[call.process] = _StreamState(call, start)
                 self.streams.append(current[call.process])
             elif call.ok:
                 if call.process not in current:
@@ -370,7 +375,7 @@ class _Analysis:
             write.position = (revision, IDLE)
             write.is_idle = True
 
-    def _learn(self, stream: _Stream, change: Change) -> Change:
+    def _learn(self, stream: _StreamState, change: Change) -> Change:
         """Compare an event with what is known of its revision, and return the known change."""
         changes = self.known[change.revision]
         known = changes.get(change.key)
@@ -384,7 +389,7 @@ class _Analysis:
         changes[change.key] = change
         return change
 
-    def _report_divergence(self, change: Change, other: Change, stream: _Stream | None = None) -> None:
+    def _report_divergence(self, change: Change, other: Change, stream: _StreamState | None = None) -> None:
         sentence = f"saw {change}, but {process_name(other.call.process)} saw {other}"
         self._report_change("divergent-event", change, sentence, [other.call], stream)
 
@@ -414,7 +419,7 @@ class _Analysis:
 
     # ── what each stream delivered ───────────────────────────────────────────────────────────────────────────────────
 
-    def _walk(self, stream: _Stream) -> None:
+    def _walk(self, stream: _StreamState) -> None:
         """Check each response against the earlier ones. A response is a list of events, or a bookmark's revision."""
         newest = _Sight(-NEVER, stream.watch)  # of the events
         bookmark = newest
@@ -453,7 +458,7 @@ class _Analysis:
             stream.progress.append(max(newest.revision, bookmark.revision))
             self._sights.append(_Sight(stream.progress[-1], call))
 
-    def _check_bookmark(self, stream: _Stream, bookmark: _Sight, ahead: _Sight) -> None:
+    def _check_bookmark(self, stream: _StreamState, bookmark: _Sight, ahead: _Sight) -> None:
         least = max(ahead.revision, stream.start - 1)
         if bookmark.revision < least:
             sentence = f"got a bookmark at revision {bookmark.revision}, but its stream was already at {least}"
@@ -467,13 +472,13 @@ class _Analysis:
                 stream=stream,
             )
 
-    def _missing(self, stream: _Stream, first: int, last: int) -> list[Change]:
+    def _missing(self, stream: _StreamState, first: int, last: int) -> list[Change]:
         """The known changes from revision `first` to `last` that a stream asked for and did not deliver."""
         changes = self._ordered[stream.watch.argument.get("key")]
         within = changes[bisect_left(changes, first, key=_revision) : bisect_right(changes, last, key=_revision)]
         return [change for change in filterfalse(stream.seen.__contains__, within) if stream.wants(change.key)]
 
-    def _check_complete(self, stream: _Stream) -> None:
+    def _check_complete(self, stream: _StreamState) -> None:
         """Report missing changes. Those before the first event of a resumed stream are a gap; the others are lost."""
         resumed = next(iter(stream.seen)).revision if stream.seen and stream.watch.argument.get("from") else 0
         missing = self._missing(stream, stream.start, stream.reached)
@@ -489,7 +494,7 @@ class _Analysis:
             missed = msgspec.structs.replace(change, call=stream.find_batch(change.revision))
             self._report_change(name, missed, sentence, [change.call], stream)
 
-    def _find_watcher(self, key: str, revision: int) -> _Stream | None:
+    def _find_watcher(self, key: str, revision: int) -> _StreamState | None:
         """A stream that would have delivered a change of this key at this revision."""
         if key not in self._watchers:
             streams = sorted((stream for stream in self.streams if stream.wants(key)), key=attrgetter("start"))

@@ -95,7 +95,7 @@ class Eventual:
                 else:
                     anomalies += sets.find_anomalies(history, adds, reads, final_reads)
                     lagging += sets.pair_lagging(adds, reads)
-            except counters.UndecidedError as error:
+            except counters.UnlistableSumsError as error:
                 doubts.append(str(error))
         if history.header.final_reads == "guessed":
             certain = [anomaly for anomaly in anomalies if anomaly.name == "invented-element"]

@@ -27,7 +27,7 @@ from splitbrain.harness.history.verdict import Anomaly
 SUMS_MAX: Final = 1_000_000
 
 
-class UndecidedError(Exception):
+class UnlistableSumsError(Exception):
     """The sums of a counter cannot be listed. The message says why."""
 
 
@@ -35,12 +35,12 @@ def find_anomalies(history: History, adds: Sequence[Call], final_reads: Sequence
     """Judge the final reads of one counter that succeeded. A read of null counts as 0.
 
     Raises:
-        UndecidedError: See the limits above.
+        UnlistableSumsError: See the limits above.
     """
     initial = history.header.initial or 0
     possible = [add for add in adds if add.ok or add.indeterminate]
     if any(type(amount) is not int for amount in (initial, *(add.argument for add in possible))):
-        raise UndecidedError("a counter has amounts that are not whole numbers")
+        raise UnlistableSumsError("a counter has amounts that are not whole numbers")
     optional: list[int] = []
     sums = {0}
     for read in final_reads:
@@ -74,7 +74,7 @@ def _list_sums(amounts: Sequence[int]) -> set[int]:
             taken = min(bundle, count)
             sums |= {total + taken * amount for total in sums}
             if len(sums) > SUMS_MAX:
-                raise UndecidedError(f"the indeterminate additions have more than {SUMS_MAX:,} possible sums")
+                raise UnlistableSumsError(f"the indeterminate additions have more than {SUMS_MAX:,} possible sums")
             count -= taken
             bundle *= 2
     return sums

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 
 from splitbrain.checkers.linearizability.depth_first import Dead
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation
-from splitbrain.checkers.linearizability.register import RegisterHistory
+from splitbrain.checkers.linearizability.register import RegisterSteps
 from splitbrain.checkers.linearizability.search import search
 from splitbrain.checkers.linearizability.stale import Stale, first_stale, possible_states
 from splitbrain.checkers.linearizability.steps import Undecided
@@ -18,7 +18,7 @@ from splitbrain.checkers.linearizability.witness import WindowProof, smallest_pr
 
 
 def decide_register(
-    register: RegisterHistory, spent: Callable[[], bool]
+    register: RegisterSteps, spent: Callable[[], bool]
 ) -> Iterator[list[int] | RegisterRefutation | Undecided]:
     """Yield a legal order, a refutation, or how far the search got. A smaller refutation may follow the first."""
     stale = first_stale(register)
@@ -33,7 +33,7 @@ def decide_register(
         yield result
 
 
-def stale_witness(register: RegisterHistory, stale: Stale) -> RegisterRefutation:
+def stale_witness(register: RegisterSteps, stale: Stale) -> RegisterRefutation:
     """Build the refutation for a stale step: the step, and the write that overwrote its value."""
     step = stale.step
     if stale.overwrite is None:
@@ -51,7 +51,7 @@ def stale_witness(register: RegisterHistory, stale: Stale) -> RegisterRefutation
     )
 
 
-def smallest_witness(register: RegisterHistory, step: int, spent: Callable[[], bool]) -> RegisterRefutation:
+def smallest_witness(register: RegisterSteps, step: int, spent: Callable[[], bool]) -> RegisterRefutation:
     """Find a small proof that no legal order gets past the response of `step`, until the budget is `spent`."""
 
     def beginning(since: int) -> tuple[int, tuple[int, ...]]:
@@ -61,7 +61,7 @@ def smallest_witness(register: RegisterHistory, step: int, spent: Callable[[], b
     return _refutation(register, smallest_proof(register.steps, step, spent, beginning))
 
 
-def _refutation(register: RegisterHistory, proof: WindowProof) -> RegisterRefutation:
+def _refutation(register: RegisterSteps, proof: WindowProof) -> RegisterRefutation:
     return RegisterRefutation(
         rule="search",
         steps=proof.steps,

@@ -24,7 +24,7 @@ import msgspec
 import numpy as np
 
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation
-from splitbrain.checkers.linearizability.register import MODELS, RegisterColumns, RegisterHistory, columns_of
+from splitbrain.checkers.linearizability.register import MODELS, RegisterColumns, RegisterSteps, columns_of
 from splitbrain.checkers.linearizability.stale import possible_in_columns
 from splitbrain.checkers.linearizability.steps import Undecided
 from splitbrain.checkers.linearizability.wording import describe_anomaly, describe_key
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from splitbrain.checkers.datatypes.models import Model
     from splitbrain.checkers.linearizability.objects import ModelObject
 
-    _Part = RegisterHistory | ModelObject
+    _Part = RegisterSteps | ModelObject
 
 ANOMALIES_SHOWN = 100
 UNDECIDED_SHOWN = 5
@@ -216,7 +216,7 @@ def _judge_registers(history: History, name: str, budget: Budget, tally: _Object
     columns = columns_of(history, name)
     tally.total = columns.places
     analysis = ZoneAnalysis() if budget.spent() else ZoneAnalysis.of(columns)
-    pending: dict[int, RegisterHistory] = {}
+    pending: dict[int, RegisterSteps] = {}
     for number in range(columns.places):
         checkpoint()
         order = analysis.orders.get(number)
@@ -258,7 +258,7 @@ def _explain_conflict(history: History, columns: RegisterColumns, number: int, r
 
 
 def _to_result(
-    history: History, register: RegisterHistory, decision: list[int] | RegisterRefutation | Undecided
+    history: History, register: RegisterSteps, decision: list[int] | RegisterRefutation | Undecided
 ) -> ObjectResult:
     if isinstance(decision, RegisterRefutation):
         return describe_anomaly(history, decision)

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from splitbrain.checkers.linearizability.register import RegisterHistory
+from splitbrain.checkers.linearizability.register import RegisterSteps
 
 
 @dataclass(frozen=True)
@@ -35,7 +35,7 @@ class RegisterRefutation:
     rule: str
     steps: tuple[int, ...]
     culprit: int
-    register: RegisterHistory = field(repr=False)
+    register: RegisterSteps = field(repr=False)
     since: int = 0
     until: int = -1
     states: tuple[int, ...] = ()

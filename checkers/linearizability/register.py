@@ -47,7 +47,7 @@ _MUTEX: Final = {"acquire": ("free", "held"), "release": ("held", "free")}
 
 
 @dataclass(frozen=True)
-class RegisterHistory:
+class RegisterSteps:
     """Steps on one register, ordered by invocation; all lists have the same length.
 
     Attributes:
@@ -209,12 +209,12 @@ class RegisterColumns:
         first_row = 0 if self.order is None else self.rows(place)[0]
         return self.operations.keys[self.operations.key[first_row]]
 
-    def register(self, rows: NDArray[np.intp]) -> RegisterHistory:
+    def register(self, rows: NDArray[np.intp]) -> RegisterSteps:
         """The register of these rows, which share a key."""
         operations = self.operations
         aborted = rows[self.aborted[rows]]
         kept = rows[self.kind[rows] != NO_STEP]
-        return RegisterHistory(
+        return RegisterSteps(
             key=operations.keys[operations.key[rows[0]]],
             initial=self.initial,
             kind=self.kind[kept].tolist(),

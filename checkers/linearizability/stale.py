@@ -19,7 +19,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.linearizability.register import CAS, NO_STEP, NO_VALUE, READ, RegisterColumns, RegisterHistory
+from splitbrain.checkers.linearizability.register import CAS, NO_STEP, NO_VALUE, READ, RegisterColumns, RegisterSteps
 from splitbrain.harness.history.operations import NEVER
 
 _BEFORE_ALL = -2
@@ -35,7 +35,7 @@ class Stale:
     overwrite: int | None
 
 
-def first_stale(register: RegisterHistory) -> Stale | None:
+def first_stale(register: RegisterSteps) -> Stale | None:
     """The stale step with the earliest response, or None."""
     # int64, shape (steps,). A cas 1→2 from event 3 to event 6 has the row CAS, 1, 2, 3, 6.
     kind = np.array(register.kind)
@@ -105,7 +105,7 @@ class _WritesByValue:
         return np.where(is_written, self.so_far[index], _BEFORE_ALL)
 
 
-def possible_states(register: RegisterHistory, moment: int) -> tuple[int, ...]:
+def possible_states(register: RegisterSteps, moment: int) -> tuple[int, ...]:
     """A superset of the states that the register may be in just before an event."""
     latest = {register.initial: -1}  # value → the latest response of its writes so far
     overwrites: dict[int, int] = {}  # value → the latest invocation of its writes that had responded

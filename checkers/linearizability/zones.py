@@ -27,7 +27,7 @@ from itertools import pairwise
 from operator import attrgetter
 
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation
-from splitbrain.checkers.linearizability.register import NO_VALUE, NOT, READ, WRITE, RegisterHistory
+from splitbrain.checkers.linearizability.register import NO_VALUE, NOT, READ, WRITE, RegisterSteps
 from splitbrain.harness.history.operations import NEVER
 
 VIRTUAL = -1
@@ -56,15 +56,15 @@ class ValueChain:
         return self.finished < self.starting
 
 
-def decide(register: RegisterHistory) -> list[int] | RegisterRefutation | None:
+def decide(register: RegisterSteps) -> list[int] | RegisterRefutation | None:
     """Return a legal order of the steps, a refutation, or None if the rules do not apply."""
     owner = _owners(register)
     if owner is None or NOT in register.kind:
         return None
-    return _Zones(register, owner).decide()
+    return _ZoneRules(register, owner).decide()
 
 
-def _owners(register: RegisterHistory) -> dict[int, int] | None:
+def _owners(register: RegisterSteps) -> dict[int, int] | None:
     """Value → the step that writes it; None when some value has two, or is the initial one."""
     owner: dict[int, int] = {register.initial: VIRTUAL}
     for step, value in enumerate(register.produced):
@@ -73,10 +73,10 @@ def _owners(register: RegisterHistory) -> dict[int, int] | None:
     return owner
 
 
-class _Zones:
+class _ZoneRules:
     """Applies the rules to one register, and collects what breaks them."""
 
-    def __init__(self, register: RegisterHistory, owner: dict[int, int]) -> None:
+    def __init__(self, register: RegisterSteps, owner: dict[int, int]) -> None:
         self.register = register
         self.owner = owner
         self.readers: defaultdict[int, list[int]] = defaultdict(list)  # value → its reads, by invocation

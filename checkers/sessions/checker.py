@@ -48,7 +48,7 @@ from splitbrain.checkers.sessions.definition import (
     part_verdict,
 )
 from splitbrain.checkers.sessions.exact import Findings
-from splitbrain.checkers.sessions.explain import INTEGRITY, WRITE_ORDER, Explainer
+from splitbrain.checkers.sessions.explain import INTEGRITY, WRITE_ORDER, SessionExplainer
 from splitbrain.checkers.sessions.kinds import KINDS
 from splitbrain.checkers.sessions.trace import NOTHING, ReadTrace, trace_of
 from splitbrain.checkers.wording import format_count, format_key, format_plain
@@ -214,7 +214,7 @@ class Causal:
     def check(self, history: History, budget: Budget) -> Verdict:
         # Versions show which write a read returned, but promise no order.
         trace = trace_of(history).without_versions()
-        return _Causal(self.info, trace, Rules.of(GUARANTEES, CONVERGENT), budget.spent).verdict()
+        return _CausalJudge(self.info, trace, Rules.of(GUARANTEES, CONVERGENT), budget.spent).verdict()
 
 
 def merge_session_checkers(checkers: Sequence[Checker]) -> list[Checker]:
@@ -297,11 +297,11 @@ class _SessionJudge:
         by_guarantee: dict[str, list[Anomaly]] = {}
         if trace.impossible:
             counts[INTEGRITY] = len(trace.impossible)
-            explain = Explainer(trace, self.rules)
+            explain = SessionExplainer(trace, self.rules)
             by_guarantee[INTEGRITY] = [explain.impossible(read) for read in trace.impossible[:ANOMALIES_MAX]]
         for rules, violated in self._find_minimal_violations(findings).items():
             with overtime():  # that search may have used up the time
-                explain = Explainer(trace, rules)
+                explain = SessionExplainer(trace, rules)
                 anomalies = [record_proven(explain.stale(read)) for read in violated.stale[:ANOMALIES_MAX]]
                 if violated.cycle:
                     anomalies.append(explain.cycle(violated.cycle))
@@ -360,7 +360,7 @@ class _SessionJudge:
         return {self.rules: findings}
 
 
-class _Causal(_SessionJudge):
+class _CausalJudge(_SessionJudge):
     """Judges one history for causal consistency alone."""
 
     def __init__(self, info: CheckerInfo, trace: ReadTrace, rules: Rules, spent: Spent) -> None:
@@ -379,7 +379,7 @@ class _Causal(_SessionJudge):
 
     def _invalid_verdict(self, findings: Findings) -> Verdict:
         trace = self.trace
-        explain = Explainer(trace, self.rules, guarantee="causal")
+        explain = SessionExplainer(trace, self.rules, guarantee="causal")
         anomalies = [explain.impossible(read) for read in trace.impossible[:ANOMALIES_MAX]]
         for read in findings.stale[:ANOMALIES_MAX]:
             anomalies.append(record_proven(explain.stale(read, findings.newer[read])))

@@ -34,7 +34,7 @@ from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.operations import NEVER
 
 Clock = NDArray[np.int32]
-"""Shape (width,), or (reads, width) for a block of reads. `_Clocks` says what the columns mean."""
+"""Shape (width,), or (reads, width) for a block of reads. `_VectorClocks` says what the columns mean."""
 NUMBERS_AT_ONCE: Final = 1 << 21
 """The maximum number of clock entries in one block of reads."""
 TIME_OVER: Final = "the time ran out before every read was looked at."
@@ -69,7 +69,7 @@ class Findings:
 # ── what each read has to see ────────────────────────────────────────────────────────────────────────────────────────
 
 
-class _Clocks:
+class _VectorClocks:
     """Propagates vector clocks, event by event.
 
     Column t of a clock is n if the writes among the first n operations of timeline t are visible. Without monotonic
@@ -259,7 +259,7 @@ class _Clocks:
 def judge(trace: ReadTrace, rules: Rules, spent: Callable[[], bool]) -> Findings:
     """Decide whether some order of the writes explains every read. Gives up when `spent` returns True."""
     findings = Findings()
-    clocks = _Clocks(trace, rules)
+    clocks = _VectorClocks(trace, rules)
     obligations = _Obligations(trace, rules, clocks.width)
     conditions: list[OrderConditions] = []
     for reads, views in clocks.views(spent):
@@ -283,7 +283,7 @@ def overwritten(trace: ReadTrace, rules: Rules, spent: Callable[[], bool]) -> Fi
     Such a read had to see another write of its key, which in turn implies the write that the read returned.
     """
     findings = Findings()
-    clocks = _Clocks(trace, rules)
+    clocks = _VectorClocks(trace, rules)
     clocks.keep = True
     obligations = _Obligations(trace, rules, clocks.width)
     timeline = trace.timeline.tolist()

@@ -37,7 +37,7 @@ IMPOSSIBLE: Final = {
 }
 
 
-class Explainer:
+class SessionExplainer:
     """Builds the anomalies of one history under one set of rules."""
 
     def __init__(self, trace: ReadTrace, rules: Rules, guarantee: str = "") -> None:

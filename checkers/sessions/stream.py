@@ -53,7 +53,7 @@ class Newest(NamedTuple):
 NOTHING_KNOWN: Final = Newest(version=OLDEST, by=None)
 
 
-class _Session:
+class _SessionVersions:
     """The newest versions that one session wrote and read, per key and overall."""
 
     __slots__ = ("newest_read", "newest_write", "read", "wrote")
@@ -91,7 +91,7 @@ class _Begun(msgspec.Struct, frozen=True):
     """
 
     op: Op
-    session: _Session
+    session: _SessionVersions
     key: _KeyVersions
     token: Token
     wrote: Newest
@@ -120,7 +120,7 @@ class StreamingSessions:
         self._initial = token_of(header.initial)
         self._header = header
         self._keys: dict[Token, _KeyVersions] = {}
-        self._sessions: dict[Any, _Session] = {}
+        self._sessions: dict[Any, _SessionVersions] = {}
         self._running: dict[int | str, _Begun] = {}
         self._finished = OLDEST
 
@@ -157,7 +157,7 @@ class StreamingSessions:
         name = op.process if op.session is None else ("", op.session)
         session = self._sessions.get(name)
         if session is None:
-            session = _Session()
+            session = _SessionVersions()
             self._sessions[name] = session
         token = op.key if type(op.key) is str else token_of(op.key)  # a string is its own token; this saves a call
         key = self._keys.get(token)

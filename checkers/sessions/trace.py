@@ -174,7 +174,7 @@ def trace_of(history: History) -> ReadTrace:
     readers = np.flatnonzero(is_read)
     writers = np.flatnonzero(~is_read)
     response = operations.response[row]
-    values = _Values(
+    values = _OperationValues(
         key=operations.key[row].astype(np.int64),
         value=effects.value[row],
         begun=operations.invoke[row],
@@ -188,7 +188,7 @@ def trace_of(history: History) -> ReadTrace:
     is_ambiguous = np.where(is_initial, candidates.in_time > 0, candidates.in_time > 1)
 
     # Then by versions, where several writes have the value.
-    versions = _Versions(
+    versions = _ReportedVersions(
         values,
         reported=_rank_versions(operations.generation[row], operations.log_index[row]),
         ended=response != NEVER,
@@ -295,7 +295,7 @@ def _returned_value(operations: Operations, row: int) -> Any:
     return result[2] if is_cas else result
 
 
-class _Candidates(NamedTuple):
+class _CandidateWrites(NamedTuple):
     """The writes that have the key and the value of each read. The arrays have the shape (reads,).
 
     Attributes:
@@ -315,7 +315,7 @@ class _Candidates(NamedTuple):
         return np.where(is_initial, of_initial_value, of_other_value)
 
 
-class _Values(NamedTuple):
+class _OperationValues(NamedTuple):
     """The key, value and interval of each operation. `ended` is NEVER if the history has no real time."""
 
     key: Column
@@ -323,7 +323,7 @@ class _Values(NamedTuple):
     begun: Column
     ended: Column
 
-    def candidates(self, writers: Column, readers: Column) -> _Candidates:
+    def candidates(self, writers: Column, readers: Column) -> _CandidateWrites:
         """Find, among some writes, those that some reads may have returned."""
         value_count = int(self.value.max(initial=0)) + 1
         writer_of_value = np.full(value_count, -1)
@@ -334,9 +334,9 @@ class _Values(NamedTuple):
         first = writer_of_value[self.value[readers]]
         exists = (first >= 0) & (self.key[first] == self.key[readers])
         in_time = exists & (self.begun[first] < self.ended[readers])
-        return _Candidates(total=exists.astype(np.int64), in_time=in_time.astype(np.int64), first=first)
+        return _CandidateWrites(total=exists.astype(np.int64), in_time=in_time.astype(np.int64), first=first)
 
-    def _candidates_by_sorting(self, writers: Column, readers: Column) -> _Candidates:
+    def _candidates_by_sorting(self, writers: Column, readers: Column) -> _CandidateWrites:
         # A group is the writes of one value to one key.
         name = pair_codes(self.key, self.value)
         names, group_of_write = np.unique(name[writers], return_inverse=True)
@@ -351,14 +351,14 @@ class _Values(NamedTuple):
         start = np.searchsorted(sort_keys, floor)
         stop = np.searchsorted(sort_keys, floor + span)
         stop_in_time = np.searchsorted(sort_keys, floor + np.minimum(self.ended[readers], span - 1))
-        return _Candidates(
+        return _CandidateWrites(
             total=np.where(exists, stop - start, 0),
             in_time=np.where(exists, stop_in_time - start, 0),
             first=writers[order][np.minimum(start, len(order) - 1)],
         )
 
 
-class _Versions:
+class _ReportedVersions:
     """The versions that operations reported, as far as they can be believed.
 
     Attributes:
@@ -367,7 +367,7 @@ class _Versions:
     """
 
     def __init__(
-        self, values: _Values, reported: Column, ended: Marks, readers: Column, writers: Column, source: Column
+        self, values: _OperationValues, reported: Column, ended: Marks, readers: Column, writers: Column, source: Column
     ) -> None:
         """`reported` and `ended` have an entry for each operation, and `source` has one for each of `readers`."""
         self.values = values

@@ -31,7 +31,7 @@ from numpy.typing import NDArray
 from splitbrain.checkers.certificates.staleness import verify_staleness
 from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.staleness.samples import Samples, samples_of
-from splitbrain.checkers.staleness.zones import FOREVER, Zones
+from splitbrain.checkers.staleness.zones import FOREVER, KeyZones
 from splitbrain.checkers.wording import format_key, format_plain, format_version
 from splitbrain.harness.history import History
 from splitbrain.harness.history.faults import fault_windows
@@ -162,7 +162,7 @@ class _Measurement:
             if self.budget.spent():
                 self.least_k[key] = None
                 continue
-            k = self.least_k[key] = Zones.of(by_index).least_k()
+            k = self.least_k[key] = KeyZones.of(by_index).least_k()
             name = "keys_k_open" if k is None else f"keys_{k}_atomic"
             counts[name] = counts.get(name, 0) + 1
             if by_time is None:
@@ -171,7 +171,7 @@ class _Measurement:
             if k == 1 and ordered:  # linearizable by event order, and therefore by time
                 self.gamma_ns[at] = 0
                 continue
-            zones = Zones.of(by_time)
+            zones = KeyZones.of(by_time)
             gammas.append(zones.gamma())
             deltas.append(min(zones.delta(), FOREVER))
             self.gamma_ns[at] = zones.gammas()

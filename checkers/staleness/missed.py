@@ -27,7 +27,7 @@ Column = NDArray[np.int64]
 
 
 @dataclass(frozen=True)
-class Reads:
+class ReadsToJudge:
     """Reads to judge; `row` is in `Operations`, `moment` when each began, as an event index."""
 
     row: Column
@@ -47,7 +47,7 @@ class Writes:
 
 
 @dataclass(frozen=True)
-class Missed:
+class MissedCounts:
     """For each read: k, and the first and the newest write that it missed, as indices into `Writes` or -1."""
 
     k: Column
@@ -55,10 +55,10 @@ class Missed:
     newest: Column
 
 
-def count(reads: Reads, writes: Writes) -> Missed:
+def count(reads: ReadsToJudge, writes: Writes) -> MissedCounts:
     """Count the writes that each read missed."""
     reads_count = len(reads.row)
-    missed = Missed(*(np.full(reads_count, fill, np.int64) for fill in (1, -1, -1)))
+    missed = MissedCounts(*(np.full(reads_count, fill, np.int64) for fill in (1, -1, -1)))
     if not len(writes.row) or not reads_count:
         return missed
     _, levels = np.unique(np.concatenate([writes.level, reads.level]), return_inverse=True)

@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.sessions.trace import NOTHING, UNKNOWN, Column, ReadTrace, trace_of
-from splitbrain.checkers.staleness.missed import Missed, Reads, Writes, count
+from splitbrain.checkers.staleness.missed import MissedCounts, ReadsToJudge, Writes, count
 from splitbrain.checkers.staleness.zones import FOREVER, Done
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import NEVER
@@ -33,9 +33,9 @@ class Samples:
             the rows of its reads.
     """
 
-    reads: Reads
+    reads: ReadsToJudge
     writes: Writes
-    missed: Missed
+    missed: MissedCounts
     exact: NDArray[np.bool_]
     keys: int
     keys_by_versions: int
@@ -55,7 +55,7 @@ def samples_of(history: History) -> Samples:
     value_level = np.append(np.where(t.believed[t.key], t.version, np.minimum(t.response, first_read)), NOTHING)
     write_level = np.where(t.believed[t.key], t.version, t.invoke)
     done = t.writes[over[t.writes] != NEVER]
-    reads = Reads(t.row[numbers], t.key[numbers], value_level[t.source[numbers]], t.invoke[numbers])
+    reads = ReadsToJudge(t.row[numbers], t.key[numbers], value_level[t.source[numbers]], t.invoke[numbers])
     writes = Writes(t.row[done], t.key[done], write_level[done], over[done])
     return Samples(
         reads, writes, count(reads, writes), t.believed[t.key[numbers]], len(t.keys), int(t.believed[t.keys].sum()),

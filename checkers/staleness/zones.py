@@ -47,7 +47,7 @@ class Done(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Zones:
+class KeyZones:
     """The zones of one key.
 
     Attributes:
@@ -64,7 +64,7 @@ class Zones:
     wrote: Times
 
     @classmethod
-    def of(cls, done: Done) -> Zones:
+    def of(cls, done: Done) -> KeyZones:
         """Compute the zones. The initial value counts as written before everything else."""
         count = 1 + int(done.value.max(initial=0))
         f = np.full(count, FOREVER)
@@ -178,7 +178,7 @@ class Zones:
         return None
 
 
-class _Operation(NamedTuple):
+class _ZoneOperation(NamedTuple):
     """One operation, as in `Done`."""
 
     reads: bool
@@ -190,7 +190,7 @@ class _Operation(NamedTuple):
 def _k_atomic(done: Done, k: int) -> bool | None:
     """Whether some real-time order lets every read return one of the last k writes; None if the search gives up."""
     columns = (column.tolist() for column in done)
-    ops = sorted((_Operation(*op) for op in zip(*columns, strict=True)), key=lambda op: op.begin)
+    ops = sorted((_ZoneOperation(*op) for op in zip(*columns, strict=True)), key=lambda op: op.begin)
     start: tuple[int, tuple[int, ...]] = (0, (0,))
     todo: list[tuple[int, tuple[int, ...]]] = [start]
     tried = {start}

@@ -8,6 +8,6 @@ from splitbrain.checkers.datatypes.counter_stream import StreamingCounter
 from splitbrain.checkers.linearizability.register_stream import StreamingRegister
 from splitbrain.checkers.sessions.stream import StreamingSessions
 from splitbrain.checkers.streaming.protocol import StreamingChecker
-from splitbrain.checkers.streaming.watch import Watch
+from splitbrain.checkers.streaming.watch import StreamMonitor
 
-__all__ = ["StreamingChecker", "StreamingCounter", "StreamingRegister", "StreamingSessions", "Watch"]
+__all__ = ["StreamMonitor", "StreamingChecker", "StreamingCounter", "StreamingRegister", "StreamingSessions"]

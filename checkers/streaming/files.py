@@ -58,7 +58,7 @@ def check_stream(path: Path, changes: Mapping[str, Any] | None = None, budget: B
         problem = f"it is of the model {model}, and only {', '.join(MODELS)} can be" if model else "no --model is given"
         raise StreamError(problem)
     checker = MODELS[model](stream.header)
-    tally = _Tally(stream.header)
+    tally = _FileSummary(stream.header)
     unread = ""
     for events in stream:
         if budget is not None and budget.spent():
@@ -99,7 +99,7 @@ def _mark_incomplete(verdict: Verdict, why: str) -> Verdict:
     return as_unknown(verdict, f"{why}; nothing was wrong so far.")
 
 
-class _Tally:
+class _FileSummary:
     """Counts events and collects faults for the result."""
 
     def __init__(self, header: Header) -> None:

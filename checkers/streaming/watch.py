@@ -1,6 +1,6 @@
 """Watches a run with streaming checkers and reports the first violation.
 
-    watch = Watch([StreamingRegister(header)])
+    watch = StreamMonitor([StreamingRegister(header)])
     watch.event(op)       None, or a sentence as soon as something is wrong
 
 Limits: stops at the first violation. The offline checkers find the others.
@@ -15,7 +15,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.verdict import Anomaly
 
 
-class Watch:
+class StreamMonitor:
     """Several streaming checkers on one stream of events."""
 
     def __init__(self, checkers: Sequence[StreamingChecker]) -> None:

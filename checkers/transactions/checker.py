@@ -35,8 +35,8 @@ from splitbrain.checkers.transactions.kinds import KINDS
 from splitbrain.checkers.transactions.phantoms import allow_phantoms
 from splitbrain.checkers.transactions.reading import LongHistory
 from splitbrain.checkers.transactions.registers import Registers
-from splitbrain.checkers.transactions.strong import Outcome, Strong
-from splitbrain.checkers.transactions.table import Table, table_of
+from splitbrain.checkers.transactions.strong import Strong, StrongResult
+from splitbrain.checkers.transactions.table import TransactionTable, table_of
 from splitbrain.checkers.transactions.uncommitted import Uncommitted
 from splitbrain.checkers.transactions.weak import Weak, WeakOutcome
 from splitbrain.checkers.transactions.witness import Shrinking
@@ -122,12 +122,12 @@ class Transactions:
         level = self.choose_level(history.header)
         with gc_paused():
             table = history.table if isinstance(history, LongHistory) else table_of(history)
-            verdict = _Judge(self.info.name, history.header, table, level, budget).verdict()
+            verdict = _IsolationJudge(self.info.name, history.header, table, level, budget).verdict()
             if verdict.answer != "valid" or not (level.allows_phantoms and table.scans):
                 return verdict
             # That judged only the rows that scans returned. What they did not return must still be read committed.
             committed = broken_by(COMMITTED, level.order)[0]
-            absences = _Judge(self.info.name, history.header, table, committed, budget).verdict()
+            absences = _IsolationJudge(self.info.name, history.header, table, committed, budget).verdict()
             return verdict if absences.answer == "valid" else absences
 
     def choose_level(self, header: Header) -> Level:
@@ -141,7 +141,7 @@ class Transactions:
 
 
 @dataclass
-class _Answer:
+class _LevelResult:
     """The result for one level. `why_not` is the reason if it is inconclusive."""
 
     anomalies: list[Anomaly]
@@ -150,10 +150,10 @@ class _Answer:
     why_not: str = ""
 
 
-class _Judge:
+class _IsolationJudge:
     """Judges one history at the requested level."""
 
-    def __init__(self, name: str, header: Header, table: Table, level: Level, budget: Budget) -> None:
+    def __init__(self, name: str, header: Header, table: TransactionTable, level: Level, budget: Budget) -> None:
         if level.allows_phantoms and table.scans:
             table = allow_phantoms(Facts(table, header.initial))
         self.name = name
@@ -177,7 +177,7 @@ class _Judge:
             findings = [finding for finding in findings if finding.rule in kept]
         rules = {finding.rule for finding in findings}
         total = sum(number for rule, number in facts.counts.items() if rule in rules) - len(findings)
-        result = _Answer(
+        result = _LevelResult(
             [self.words.finding(finding, self._name_guarantee(finding.strength, 0)) for finding in findings],
             {},
             [level for finding in findings for level in broken_by(finding.strength, 0)],
@@ -232,7 +232,7 @@ class _Judge:
                 answers.setdefault(level.name, "unknown")
         return answers
 
-    def _check_order(self, result: _Answer) -> None:
+    def _check_order(self, result: _LevelResult) -> None:
         """Search for an order, and update `result` in place, so that it survives a timeout."""
         if self.budget.spent():
             return
@@ -249,7 +249,7 @@ class _Judge:
 
     # ── one level ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _judge(self, level: Level) -> _Answer:
+    def _judge(self, level: Level) -> _LevelResult:
         """Search for an order at one level. `Facts` has already checked single reads."""
         checkable = level if self.real_time or level.order < REAL_TIME else Level(level.name, level.strength, SESSION)
         if level.strength == UNCOMMITTED:
@@ -282,19 +282,19 @@ class _Judge:
         indices: list[int] = self.table.invoke[rows].tolist()
         return indices
 
-    def _judge_uncommitted(self, level: Level) -> _Answer:
+    def _judge_uncommitted(self, level: Level) -> _LevelResult:
         answer = self._judge_graph(self.uncommitted.graph, level)
         for finding in self.uncommitted.findings:
             answer.anomalies.append(self.words.finding(finding, self._name_guarantee(UNCOMMITTED, NO_ORDER)))
             answer.broken += LEVELS
         return answer
 
-    def _judge_graph(self, graph: DependencyGraph, level: Level) -> _Answer:
+    def _judge_graph(self, graph: DependencyGraph, level: Level) -> _LevelResult:
         """Judge a level that forbids every cycle of a graph, and nothing else."""
         commits, parts = graph.serial(level.order)
         if commits is None:
             return self._report_cycles(graph.find_cycles(parts, level))
-        return _Answer([], self._make_certificate(commits=self._list_invocations(commits)), [])
+        return _LevelResult([], self._make_certificate(commits=self._list_invocations(commits)), [])
 
     def _find_serial_order(self, order: int) -> Any:
         """Return the rows in a serial order that keeps `order`, if one is found without a search; else None."""
@@ -302,30 +302,30 @@ class _Judge:
             return None
         return self.strong.serial(order)[0]
 
-    def _judge_weak(self, level: Level) -> _Answer:
+    def _judge_weak(self, level: Level) -> _LevelResult:
         serial = self._find_serial_order(level.order)
         if serial is not None:
-            return _Answer([], self._make_certificate(order=self._list_invocations(serial)), [])
+            return _LevelResult([], self._make_certificate(order=self._list_invocations(serial)), [])
         outcome = WeakOutcome()
         if level.strength == CAUSAL and level.order == NO_ORDER:  # with sessions, the clocks are far smaller
             outcome = Weak(self.facts, self.strong.weak_edges, replace(level, order=SESSION)).judge()
         if outcome.order is None:
             outcome = Weak(self.facts, self.strong.weak_edges, level).judge()
         if outcome.order is not None:
-            return _Answer([], self._make_certificate(commits=self._list_invocations(outcome.order)), [])
+            return _LevelResult([], self._make_certificate(commits=self._list_invocations(outcome.order)), [])
         anomalies = [
             self.words.weak_cycle(cycle, outcome.ways, level, self._name_guarantee(level.strength, level.order))
             for cycle in outcome.cycles[:ANOMALIES_MAX]
         ]
         broken = broken_by(level.strength, level.order) if anomalies else []
-        return _Answer(anomalies, {}, broken, outcome.why_not)
+        return _LevelResult(anomalies, {}, broken, outcome.why_not)
 
-    def _judge_strong(self, level: Level) -> _Answer:
+    def _judge_strong(self, level: Level) -> _LevelResult:
         outcome = self.strong.judge(level)
         if outcome.serial is not None:
-            return _Answer([], self._make_certificate(order=self._list_invocations(outcome.serial)), [])
+            return _LevelResult([], self._make_certificate(order=self._list_invocations(outcome.serial)), [])
         if outcome.pairs is not None:
-            return _Answer([], self._certify_snapshots(outcome), [])
+            return _LevelResult([], self._certify_snapshots(outcome), [])
         answer = self._report_cycles(outcome.cycles)
         answer.why_not = outcome.why_not
         if outcome.proof is not None:
@@ -333,8 +333,8 @@ class _Judge:
             answer.broken += broken_by(level.strength, level.order)
         return answer
 
-    def _report_cycles(self, cycles: Sequence[Cycle]) -> _Answer:
-        answer = _Answer([], {}, [])
+    def _report_cycles(self, cycles: Sequence[Cycle]) -> _LevelResult:
+        answer = _LevelResult([], {}, [])
         for cycle in cycles:
             strength = cycle.strength
             if any(self.table.status[link.source] != OK for link in cycle.links):
@@ -343,11 +343,11 @@ class _Judge:
             answer.broken += broken_by(strength, cycle.order)
         return answer
 
-    def _judge_registers(self, level: Level) -> _Answer:
+    def _judge_registers(self, level: Level) -> _LevelResult:
         """Judge registers by their possible writers, and shrink a violation to a witness."""
         outcome = self.registers.judge(level)
         if outcome.broken_by is None:
-            return _Answer([], self._make_certificate(**outcome.certificate), [], outcome.why_not)
+            return _LevelResult([], self._make_certificate(**outcome.certificate), [], outcome.why_not)
         end_s = self.budget.left_s() * (1 - WITNESS_SHARE)
         with overtime():
             problem = self.registers.problem(level)
@@ -360,9 +360,9 @@ class _Judge:
                 lowest.append(other)
         lowest = lowest or [level]
         anomaly = WitnessWords(self.words, witness).anomaly(lowest[0])
-        return _Answer([anomaly], {}, [each for one in lowest for each in broken_by(one.strength, one.order)])
+        return _LevelResult([anomaly], {}, [each for one in lowest for each in broken_by(one.strength, one.order)])
 
-    def _certify_snapshots(self, outcome: Outcome) -> dict[str, Any]:
+    def _certify_snapshots(self, outcome: StrongResult) -> dict[str, Any]:
         """Certify snapshot isolation by starts and commits, and its parallel kind by version orders."""
         assert outcome.pairs is not None
         if self.level.strength == PARALLEL:
@@ -374,7 +374,7 @@ class _Judge:
 
     # ── weaker levels ────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _judge_weaker_levels(self, result: _Answer) -> None:
+    def _judge_weaker_levels(self, result: _LevelResult) -> None:
         """Judge the weaker levels too, to find the weakest ones that are broken."""
         limit = WEAKER_WITH_REPEATS_MAX if self.facts.repeats or self.registers.answers else WEAKER_MAX
         self.registers.budget = Budget(min(WEAKER_SEARCH_S, self.budget.left_s()), self.budget.now_ns)
@@ -385,7 +385,7 @@ class _Judge:
         for strength in range(self.level.strength + 1):
             # If the form with the most order is kept, so are the others. Otherwise, the weakest broken one is reported.
             forms = [level for level in LEVELS if level.strength == strength and self.level.implies(level)]
-            weakest_broken = _Answer([], {}, [])
+            weakest_broken = _LevelResult([], {}, [])
             try:
                 for level in reversed(forms):
                     is_broken = level in result.broken or level in weakest_broken.broken

@@ -16,7 +16,7 @@ from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.graph import barriers, sessions
 from splitbrain.checkers.transactions.inference import ImpossibleError
-from splitbrain.checkers.transactions.possible_writers import Problem
+from splitbrain.checkers.transactions.possible_writers import RegisterProblem
 from splitbrain.checkers.transactions.table import Ints
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.levels import REAL_TIME, SESSION
@@ -28,7 +28,7 @@ def build_committed_graph(facts: Facts, edges: Edges) -> DependencyGraph:
     return DependencyGraph(facts.table, edges.select(chosen), hubs=0, happened=facts.happened)
 
 
-def order_commits(problem: Problem, order: int) -> Ints:
+def order_commits(problem: RegisterProblem, order: int) -> Ints:
     """Order transactions on registers whose values repeat.
 
     A commit never prevents another one. So it is safe to commit any transaction whose predecessors have committed and
@@ -82,7 +82,7 @@ def order_commits(problem: Problem, order: int) -> Ints:
     return np.array(commits, np.int64)
 
 
-def _list_required_edges(problem: Problem, order: int) -> tuple[Ints, Ints, int]:
+def _list_required_edges(problem: RegisterProblem, order: int) -> tuple[Ints, Ints, int]:
     """Return the sources and targets of the edges of an order, and how many barriers they use."""
     if order == REAL_TIME:
         sources, targets, moments = barriers(problem.invoke, problem.response)

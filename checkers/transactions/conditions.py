@@ -41,7 +41,7 @@ class UnsolvableError(Exception):
         self.conditions = conditions
 
 
-class UndecidedError(Exception):
+class OpenConditionsError(Exception):
     """Some conditions stay open; the message says how many."""
 
 
@@ -106,7 +106,7 @@ class Conditions:
 
         Raises:
             UnsolvableError: No solution exists.
-            UndecidedError: The time or the granted work ran out.
+            OpenConditionsError: The time or the granted work ran out.
         """
         self.steps_left -= STEPS_PER_CONDITION * len(self.conditions)
         names = {number: statement for statement, number in self._numbers.items()}
@@ -200,7 +200,7 @@ class Conditions:
         try:
             true = self._solve_part(part, holds)
         except (OutOfTimeError, OutOfStepsError):
-            raise UndecidedError(self.describe_open(numbers)) from None
+            raise OpenConditionsError(self.describe_open(numbers)) from None
         if true is None:
             raise UnsolvableError(numbers)
         return true

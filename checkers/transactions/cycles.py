@@ -25,7 +25,7 @@ import numpy as np
 
 from splitbrain.checkers.transactions.dependencies import RW, THROUGH, UP, WR, WW, Edges
 from splitbrain.checkers.transactions.graph import barriers, sessions
-from splitbrain.checkers.transactions.table import Ints, Table
+from splitbrain.checkers.transactions.table import Ints, TransactionTable
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint, overtime
 from splitbrain.harness.history.levels import (
     COMMITTED,
@@ -57,7 +57,7 @@ SUFFIXES: Final = {NO_ORDER: "", SESSION: "-process", REAL_TIME: "-realtime"}
 WORDS: Final = {WW: "ww", UP: "ww", WR: "wr", RW: "rw", SO: "so", RT: "rt"}
 
 
-class Link(NamedTuple):
+class CycleEdge(NamedTuple):
     """An edge between two rows. `first` and `then` are the steps that cause it, or -1."""
 
     source: int
@@ -71,7 +71,7 @@ class Link(NamedTuple):
 class Cycle:
     """A closed path of links. `component` is the first row and the size of its strongly connected one, if known."""
 
-    links: tuple[Link, ...]
+    links: tuple[CycleEdge, ...]
     component: tuple[int, int] | None = None
 
     @property
@@ -115,7 +115,7 @@ class Component:
     arcs: list[list[Arc]] = field(default_factory=list)
 
     @classmethod
-    def of(cls, members: Ints, edges: Edges, table: Table, order: int) -> Component:
+    def of(cls, members: Ints, edges: Edges, table: TransactionTable, order: int) -> Component:
         """Build the graph of a component.
 
         Args:
@@ -154,7 +154,7 @@ class Component:
             for target, then in writers[:1] if too_many and index else writers:
                 self.arcs[source].append((target, RW, first, then))
 
-    def _add_order(self, table: Table, members: Ints, order: int) -> None:
+    def _add_order(self, table: TransactionTable, members: Ints, order: int) -> None:
         if order == SESSION:
             for earlier, later in zip(*sessions(table.session[members], table.response[members]), strict=True):
                 self.arcs[int(earlier)].append((int(later), SO, -1, -1))
@@ -297,10 +297,10 @@ class Component:
             state = before
         if arc is not None:
             path.append((start, arc))
-        return remove_barriers([Link(node, *step) for node, step in reversed(path)], self.rows)
+        return remove_barriers([CycleEdge(node, *step) for node, step in reversed(path)], self.rows)
 
 
-def remove_barriers(links: Sequence[Link], rows: list[int]) -> Cycle:
+def remove_barriers(links: Sequence[CycleEdge], rows: list[int]) -> Cycle:
     """Translate a cycle from nodes to rows. Nodes beyond `rows` are barriers; each run of them becomes one RT link."""
     count = len(rows)
     turn = next(i for i, link in enumerate(links) if link.source < count)
@@ -309,7 +309,7 @@ def remove_barriers(links: Sequence[Link], rows: list[int]) -> Cycle:
     for node, target, kind, first, then in (*links[turn:], *links[:turn]):
         source = node if node < count else source
         if target < count:
-            translated.append(Link(rows[source], rows[target], kind if node < count else RT, first, then))
+            translated.append(CycleEdge(rows[source], rows[target], kind if node < count else RT, first, then))
     return Cycle(tuple(translated))
 
 
@@ -319,7 +319,7 @@ def _is_allowed(kind: int, after_rw: bool, kinds: set[int] | int) -> bool:
     return kind != RW or kinds == SERIAL or (kinds == SNAPSHOT and not after_rw)
 
 
-def weakest_cycles(members: Ints, edges: Edges, table: Table, strength: int, order: int) -> list[Cycle]:
+def weakest_cycles(members: Ints, edges: Edges, table: TransactionTable, strength: int, order: int) -> list[Cycle]:
     """Find the weakest cycle of a component, and any weaker kinds that appear with session order or real time.
 
     Args:
@@ -340,7 +340,9 @@ def weakest_cycles(members: Ints, edges: Edges, table: Table, strength: int, ord
     return [Cycle(cycle.links, (int(rows.min()), len(rows))) for cycle in cycles]
 
 
-def _find_weakest_cycles(members: Ints, edges: Edges, table: Table, strength: int, order: int) -> Iterator[Cycle]:
+def _find_weakest_cycles(
+    members: Ints, edges: Edges, table: TransactionTable, strength: int, order: int
+) -> Iterator[Cycle]:
     bound = strength + 1
     for kept_order in range(order + 1):
         part = Component.of(members, edges, table, kept_order)
@@ -354,7 +356,7 @@ def _find_weakest_cycles(members: Ints, edges: Edges, table: Table, strength: in
                 break
 
 
-def _find_any_cycle(members: Ints, edges: Edges, table: Table, strength: int, order: int) -> list[Cycle]:
+def _find_any_cycle(members: Ints, edges: Edges, table: TransactionTable, strength: int, order: int) -> list[Cycle]:
     """After the time is up, look briefly for a cycle that the level forbids, since the component may prove one."""
     with overtime():
         part = Component.of(members, edges, table, order)

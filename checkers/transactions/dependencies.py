@@ -47,7 +47,7 @@ class Edges(NamedTuple):
 
 
 @dataclass
-class Versions:
+class VersionOrder:
     """The order of the versions of each key, laid out as in `Facts`, but including registers.
 
     Attributes:
@@ -62,14 +62,14 @@ class Versions:
     unseen: Ints
 
 
-def versions_of(facts: Facts, neighbours: bool = True) -> Versions:
+def versions_of(facts: Facts, neighbours: bool = True) -> VersionOrder:
     """Order the versions of each key as far as the reads allow.
 
     Args:
         neighbours: Whether to assume that no update is lost, so that a read and a write give consecutive versions.
     """
     if not neighbours:
-        return Versions(facts.order, facts.starts, facts.lengths, facts.is_list, facts.unseen)
+        return VersionOrder(facts.order, facts.starts, facts.lengths, facts.is_list, facts.unseen)
     lists = _extend_lists(facts)
     known = facts.is_list.copy()
     chains: dict[int, list[int]] = {}
@@ -81,7 +81,7 @@ def versions_of(facts: Facts, neighbours: bool = True) -> Versions:
     known |= ~wrote
     known[list(chains)] = True
     if not chains:
-        return Versions(lists.order, lists.starts, lists.lengths, known, lists.unseen)
+        return VersionOrder(lists.order, lists.starts, lists.lengths, known, lists.unseen)
     lengths = lists.lengths.copy()
     lengths[list(chains)] = [len(chain) for chain in chains.values()]
     starts = np.cumsum(lengths) - lengths
@@ -89,10 +89,10 @@ def versions_of(facts: Facts, neighbours: bool = True) -> Versions:
     order[concat_ranges(starts[facts.is_list], lengths[facts.is_list])] = lists.order
     for key, chain in chains.items():
         order[starts[key] : starts[key] + len(chain)] = chain
-    return Versions(order, starts, lengths, known, lists.unseen)
+    return VersionOrder(order, starts, lengths, known, lists.unseen)
 
 
-def _extend_lists(facts: Facts) -> Versions:
+def _extend_lists(facts: Facts) -> VersionOrder:
     """Extend the order of each list by the append of the only transaction that read its last version and appended."""
     step, _, depth = facts.reads
     key = facts.table.step_key[step]
@@ -105,14 +105,14 @@ def _extend_lists(facts: Facts) -> Versions:
     updates = updates[alone]
     key = key[alone]
     if not len(updates):
-        return Versions(facts.order, facts.starts, facts.lengths, facts.is_list, facts.unseen)
+        return VersionOrder(facts.order, facts.starts, facts.lengths, facts.is_list, facts.unseen)
     by_key = np.argsort(key, kind="stable")
     ends = facts.starts[key[by_key]] + facts.lengths[key[by_key]]
     order = np.insert(facts.order, ends, updates[by_key])
     lengths = facts.lengths.copy()
     lengths[key] += 1
     unseen = facts.unseen[~np.isin(facts.unseen, updates)]
-    return Versions(order, np.cumsum(lengths) - lengths, lengths, facts.is_list, unseen)
+    return VersionOrder(order, np.cumsum(lengths) - lengths, lengths, facts.is_list, unseen)
 
 
 def final_writes(facts: Facts) -> Ints:
@@ -154,7 +154,7 @@ def _link_versions(pairs: list[tuple[int, int]]) -> list[int] | None:
     return chain if len(chain) == len(pairs) else None
 
 
-def dependencies(facts: Facts, versions: Versions) -> tuple[Edges, int]:
+def dependencies(facts: Facts, versions: VersionOrder) -> tuple[Edges, int]:
     """Return all edges, and the number of hubs. Hubs are numbered after the transactions."""
     txn = facts.table.step_txn.astype(np.int64)
     key_of = facts.table.step_key
@@ -197,7 +197,7 @@ def dependencies(facts: Facts, versions: Versions) -> tuple[Edges, int]:
 Part = tuple[Ints, Ints, int, Ints, Ints]
 
 
-def _link_unseen(facts: Facts, versions: Versions, last_reads: Ints) -> tuple[list[Part], int]:
+def _link_unseen(facts: Facts, versions: VersionOrder, last_reads: Ints) -> tuple[list[Part], int]:
     """Return the edges to unread appends, from the writer and the readers of the last version."""
     txn = facts.table.step_txn.astype(np.int64)
     key_of = facts.table.step_key

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from splitbrain.checkers.transactions.cycles import Cycle, weakest_cycles
 from splitbrain.checkers.transactions.dependencies import Edges
 from splitbrain.checkers.transactions.graph import UNIT, barriers, components, converge, sessions
-from splitbrain.checkers.transactions.table import Ints, Table
+from splitbrain.checkers.transactions.table import Ints, TransactionTable
 from splitbrain.harness.base.deadline import TimeIsUp, checkpoint
 from splitbrain.harness.history.levels import REAL_TIME, SESSION, Level
 from splitbrain.harness.history.operations import NEVER
@@ -31,7 +31,7 @@ class DependencyGraph:
         happened: For each transaction, whether it takes part.
     """
 
-    def __init__(self, table: Table, edges: Edges, hubs: int, happened: NDArray[np.bool_]) -> None:
+    def __init__(self, table: TransactionTable, edges: Edges, hubs: int, happened: NDArray[np.bool_]) -> None:
         self.table = table
         self.edges = edges
         self.hubs = hubs

@@ -23,7 +23,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.transactions.scans import get_initial
-from splitbrain.checkers.transactions.table import APPEND, NO_LIST, NULL, READ, WRITE, Ints, Table
+from splitbrain.checkers.transactions.table import APPEND, NO_LIST, NULL, READ, WRITE, Ints, TransactionTable
 from splitbrain.harness.history.levels import ATOMIC, COMMITTED, PARALLEL, UNCOMMITTED
 from splitbrain.harness.history.operations import FAIL, INFO, OK
 from splitbrain.harness.history.scans import select_rows
@@ -65,7 +65,7 @@ class StepAnomaly(NamedTuple):
         return STRENGTHS[self.rule]
 
 
-class Reads(NamedTuple):
+class ExternalReads(NamedTuple):
     """The reads of what other transactions wrote, as columns.
 
     Attributes:
@@ -101,7 +101,7 @@ class Facts:
         repeats: Whether some read of a register may have several possible writers.
     """
 
-    table: Table
+    table: TransactionTable
     initial: Any = None
     findings: list[StepAnomaly] = field(default_factory=list)
     counts: dict[str, int] = field(default_factory=dict)
@@ -132,7 +132,7 @@ class Facts:
         self.happened = table.status == OK
         self.happened[table.step_txn[seen]] = True
         self._find_unseen()
-        self.reads = Reads(*(np.concatenate(both) for both in zip(self.list_reads, registers, strict=True)))
+        self.reads = ExternalReads(*(np.concatenate(both) for both in zip(self.list_reads, registers, strict=True)))
         self._check_lost_updates()
         self._check_rows()
 
@@ -310,7 +310,7 @@ class Facts:
         if not self.is_list.any():
             none = np.zeros(0, np.int64)
             self._order_versions(none, table.step_key[:0])
-            self.list_reads = Reads(none, none, none)
+            self.list_reads = ExternalReads(none, none, none)
             self.whole_list_reads = none
             return
         of_list = self.is_list[table.step_key]
@@ -493,7 +493,7 @@ class Facts:
         version = np.where(depth > 0, self.order[self.starts[keys] + depth - 1] if len(self.order) else -1, -1)
         self._check_intermediate(steps, version)
         self._check_repeatable(steps, depth)
-        self.list_reads = Reads(steps, version, depth)
+        self.list_reads = ExternalReads(steps, version, depth)
         return steps[future]
 
     def _check_intermediate(self, steps: Ints, version: Ints) -> None:
@@ -523,7 +523,7 @@ class Facts:
 
     # ── registers ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _check_registers(self) -> Reads:
+    def _check_registers(self) -> ExternalReads:
         """Check all reads of registers, and return those that saw another transaction or the initial state."""
         table = self.table
         steps = np.flatnonzero((table.step_f == READ) & ~self.is_list[table.step_key])
@@ -556,7 +556,7 @@ class Facts:
         fine = np.ones(len(steps), bool)
         fine[failed] = False
         fine[future] = False
-        return Reads(steps[fine], writes[fine], np.full(int(fine.sum()), -1))
+        return ExternalReads(steps[fine], writes[fine], np.full(int(fine.sum()), -1))
 
     def _check_rows(self) -> None:
         """Report the scans that returned a row outside their range, or one that fails their predicate."""

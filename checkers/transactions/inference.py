@@ -22,7 +22,7 @@ from typing import Final
 
 import numpy as np
 
-from splitbrain.checkers.transactions.possible_writers import INITIAL, Problem
+from splitbrain.checkers.transactions.possible_writers import INITIAL, RegisterProblem
 from splitbrain.checkers.transactions.precedence import ContradictionError, Mask, Precedence
 from splitbrain.checkers.transactions.table import Ints
 from splitbrain.harness.base.deadline import checkpoint
@@ -45,7 +45,7 @@ class ImpossibleError(Exception):
 class WritersByChain:
     """The acknowledged writers of each key in each chain, in order."""
 
-    def __init__(self, problem: Problem, precedence: Precedence) -> None:
+    def __init__(self, problem: RegisterProblem, precedence: Precedence) -> None:
         chains = precedence.chains
         writes = np.flatnonzero(problem.ok[problem.write_txn])
         txn = problem.write_txn[writes]
@@ -96,7 +96,7 @@ class Inference:
         single: Whether each read has only one possible writer left. `writer` then names it.
     """
 
-    problem: Problem
+    problem: RegisterProblem
     precedence: Precedence
     visible: Precedence | None = None
     sees: str = "everything"

@@ -17,7 +17,7 @@ from typing import Final
 import numpy as np
 
 from splitbrain.checkers.transactions.clause_learning import Arc
-from splitbrain.checkers.transactions.conditions import Conditions, Statement, UndecidedError
+from splitbrain.checkers.transactions.conditions import Conditions, OpenConditionsError, Statement
 from splitbrain.checkers.transactions.inference import Inference
 from splitbrain.checkers.transactions.possible_writers import INITIAL
 from splitbrain.checkers.transactions.precedence import Mask, Precedence
@@ -106,7 +106,7 @@ class Ordering:
 
         Raises:
             UnsolvableError: No such order exists.
-            UndecidedError: The search ran out of time, steps or rounds.
+            OpenConditionsError: The search ran out of time, steps or rounds.
         """
         self.order = Order(self.precedence, np.tile(self.problem.invoke, self.precedence.steps))
         for _ in range(ROUNDS_MAX):
@@ -128,8 +128,8 @@ class Ordering:
             }
         raise self._give_up()
 
-    def _give_up(self) -> UndecidedError:
-        return UndecidedError(self.conditions.describe_open(range(len(self.conditions.conditions))))
+    def _give_up(self) -> OpenConditionsError:
+        return OpenConditionsError(self.conditions.describe_open(range(len(self.conditions.conditions))))
 
     # ── a run on an empty store ──────────────────────────────────────────────────────────────────────────────────────
 

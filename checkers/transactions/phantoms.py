@@ -13,11 +13,11 @@ from dataclasses import replace
 import numpy as np
 
 from splitbrain.checkers.transactions.facts import Facts
-from splitbrain.checkers.transactions.table import READ, Table
+from splitbrain.checkers.transactions.table import READ, TransactionTable
 from splitbrain.harness.history.operations import FAIL
 
 
-def allow_phantoms(facts: Facts) -> Table:
+def allow_phantoms(facts: Facts) -> TransactionTable:
     """Return the table without the absences that some committed state explains. The table must have scans."""
     table = facts.table
     txns = table.step_txn.tolist()

@@ -27,7 +27,7 @@ class TooManyError(Exception):
 
 
 @dataclass(eq=False)
-class Problem:
+class RegisterProblem:
     """The transactions that did not fail, their external reads, and their final writes.
 
     Attributes:
@@ -67,7 +67,7 @@ class Problem:
         writers: Ints = self.write_txn[same & (self.write_txn != self.read_txn[read])]
         return writers
 
-    def part(self, reads: Ints, txns: Ints, level: Level) -> Problem:
+    def part(self, reads: Ints, txns: Ints, level: Level) -> RegisterProblem:
         """Restrict the problem to some reads and transactions, and find their possible writers again.
 
         Args:
@@ -80,7 +80,7 @@ class Problem:
         writes = np.flatnonzero(
             renumbered[self.write_txn] >= 0
         )  # of unread keys too: they conflict at snapshot isolation
-        part = Problem(
+        part = RegisterProblem(
             self.rows[txns],
             self.invoke[txns],
             self.response[txns],
@@ -146,7 +146,7 @@ class Problem:
         self.option_writer = writers[order]
 
 
-def problem_of(facts: Facts, level: Level) -> Problem:
+def problem_of(facts: Facts, level: Level) -> RegisterProblem:
     """Collect all reads and writes of registers.
 
     Args:
@@ -174,7 +174,7 @@ def problem_of(facts: Facts, level: Level) -> Problem:
     reads = reads[np.lexsort((reads, table.step_key[reads]))]  # by key: looking up neighbours is quick
     writes = facts.last_change[facts.has_change]
     writes = np.sort(writes[~facts.is_list[table.step_key[writes]] & (renumbered[table.step_txn[writes]] >= 0)])
-    problem = Problem(
+    problem = RegisterProblem(
         rows,
         table.invoke[rows],
         response,
@@ -194,7 +194,7 @@ def problem_of(facts: Facts, level: Level) -> Problem:
     return problem
 
 
-def _find_latest_overwrite(p: Problem) -> Ints:
+def _find_latest_overwrite(p: RegisterProblem) -> Ints:
     """For each read, return the latest start among the writers of its key that ended before the read began, or -1.
 
     A write that ended before that moment was certainly overwritten. Example: with writes during events 0-1 and 2-3, a
@@ -217,7 +217,7 @@ def _find_latest_overwrite(p: Problem) -> Ints:
 
 
 def _bound_by_time(
-    p: Problem, writes: Ints, written_code: Ints, read_code: Ints, overwritten: Ints
+    p: RegisterProblem, writes: Ints, written_code: Ints, read_code: Ints, overwritten: Ints
 ) -> tuple[Ints, Ints]:
     """For each read, return the slice of `writes` (sorted by code, then completion) that real time allows."""
     code = written_code[writes]

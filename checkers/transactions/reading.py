@@ -29,11 +29,11 @@ from splitbrain.checkers.transactions.table import (
     NULL,
     READ,
     WRITE,
-    Codes,
     Columns,
     Heads,
     Ints,
-    Table,
+    Numbering,
+    TransactionTable,
     build_table,
 )
 from splitbrain.harness.base.deadline import checkpoint
@@ -56,7 +56,7 @@ HUGE: Final = 1 << 62
 _STEP = tuple[Literal["r", "append", "w"], int | str, list[int] | int | None]
 
 
-class _Event(msgspec.Struct, gc=False):
+class _ClientEvent(msgspec.Struct, gc=False):
     """An event of a client. If a field has another type, such as a named session, the general reader takes over."""
 
     process: int
@@ -73,7 +73,7 @@ class _Event(msgspec.Struct, gc=False):
     applied: Version | None = None
 
 
-_EVENTS: Final = msgspec.json.Decoder(_Event)
+_EVENTS: Final = msgspec.json.Decoder(_ClientEvent)
 _STEPS: Final = msgspec.json.Decoder(list[list[_STEP]])
 _OP: Final = msgspec.json.Decoder(Op)
 _KINDS: Final[dict[str, int]] = {"invoke": INVOKE, "ok": OK, "fail": FAIL, "info": INFO, "fault": SKIPPED}
@@ -84,7 +84,7 @@ _DIGITS_TO_ONE: Final = bytes(ord("1") if chr(byte).isdecimal() and byte < 128 e
 """Translation that makes every digit a 1."""
 
 
-class _Fault(msgspec.Struct):
+class _NemesisEvent(msgspec.Struct):
     """A placeholder for an event of the nemesis."""
 
     time: int
@@ -97,7 +97,7 @@ class _Fault(msgspec.Struct):
 class LongHistory(History):
     """A history whose steps are already in a table, and whose events are decoded on demand."""
 
-    table: Table = field(kw_only=True, repr=False)
+    table: TransactionTable = field(kw_only=True, repr=False)
 
 
 class _EventValues(Sequence[Any]):
@@ -134,7 +134,7 @@ def read_transactions(path: Path, changes: Mapping[str, Any] | None = None) -> L
         keep_pages()
         with gc_paused(), ExitStack() as opened:
             file = opened.enter_context(open_for_jumps(path))
-            history = _Reader(path, file, top[1]).history(header)
+            history = _TransactionReader(path, file, top[1]).history(header)
             opened.pop_all()  # its events close the file
             return history
     except (NotPlainError, MalformedError, OSError, KeyError, ValueError, OverflowError, RecursionError):
@@ -142,13 +142,13 @@ def read_transactions(path: Path, changes: Mapping[str, Any] | None = None) -> L
 
 
 @dataclass
-class _Reader:
+class _TransactionReader:
     """Reads the events of one file, from byte `start` on."""
 
     path: Path
     file: BinaryIO
     start: int
-    keys: Codes = field(default_factory=Codes)
+    keys: Numbering = field(default_factory=Numbering)
     kinds: list[NDArray[np.uint8]] = field(default_factory=list)
     processes: list[Ints] = field(default_factory=list)
     times: list[Ints] = field(default_factory=list)
@@ -184,7 +184,7 @@ class _Reader:
         history.__dict__["fault_events"] = [history.events[index] for index in faults]
         return history
 
-    def _build_table(self, heads: Heads, end: Ints) -> Table:
+    def _build_table(self, heads: Heads, end: Ints) -> TransactionTable:
         """Sort the steps by invocation, and number the keys in order of appearance."""
         answered = np.flatnonzero(heads.status == OK)
         order = answered[np.argsort(end[answered])]
@@ -284,7 +284,7 @@ def _decode_event(line: bytes) -> Any:
         op = _OP.decode(line)
         if op.process != NEMESIS:
             raise
-        return _Fault(-1 if op.time is None else op.time, op.index)
+        return _NemesisEvent(-1 if op.time is None else op.time, op.index)
 
 
 def _pair_events(kinds: NDArray[np.uint8], processes: Ints) -> tuple[Heads, Ints]:
@@ -327,7 +327,7 @@ def _merge_by_row(parts: Sequence[Columns], rows: Ints) -> Columns:
     )
 
 
-def _require_plain_values(table: Table) -> None:
+def _require_plain_values(table: TransactionTable) -> None:
     """Refuse values that the general reader would encode differently.
 
     Raises:

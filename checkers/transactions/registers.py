@@ -15,12 +15,12 @@ import numpy as np
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions.committed import order_commits
-from splitbrain.checkers.transactions.conditions import UndecidedError, UnsolvableError
+from splitbrain.checkers.transactions.conditions import OpenConditionsError, UnsolvableError
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.graph import sessions
 from splitbrain.checkers.transactions.inference import ImpossibleError, Inference
 from splitbrain.checkers.transactions.ordering import Ordering
-from splitbrain.checkers.transactions.possible_writers import INITIAL, Problem, TooManyError, problem_of
+from splitbrain.checkers.transactions.possible_writers import INITIAL, RegisterProblem, TooManyError, problem_of
 from splitbrain.checkers.transactions.precedence import (
     Precedence,
     chains_by_session,
@@ -59,7 +59,7 @@ class RegisterOutcome:
 
 
 def find_order(
-    problem: Problem, level: Level, seconds_left: Callable[[], float], steps_max: float = math.inf
+    problem: RegisterProblem, level: Level, seconds_left: Callable[[], float], steps_max: float = math.inf
 ) -> Ordering:
     """Find an order that proves a level.
 
@@ -71,7 +71,7 @@ def find_order(
 
     Raises:
         ImpossibleError: No such order exists.
-        UndecidedError: The search reached a limit of time, work or size.
+        OpenConditionsError: The search reached a limit of time, work or size.
     """
     p = problem
     strong = level.strength >= SNAPSHOT
@@ -91,7 +91,7 @@ def find_order(
             Precedence(chains, split=False, times=None, arcs=arcs) if CAUSAL <= level.strength < SNAPSHOT else None
         )
     except MemoryError:
-        raise UndecidedError(f"{len(p):,} transactions are too many to keep track of what precedes what") from None
+        raise OpenConditionsError(f"{len(p):,} transactions are too many to keep track of what precedes what") from None
     inference = Inference(p, precedence, visible, _SEES.get(level.strength, "everything"))
     inference.run()
     if strong:
@@ -107,7 +107,7 @@ def find_order(
     return search
 
 
-def _link_indeterminate(p: Problem) -> tuple[Ints, Ints]:
+def _link_indeterminate(p: RegisterProblem) -> tuple[Ints, Ints]:
     """Return an arc to each indeterminate transaction from the last acknowledged one of its session."""
     earlier, later = sessions(p.session.astype(np.int32), p.response)
     return earlier[~p.ok[later]], later[~p.ok[later]]
@@ -155,7 +155,7 @@ class Registers:
         )
         return f"{reason}; {self._figures}. {remedy} would help"
 
-    def problem(self, level: Level) -> Problem:
+    def problem(self, level: Level) -> RegisterProblem:
         """Collect the reads and writes, with the possible writers at a level.
 
         Raises:
@@ -176,7 +176,7 @@ class Registers:
             search = find_order(problem, level, self.budget.left_s, steps_max)
         except ImpossibleError as error:
             return RegisterOutcome(broken_by=error.txns)
-        except (UndecidedError, TooManyError) as error:
+        except (OpenConditionsError, TooManyError) as error:
             return RegisterOutcome(why_not=self.advise(str(error)))
         return RegisterOutcome(dict(self._certify(search, level)))
 

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from splitbrain.checkers.graphs import find_shortest_path, walk_topologically
-from splitbrain.checkers.transactions.cycles import Cycle, Link
+from splitbrain.checkers.transactions.cycles import Cycle, CycleEdge
 from splitbrain.checkers.transactions.dependencies import RW, WW
 from splitbrain.harness.base.deadline import checkpoint, overtime
 from splitbrain.harness.history.levels import PARALLEL, SNAPSHOT
@@ -51,7 +51,7 @@ class WriterPair(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Decision:
+class OrderedPair:
     """An ordered pair: either assumed, or forced because the opposite order would close a cycle.
 
     The links of that cycle were all added before `round`.
@@ -108,7 +108,7 @@ class Polygraph:
 
     rows: int
     strength: int
-    links: list[Link]
+    links: list[CycleEdge]
     pairs: list[WriterPair]
     readers: dict[int, list[tuple[int, int]]]
     extra: int = 0
@@ -137,7 +137,7 @@ class _SearchNode:
     """A node of the search tree: the pairs that are still open, and all decisions on the way here."""
 
     open: list[WriterPair]
-    decisions: list[Decision] = field(default_factory=list)
+    decisions: list[OrderedPair] = field(default_factory=list)
     depth: int = 0
 
 
@@ -162,9 +162,9 @@ class _PolygraphSearch:
         self.ranks += [0] * problem.extra
 
         # By the number of a link: the link, the round and the decision that added it, and whether it has an arc.
-        self.links: list[Link] = []
+        self.links: list[CycleEdge] = []
         self.rounds: list[int] = []
-        self.made_by: list[Decision | None] = []
+        self.made_by: list[OrderedPair | None] = []
         self.has_arc: list[bool] = []
 
         # By node: its arcs as (target, number of the link), the newest last. Most loops need only the targets.
@@ -199,12 +199,12 @@ class _PolygraphSearch:
             return row + self.problem.rows
         return 2 * row + 1
 
-    def _ends(self, link: Link) -> tuple[int, int]:
+    def _ends(self, link: CycleEdge) -> tuple[int, int]:
         if link.kind == RW:
             return self._start(link.source), self._commit(link.target)
         return self._commit(link.source), self._start(link.target)
 
-    def add(self, link: Link, decision: Decision | None) -> None:
+    def add(self, link: CycleEdge, decision: OrderedPair | None) -> None:
         """Add a link, and remember the decision that caused it."""
         number = len(self.links)
         self.links.append(link)
@@ -285,16 +285,16 @@ class _PolygraphSearch:
         other_readers = readers & ~(1 << later_start)
         return bool(self.reach[self._commit(pair.other)] & other_readers)
 
-    def new_links(self, pair: WriterPair) -> Iterator[Link]:
+    def new_links(self, pair: WriterPair) -> Iterator[CycleEdge]:
         """Yield the links that a pair in this order implies."""
         # Without keywords, which are slow for a named tuple: this runs for every open pair in every attempt.
-        yield Link(pair.one, pair.other, WW, pair.first, pair.then)
+        yield CycleEdge(pair.one, pair.other, WW, pair.first, pair.then)
         for row, step in self.problem.readers.get(pair.first, ()):
             if row not in (pair.other, pair.one):
-                yield Link(row, pair.other, RW, step, pair.then)
+                yield CycleEdge(row, pair.other, RW, step, pair.then)
 
     def _decide(self, state: _SearchNode, pair: WriterPair, assumed: bool = False) -> None:
-        decision = Decision(pair=pair, round=self.round, assumed=assumed)
+        decision = OrderedPair(pair=pair, round=self.round, assumed=assumed)
         state.decisions.append(decision)
         for link in self.new_links(pair):
             self.add(link, decision)
@@ -386,7 +386,7 @@ class _PolygraphSearch:
                 return result
             cases.append(result)
             self._truncate(links_before)
-        causes: list[Decision] = []
+        causes: list[OrderedPair] = []
         for case in cases:
             for cycle in case.cycles():
                 causes += self._find_causes(cycle)
@@ -425,7 +425,7 @@ class _PolygraphSearch:
                 return order
             state.open = remaining
 
-    def _closes_cycle(self, link: Link) -> bool:
+    def _closes_cycle(self, link: CycleEdge) -> bool:
         return link.kind == RW and bool(self.reach[link.target] >> link.source & 1)
 
     def _fits(self, state: _SearchNode, order: list[int]) -> bool:
@@ -452,13 +452,15 @@ class _PolygraphSearch:
         decisions = self._justify_premises(self._find_causes(cycle), own=state.decisions[first_decision:])
         return NoOrderProof(decisions=decisions, cycle=cycle)
 
-    def _justify_premises(self, causes: list[Decision], own: list[Decision]) -> tuple[tuple[WriterPair, Cycle], ...]:
+    def _justify_premises(
+        self, causes: list[OrderedPair], own: list[OrderedPair]
+    ) -> tuple[tuple[WriterPair, Cycle], ...]:
         """Justify those of a state's own decisions that the causes rest on. Its ancestors justify the others."""
         own_ids = {id(decision) for decision in own}
         premises = self._collect_premises(causes)
         return tuple(self._justify(decision) for decision in premises if id(decision) in own_ids)
 
-    def _find_causes(self, cycle: Cycle) -> list[Decision]:
+    def _find_causes(self, cycle: Cycle) -> list[OrderedPair]:
         """Return the decisions that added the links of a cycle."""
         wanted = set(cycle.links)
         return [
@@ -467,9 +469,9 @@ class _PolygraphSearch:
             if decision is not None and link in wanted
         ]
 
-    def _collect_premises(self, decisions: Iterable[Decision]) -> list[Decision]:
+    def _collect_premises(self, decisions: Iterable[OrderedPair]) -> list[OrderedPair]:
         """Return the forced decisions among these and among all that they depend on, earliest first."""
-        needed: dict[int, Decision] = {}
+        needed: dict[int, OrderedPair] = {}
         waiting = list(decisions)
         while waiting:
             checkpoint()
@@ -482,7 +484,7 @@ class _PolygraphSearch:
         forced = [decision for decision in needed.values() if not decision.assumed]
         return sorted(forced, key=lambda decision: decision.round)
 
-    def _justify(self, decision: Decision) -> tuple[WriterPair, Cycle]:
+    def _justify(self, decision: OrderedPair) -> tuple[WriterPair, Cycle]:
         """Return the pair of a decision, and the cycle that its opposite would close."""
         for link in self.new_links(decision.pair.swapped()):
             source, target = self._ends(link)
@@ -491,7 +493,7 @@ class _PolygraphSearch:
                 return decision.pair, Cycle((link, *path))
         raise AssertionError(f"no reason for {decision}")
 
-    def _find_path(self, source: int, target: int, before_round: int) -> tuple[Link, ...] | None:
+    def _find_path(self, source: int, target: int, before_round: int) -> tuple[CycleEdge, ...] | None:
         """Find a shortest path along the links that existed before a round."""
         if source == target:
             return ()

@@ -14,7 +14,7 @@ from itertools import combinations
 
 import numpy as np
 
-from splitbrain.checkers.transactions.cycles import RT, SO, Cycle, Link, remove_barriers
+from splitbrain.checkers.transactions.cycles import RT, SO, Cycle, CycleEdge, remove_barriers
 from splitbrain.checkers.transactions.dependencies import RW, THROUGH, Edges, dependencies, final_writes, versions_of
 from splitbrain.checkers.transactions.dependency_graph import DependencyGraph
 from splitbrain.checkers.transactions.facts import Facts
@@ -31,7 +31,7 @@ TIMED_PAIRS_MAX = 100_000
 
 
 @dataclass
-class Outcome:
+class StrongResult:
     """One of: a serial order, a schedule with ordered pairs, cycles, a proof, or the reason for giving up."""
 
     serial: Ints | None = None
@@ -59,15 +59,15 @@ class Strong(DependencyGraph):
         """The edges that also hold at the weak levels, which allow lost updates."""
         return dependencies(self.facts, versions_of(self.facts, neighbours=False))[0]
 
-    def judge(self, level: Level) -> Outcome:
+    def judge(self, level: Level) -> StrongResult:
         """Judge one level."""
         serial, parts = self.serial(level.order)
         if parts:
             cycles = self.find_cycles(parts, level)
             if cycles or level.strength == SERIAL:
-                return Outcome(cycles=cycles)
+                return StrongResult(cycles=cycles)
         elif self.complete:
-            return Outcome(serial=serial)
+            return StrongResult(serial=serial)
         return self._search(level)
 
     # ── by search ────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -77,17 +77,19 @@ class Strong(DependencyGraph):
         node_of = np.full(len(self.table) + self.hubs, -1)
         node_of[self.rows] = np.arange(len(self.rows))
         links = [
-            Link(int(node_of[link.source]), int(node_of[link.target]), link.kind, link.first, link.then)
+            CycleEdge(int(node_of[link.source]), int(node_of[link.target]), link.kind, link.first, link.then)
             for link in self._list_links()
         ]
         extra = 0
         if level.order == SESSION:
-            links += [Link(int(node_of[a]), int(node_of[b]), SO, -1, -1) for a, b in zip(*self._sessions, strict=True)]
+            links += [
+                CycleEdge(int(node_of[a]), int(node_of[b]), SO, -1, -1) for a, b in zip(*self._sessions, strict=True)
+            ]
         elif level.order == REAL_TIME:
             sources, targets, moments = barriers(self.table.invoke[self.rows], self.table.response[self.rows])
             extra = len(moments)
             links += [
-                Link(a, b, RT if a < len(self.rows) else THROUGH, -1, -1)
+                CycleEdge(a, b, RT if a < len(self.rows) else THROUGH, -1, -1)
                 for a, b in zip(sources.tolist(), targets.tolist(), strict=True)
             ]
         pairs, readers, known = self._list_pairs(node_of, level)
@@ -106,7 +108,7 @@ class Strong(DependencyGraph):
             ranks.append(seen[session])
         return ranks
 
-    def _list_links(self) -> Iterator[Link]:
+    def _list_links(self) -> Iterator[CycleEdge]:
         """Yield the edges as links, with hubs expanded."""
         n = len(self.table)
         readers: dict[int, list[tuple[int, int]]] = {}
@@ -117,12 +119,12 @@ class Strong(DependencyGraph):
             elif target >= n:
                 readers.setdefault(target, []).append((source, first))
             else:
-                yield Link(source, target, kind, first, then)
+                yield CycleEdge(source, target, kind, first, then)
         for hub, sources in readers.items():
             checkpoint()
             for source, first in sources:
                 for target, then in writers[hub]:
-                    yield Link(source, target, RW, first, then)
+                    yield CycleEdge(source, target, RW, first, then)
 
     def _find_unordered_writes(self, level: Level) -> Ints:
         writes = final_writes(self.facts)
@@ -131,7 +133,7 @@ class Strong(DependencyGraph):
 
     def _list_pairs(
         self, node_of: Ints, level: Level
-    ) -> tuple[list[WriterPair], dict[int, list[tuple[int, int]]], list[Link]]:
+    ) -> tuple[list[WriterPair], dict[int, list[tuple[int, int]]], list[CycleEdge]]:
         """Return the unordered pairs, the readers of each version, and the rw links from reads of the initial state."""
         facts = self.facts
         txn = self.table.step_txn
@@ -145,7 +147,7 @@ class Strong(DependencyGraph):
             for first, second in combinations(steps, 2)
         ]
         readers: dict[int, list[tuple[int, int]]] = {}
-        known: list[Link] = []
+        known: list[CycleEdge] = []
         step, version, _ = facts.reads
         chosen = ~self.versions.known[key_of[step]]
         for read, written in zip(step[chosen].tolist(), version[chosen].tolist(), strict=True):
@@ -155,17 +157,17 @@ class Strong(DependencyGraph):
                 continue
             for write in by_key.get(int(key_of[read]), ()):
                 if txn[write] != txn[read]:
-                    known.append(Link(row, int(node_of[txn[write]]), RW, read, write))
+                    known.append(CycleEdge(row, int(node_of[txn[write]]), RW, read, write))
         return pairs, readers, known
 
-    def _search(self, level: Level) -> Outcome:
+    def _search(self, level: Level) -> StrongResult:
         """Search under the strictest known order first, because it leaves the fewest choices."""
         writers = np.bincount(self.table.step_key[self._find_unordered_writes(level)])
         rows = len(self.rows)
         pairs = int((writers * (writers - 1) // 2).sum())
         is_timed = level.order == REAL_TIME and not self.facts.is_list.any()
         if rows > NODES_MAX or pairs > (TIMED_PAIRS_MAX if is_timed else PAIRS_MAX):
-            return Outcome(
+            return StrongResult(
                 why_not=f"{rows:,} transactions with {pairs:,} pairs of versions in unknown order are too many"
             )
         strictest = REAL_TIME if self.real_time else SESSION
@@ -175,19 +177,19 @@ class Strong(DependencyGraph):
                 return outcome
         return self._solve(level)
 
-    def _solve(self, level: Level) -> Outcome:
+    def _solve(self, level: Level) -> StrongResult:
         problem = self.problem(level)
         result = problem.solve()
         if isinstance(result, str):
-            return Outcome(why_not=result)
+            return StrongResult(why_not=result)
         if isinstance(result, NoOrderProof):
-            return Outcome(proof=self._translate_proof(result))
+            return StrongResult(proof=self._translate_proof(result))
         rows = self.rows
         schedule = [(int(rows[row]), commits) for row, commits in problem.schedule(result)]
         pairs = [WriterPair(int(rows[p.one]), int(rows[p.other]), p.first, p.then) for p in result]
         if level.strength == SERIAL:
-            return Outcome(serial=np.array([row for row, _ in schedule], np.int64))
-        return Outcome(schedule=schedule, pairs=pairs)
+            return StrongResult(serial=np.array([row for row, _ in schedule], np.int64))
+        return StrongResult(schedule=schedule, pairs=pairs)
 
     def _translate_proof(self, proof: NoOrderProof) -> NoOrderProof:
         """Translate a proof from the solver's nodes to rows of the table, without barriers."""

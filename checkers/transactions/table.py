@@ -43,7 +43,7 @@ _KINDS: Final[dict[type, int]] = {type(None): _NOTHING, int: _NUMBER, list: _LIS
 Ints = NDArray[np.int64]
 
 
-class Codes(dict[Any, int]):
+class Numbering(dict[Any, int]):
     """Numbers its keys in order of first lookup."""
 
     def __missing__(self, thing: Any) -> int:
@@ -52,7 +52,7 @@ class Codes(dict[Any, int]):
 
 
 @dataclass(frozen=True, eq=False)
-class Table:
+class TransactionTable:
     """Columns of n transactions in order of invocation, and of m steps in order of transaction and place.
 
     Attributes:
@@ -141,7 +141,7 @@ class Table:
 
 @dataclass
 class Columns:
-    """The steps of a batch of transactions. Most columns are as in `Table`.
+    """The steps of a batch of transactions. Most columns are as in `TransactionTable`.
 
     Attributes:
         counts: The number of steps in each transaction.
@@ -159,7 +159,7 @@ class Columns:
     list_keys: frozenset[int] = frozenset()
 
     @classmethod
-    def of(cls, steps_of: Sequence[Sequence[Sequence[Any]]], keys: Codes) -> Columns:
+    def of(cls, steps_of: Sequence[Sequence[Sequence[Any]]], keys: Numbering) -> Columns:
         """Flatten steps whose keys are strings or whole numbers and whose values are null, whole numbers or lists.
 
         Raises:
@@ -184,7 +184,7 @@ class Columns:
 
 @dataclass
 class Heads:
-    """Who ran the transactions, and when: columns as in `Table`."""
+    """Who ran the transactions, and when: columns as in `TransactionTable`."""
 
     invoke: Ints
     response: Ints
@@ -202,19 +202,19 @@ def build_table(
     why_not: str = "",
     places: Sequence[int] | None = None,
     scans: Mapping[tuple[int, int], Sequence[Any]] | None = None,
-) -> Table:
+) -> TransactionTable:
     """Build the table, dropping the reads of transactions that were not acknowledged.
 
     Args:
         heads, part: The transactions and their steps, in order of invocation.
-        keys, values, why_not, scans: As in `Table`.
+        keys, values, why_not, scans: As in `TransactionTable`.
         places: `step_place` for every step in `part`.
     """
     lengths = np.maximum(part.length, 0).astype(np.int64)
     step_txn = np.repeat(np.arange(len(part.counts), dtype=np.int32), part.counts)
     kept = (part.f != READ) | (heads.status[step_txn] == OK)
     starts = np.cumsum(lengths) - lengths if part.start is None else part.start
-    return Table(
+    return TransactionTable(
         heads.invoke,
         heads.response,
         heads.status,
@@ -236,7 +236,7 @@ def build_table(
     )
 
 
-def table_of(history: History) -> Table:
+def table_of(history: History) -> TransactionTable:
     """Build the table of all transactions, and of all single reads, appends and writes."""
     rows = history.operations
     wanted = [code for code, name in enumerate(rows.fs) if name == "txn" or name in SINGLE]
@@ -280,7 +280,7 @@ def _is_well_formed(steps: Any) -> bool:
 
 def _encode_steps(all_steps: Sequence[Sequence[Sequence[Any]]]) -> tuple[list[Any], list[Any] | None, Columns]:
     """Return the keys by code, the values by code (None if each is its own code), and the columns."""
-    codes = Codes()
+    codes = Numbering()
     keys: list[Any] = []
     written: set[int] = set()
     flat: list[list[list[Any]]] = []
@@ -295,7 +295,7 @@ def _encode_steps(all_steps: Sequence[Sequence[Sequence[Any]]]) -> tuple[list[An
             encoded.append([step[0], code, step[2] if len(step) > 2 else None])
         flat.append(encoded)
     values = _intern_values(flat, written)
-    identity: Any = Codes()
+    identity: Any = Numbering()
     identity.update(zip(range(len(keys)), range(len(keys)), strict=True))
     return keys, values, Columns.of(flat, identity)
 
@@ -314,7 +314,7 @@ def _intern_values(flat: Iterable[list[list[Any]]], written: set[int]) -> list[A
         small = all(abs(step[2]) < 1 << 62 for step in steps if type(step[2]) is int)
         if small:
             return None
-    codes = Codes()
+    codes = Numbering()
     values: list[Any] = []
 
     def code(value: Any) -> int:

@@ -28,7 +28,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from splitbrain.checkers.transactions.cycles import SO, Cycle, Link
+from splitbrain.checkers.transactions.cycles import SO, Cycle, CycleEdge
 from splitbrain.checkers.transactions.dependencies import RW, WR, WW, Edges
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.graph import UNIT, components, converge
@@ -44,7 +44,7 @@ STARTS_MAX: Final = 64
 CYCLES_MAX: Final = 100
 
 
-class Read(NamedTuple):
+class ReadFrom(NamedTuple):
     """A read and its writer; -1 stands for the initial state."""
 
     step: int
@@ -58,7 +58,7 @@ class WeakOutcome:
 
     order: Ints | None = None
     cycles: list[Cycle] = field(default_factory=list)
-    ways: dict[Link, tuple[Link, ...]] = field(default_factory=dict)
+    ways: dict[CycleEdge, tuple[CycleEdge, ...]] = field(default_factory=dict)
     why_not: str = ""
 
 
@@ -69,18 +69,18 @@ class Weak:
         self.facts, self.level, self.table = facts, level, facts.table
         self.txn = facts.table.step_txn
         self.n = len(self.table)
-        self.links: dict[tuple[int, int], Link] = {}
-        self.visible: dict[tuple[int, int], Link] = {}
-        self.after: dict[int, list[Link]] = {}
+        self.links: dict[tuple[int, int], CycleEdge] = {}
+        self.visible: dict[tuple[int, int], CycleEdge] = {}
+        self.after: dict[int, list[CycleEdge]] = {}
         self.outcome = WeakOutcome()
         self.session_of = self.table.session if level.order == SESSION else np.arange(self.n)
         wanted = (edges.kind == WW) | (edges.kind == WR)
         for source, target, kind, first, then in zip(*(column[wanted].tolist() for column in edges), strict=True):
-            self._add(Link(source, target, kind, first, then))
+            self._add(CycleEdge(source, target, kind, first, then))
         self._index_sessions()
         self._index_steps()
 
-    def _add(self, link: Link) -> None:
+    def _add(self, link: CycleEdge) -> None:
         if link.source != link.target:
             self.links.setdefault((link.source, link.target), link)
             if link.kind in (WR, SO):
@@ -95,7 +95,7 @@ class Weak:
             code = int(self.session_of[row])
             if code in last:
                 self.before[row] = last[code]
-                self._add(Link(last[code], row, SO, -1, -1))
+                self._add(CycleEdge(last[code], row, SO, -1, -1))
             if self.table.status[row] == OK:
                 self.session.setdefault(code, []).append(row)
                 last[code] = row
@@ -108,9 +108,9 @@ class Weak:
         keys = self.table.step_key[step[order]].tolist()
         txns = self.txn[step[order]].tolist()
         writers = np.where(version[order] >= 0, self.txn[version[order]], -1).tolist()
-        self.reads: dict[int, list[Read]] = {}
+        self.reads: dict[int, list[ReadFrom]] = {}
         for read, key, txn, writer in zip(step[order].tolist(), keys, txns, writers, strict=True):
-            self.reads.setdefault(txn, []).append(Read(read, key, writer))
+            self.reads.setdefault(txn, []).append(ReadFrom(read, key, writer))
         changes = self.facts.last_change[self.facts.has_change]
         changes = changes[self.facts.happened[self.txn[changes]]]
         self.writes: dict[int, dict[int, int]] = {}
@@ -133,7 +133,7 @@ class Weak:
             self._settle()
         return self.outcome
 
-    def _force_edge(self, seen: int, reader: int, read: Read, path: tuple[Link, ...] = ()) -> None:
+    def _force_edge(self, seen: int, reader: int, read: ReadFrom, path: tuple[CycleEdge, ...] = ()) -> None:
         """If the visible transaction `seen` wrote the key of a read, make it precede the read's writer."""
         change = self.writes.get(seen, {}).get(read.key)
         if change is None or seen in (read.writer, reader):
@@ -142,28 +142,28 @@ class Weak:
             if len(self.outcome.cycles) >= CYCLES_MAX:
                 return
             path = path or self._find_causal_path(seen, reader)
-            self.outcome.cycles.append(Cycle((*path, Link(reader, seen, RW, read.step, change))))
+            self.outcome.cycles.append(Cycle((*path, CycleEdge(reader, seen, RW, read.step, change))))
             return
-        link = Link(seen, read.writer, CM, change, read.step)
+        link = CycleEdge(seen, read.writer, CM, change, read.step)
         if (seen, read.writer) not in self.links:
             self._add(link)
             if path:
                 self.outcome.ways[link] = path
 
     def _check_monotonic(self, reader: int) -> None:
-        seen: dict[int, Link] = {}
+        seen: dict[int, CycleEdge] = {}
         for read in self.reads[reader]:
             for writer, link in seen.items():
                 self._force_edge(writer, reader, read, (link,))
             if read.writer >= 0 and read.writer != reader:
                 seen.setdefault(read.writer, self._link_read(read, reader))
 
-    def _link_read(self, read: Read, reader: int) -> Link:
-        return Link(read.writer, reader, WR, self.writes[read.writer].get(read.key, -1), read.step)
+    def _link_read(self, read: ReadFrom, reader: int) -> CycleEdge:
+        return CycleEdge(read.writer, reader, WR, self.writes[read.writer].get(read.key, -1), read.step)
 
     def _check_atomic(self, reader: int) -> None:
         reads = self.reads[reader]
-        by_key: dict[int, list[Read]] = {}
+        by_key: dict[int, list[ReadFrom]] = {}
         for read in reads:
             by_key.setdefault(read.key, []).append(read)
         seen = {read.writer: self._link_read(read, reader) for read in reads if read.writer not in (-1, reader)}
@@ -175,7 +175,7 @@ class Weak:
         for read in reads:
             earlier = self._find_last_in_session(reader, read.key)
             if earlier is not None:
-                self._force_edge(earlier, reader, read, (Link(earlier, reader, SO, -1, -1),))
+                self._force_edge(earlier, reader, read, (CycleEdge(earlier, reader, SO, -1, -1),))
 
     def _find_last_in_session(self, reader: int, key: int) -> int | None:
         """Return the last writer of a key before the reader in its session."""
@@ -234,7 +234,7 @@ class Weak:
 
     # ── order or cycle ───────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _sort_along(self, links: Iterable[Link]) -> Ints | None:
+    def _sort_along(self, links: Iterable[CycleEdge]) -> Ints | None:
         """Sort all rows topologically. If the links have cycles, record them and return None."""
         chosen = list(links)
         source = np.array([link.source for link in chosen], np.int64)
@@ -273,21 +273,21 @@ class Weak:
         """Find a shortest cycle through a row."""
         return Cycle(self._find_path(start, start, self.after, inside))
 
-    def _find_causal_path(self, source: int, target: int) -> tuple[Link, ...]:
+    def _find_causal_path(self, source: int, target: int) -> tuple[CycleEdge, ...]:
         """Find a shortest path of reads and session order."""
         return self._find_path(source, target, self._visible_after, None)
 
     @cached_property
-    def _visible_after(self) -> dict[int, list[Link]]:
-        after: dict[int, list[Link]] = {}
+    def _visible_after(self) -> dict[int, list[CycleEdge]]:
+        after: dict[int, list[CycleEdge]] = {}
         for link in self.visible.values():
             after.setdefault(link.source, []).append(link)
         return after
 
     def _find_path(
-        self, source: int, target: int, after: dict[int, list[Link]], inside: set[int] | None
-    ) -> tuple[Link, ...]:
-        parents: dict[int, Link] = {}
+        self, source: int, target: int, after: dict[int, list[CycleEdge]], inside: set[int] | None
+    ) -> tuple[CycleEdge, ...]:
+        parents: dict[int, CycleEdge] = {}
         queue = deque([source])
         while queue:
             checkpoint()
@@ -299,7 +299,7 @@ class Weak:
                     queue.append(link.target)
         raise AssertionError(f"no way from row {source} to row {target}")
 
-    def _rebuild(self, link: Link, source: int, parents: dict[int, Link]) -> Iterator[Link]:
+    def _rebuild(self, link: CycleEdge, source: int, parents: dict[int, CycleEdge]) -> Iterator[CycleEdge]:
         path = [link]
         while path[-1].source != source:
             path.append(parents[path[-1].source])

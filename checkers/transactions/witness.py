@@ -21,9 +21,9 @@ from typing import Final
 import numpy as np
 
 from splitbrain.checkers.transactions.committed import order_commits
-from splitbrain.checkers.transactions.conditions import UndecidedError
+from splitbrain.checkers.transactions.conditions import OpenConditionsError
 from splitbrain.checkers.transactions.inference import ImpossibleError
-from splitbrain.checkers.transactions.possible_writers import Problem, TooManyError
+from splitbrain.checkers.transactions.possible_writers import RegisterProblem, TooManyError
 from splitbrain.checkers.transactions.precedence import Mask
 from splitbrain.checkers.transactions.registers import find_order
 from splitbrain.checkers.transactions.table import Ints
@@ -44,7 +44,7 @@ NAMED_MAX: Final = 2
 class Witness:
     """Reads and transactions, as indices into `problem`, that no order at the level explains."""
 
-    problem: Problem
+    problem: RegisterProblem
     level: Level
     reads: Ints
     txns: Ints
@@ -66,7 +66,7 @@ class Shrinking:
         seconds_left: Returns the remaining time. At 0, the smallest witness so far is the result.
     """
 
-    def __init__(self, problem: Problem, level: Level, seconds_left: Callable[[], float]) -> None:
+    def __init__(self, problem: RegisterProblem, level: Level, seconds_left: Callable[[], float]) -> None:
         self.problem = problem
         self.level = level
         self.seconds_left = seconds_left
@@ -159,7 +159,7 @@ class Shrinking:
                 find_order(part, self.level, self.seconds_left)
         except ImpossibleError:
             return True
-        except (UndecidedError, TooManyError, TimeIsUp):  # the larger witness stays
+        except (OpenConditionsError, TooManyError, TimeIsUp):  # the larger witness stays
             return False
         return False
 

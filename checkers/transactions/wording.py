@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.checkers.transactions.cycles import RT, SO, WORDS, Cycle, Link
+from splitbrain.checkers.transactions.cycles import RT, SO, WORDS, Cycle, CycleEdge
 from splitbrain.checkers.transactions.dependencies import RW, WR, WW
 from splitbrain.checkers.transactions.facts import Facts, StepAnomaly
 from splitbrain.checkers.transactions.scans import get_initial
@@ -177,7 +177,7 @@ class Words:
 
     # ── cycles ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def edge(self, link: Link, ways: Mapping[Link, tuple[Link, ...]] | None = None) -> list[Any]:
+    def edge(self, link: CycleEdge, ways: Mapping[CycleEdge, tuple[CycleEdge, ...]] | None = None) -> list[Any]:
         """Encode a link for a certificate."""
         key = self._key(link.first) if link.first >= 0 else None
         kind = WORDS.get(link.kind, "cm")
@@ -188,7 +188,9 @@ class Words:
             edge += [self._index(self._row(link.then)), [self.edge(part) for part in ways[link]]]
         return edge
 
-    def _explain_link(self, link: Link, names: dict[int, str], ways: Mapping[Link, tuple[Link, ...]]) -> str:
+    def _explain_link(
+        self, link: CycleEdge, names: dict[int, str], ways: Mapping[CycleEdge, tuple[CycleEdge, ...]]
+    ) -> str:
         source = names[link.source]
         target = names[link.target]
         conclusion = f", so {source} comes before {target}."
@@ -222,7 +224,7 @@ class Words:
     def _write_legend(self, names: Mapping[int, str]) -> str:
         return ", ".join(f"{name}: event {self._index(row)} of {self.process_of(row)}" for row, name in names.items())
 
-    def _describe_path(self, cycle: Cycle, ways: Mapping[Link, tuple[Link, ...]]) -> str:
+    def _describe_path(self, cycle: Cycle, ways: Mapping[CycleEdge, tuple[CycleEdge, ...]]) -> str:
         names = self._name_transactions(link.source for link in cycle.links)
         legend = self._write_legend(names)
         reasons = [self._explain_link(link, names, ways) for link in cycle.links]
@@ -255,7 +257,9 @@ class Words:
         certificate = {"level": guarantee, "edges": [self.edge(link) for link in cycle.links]}
         return self._build_anomaly(cycle.name, guarantee, cycle, "txn-cycle", certificate)
 
-    def weak_cycle(self, cycle: Cycle, ways: Mapping[Link, tuple[Link, ...]], level: Level, guarantee: str) -> Anomaly:
+    def weak_cycle(
+        self, cycle: Cycle, ways: Mapping[CycleEdge, tuple[CycleEdge, ...]], level: Level, guarantee: str
+    ) -> Anomaly:
         """Build the anomaly for a cycle at a weak level.
 
         Args:
@@ -268,7 +272,7 @@ class Words:
         certificate = {"level": level.name, "edges": [self.edge(link, ways) for link in cycle.links], "ways": ways}
         return self._build_anomaly(name, guarantee, cycle, "txn-cycle", certificate)
 
-    def _name_weak_cycle(self, cycle: Cycle, ways: Mapping[Link, tuple[Link, ...]], level: Level) -> str:
+    def _name_weak_cycle(self, cycle: Cycle, ways: Mapping[CycleEdge, tuple[CycleEdge, ...]], level: Level) -> str:
         """Name a cycle by the path along which its reader had to see what it missed."""
         missed = [link for link in cycle.links if link.kind in (CM, RW)]
         if not missed:

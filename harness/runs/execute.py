@@ -150,7 +150,7 @@ def _build_watch(test: Test) -> Callable[[Op], str | None] | None:
     """The function that looks for a violation in every event, if the plan stops at the first one."""
     if not test.plan.stop_on_violation:
         return None
-    from splitbrain.checkers.streaming import Watch
+    from splitbrain.checkers.streaming import StreamMonitor
     from splitbrain.workloads.protocol import Streamed
 
     assert isinstance(test.workload, Streamed), "resolve refuses other workloads"
@@ -158,7 +158,7 @@ def _build_watch(test: Test) -> Callable[[Op], str | None] | None:
     if test.plan.promises:
         judged = {name for checker in test.checkers for name in checker.info.judged}
         streaming = [checker for checker in streaming if judged.issuperset(checker.info.judged)]
-    return Watch(streaming).event
+    return StreamMonitor(streaming).event
 
 
 @contextmanager

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Generator, Iterator
 from typing import Any
 
-from splitbrain.checkers.linearizability.register import RegisterHistory, columns_of
+from splitbrain.checkers.linearizability.register import RegisterSteps, columns_of
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.randomness.streams import Random
 from tests.support.oracle.linearizability import linearizable
@@ -13,7 +13,7 @@ from tests.support.oracle.registers import interleaved, random_events, random_sh
 
 KEYS = 60
 SEEDS = range(5_000, 5_025)
-Case = tuple[RegisterHistory, bool]
+Case = tuple[RegisterSteps, bool]
 
 
 def registers(history, model):

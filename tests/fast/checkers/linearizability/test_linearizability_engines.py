@@ -11,7 +11,7 @@ from splitbrain.checkers.linearizability.by_register import decide_register, sma
 from splitbrain.checkers.linearizability.depth_first import Dead, _DepthFirst, depth_first
 from splitbrain.checkers.linearizability.frontier import StepWindow, frontier
 from splitbrain.checkers.linearizability.refutation import RegisterRefutation
-from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, NOT, READ, RegisterHistory, after
+from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, NOT, READ, RegisterSteps, after
 from splitbrain.checkers.linearizability.search import search
 from splitbrain.checkers.linearizability.stale import first_stale, possible_states
 from splitbrain.checkers.linearizability.steps import Undecided
@@ -27,7 +27,7 @@ from tests.support.register_cases import cases, registers, run_to_end
 REFUSALS = ("drop", "returned", "mismatch")
 
 
-def is_legal(register: RegisterHistory, order: list[int]) -> bool:
+def is_legal(register: RegisterSteps, order: list[int]) -> bool:
     """Whether an order replays, respects real time, and contains every completed operation."""
     state = register.initial
     for place, step in enumerate(order):
@@ -39,7 +39,7 @@ def is_legal(register: RegisterHistory, order: list[int]) -> bool:
     return definite <= set(order) and len(set(order)) == len(order)
 
 
-def agree(register: RegisterHistory, expected: bool, answer: Any) -> bool:
+def agree(register: RegisterSteps, expected: bool, answer: Any) -> bool:
     if isinstance(answer, list):
         return expected and is_legal(register, answer)
     return not expected and isinstance(answer, Dead | RegisterRefutation)
@@ -211,7 +211,7 @@ def test_a_witness_found_by_search_is_minimal() -> None:
     assert proofs > 100
 
 
-def long_history(timeout_rate: float) -> RegisterHistory:
+def long_history(timeout_rate: float) -> RegisterSteps:
     """A valid history of 300 operations by 8 clients on three values."""
     random = Random(3)
     shape = random_shape(random, True, "drop")

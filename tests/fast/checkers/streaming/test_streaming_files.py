@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.protocol import Budget
-from splitbrain.checkers.streaming import StreamingCounter, StreamingRegister, StreamingSessions, Watch
+from splitbrain.checkers.streaming import StreamingCounter, StreamingRegister, StreamingSessions, StreamMonitor
 from splitbrain.checkers.streaming.files import check_stream
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.cli import main
@@ -151,7 +151,7 @@ def test_irrelevant_oddities_in_foreign_files_are_tolerated(tmp_path):
 def test_a_watch_names_the_first_violation_and_looks_no_further():
     story = stale()
     story.read(1, None, (0, 0))
-    watch = Watch([StreamingSessions(story.header), StreamingRegister(story.header)])
+    watch = StreamMonitor([StreamingSessions(story.header), StreamingRegister(story.header)])
     sentences = [sentence for op in story.events if (sentence := watch.event(op))]
     assert sentences == [
         "read-your-writes was broken by the operation at event 8:"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from splitbrain.checkers.linearizability.depth_first import depth_first
 from splitbrain.checkers.linearizability.frontier import states_reached, whole
-from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, READ, RegisterHistory
+from splitbrain.checkers.linearizability.register import NEVER, NO_VALUE, READ, RegisterSteps
 from splitbrain.checkers.linearizability.stale import possible_states
 from tests.support.register_cases import cases, run_to_end
 
@@ -21,8 +21,8 @@ def test_no_state_that_is_possible_is_left_out() -> None:
         assert readable <= set(possible_states(register, end))
 
 
-def has_order_with_read(register: RegisterHistory, value: int, end: int) -> bool:
-    read = RegisterHistory(
+def has_order_with_read(register: RegisterSteps, value: int, end: int) -> bool:
+    read = RegisterSteps(
         register.key,
         register.initial,
         [*register.kind, READ],

@@ -8,9 +8,9 @@ import numpy as np
 
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.checkers.staleness.missed import Reads, Writes, count
+from splitbrain.checkers.staleness.missed import ReadsToJudge, Writes, count
 from splitbrain.checkers.staleness.samples import samples_of
-from splitbrain.checkers.staleness.zones import Done, Zones
+from splitbrain.checkers.staleness.zones import Done, KeyZones
 from splitbrain.harness.history import Header, History
 from tests.support.comparisons.staleness import compare_staleness
 from tests.support.oracle import staleness as oracle
@@ -40,8 +40,8 @@ def test_k_gamma_and_delta_of_a_key_match_brute_force(seeds):
         ((by_index, _, _),) = samples.zones.values()
         end = np.where(by_index.end < 1 << 50, by_index.end * 1000, 1 << 60)
         scaled = by_index._replace(begin=by_index.begin * 1000, end=end)
-        zones = Zones.of(scaled)
-        assert Zones.of(by_index).least_k() == oracle.least_k(case), seed
+        zones = KeyZones.of(scaled)
+        assert KeyZones.of(by_index).least_k() == oracle.least_k(case), seed
         gamma = zones.gamma()
         delta = zones.delta()
         assert oracle.atomic(case, gamma / 2000, gamma / 2000) and gamma >= max(zones.gammas(), default=0), seed
@@ -50,7 +50,7 @@ def test_k_gamma_and_delta_of_a_key_match_brute_force(seeds):
         if delta < 1 << 59:
             assert oracle.atomic(case, delta / 1000, 0, reads_only=True), seed
             assert delta == 0 or not oracle.atomic(case, delta / 1000 - 1.01, 0, reads_only=True), seed
-        counts.update([f"k{Zones.of(by_index).least_k()}", "gamma" if gamma else "none"])
+        counts.update([f"k{KeyZones.of(by_index).least_k()}", "gamma" if gamma else "none"])
     seeds.note(counts["gamma"], counts["gamma"] + counts["none"])
     assert min(counts["k2"], counts["k3"], counts["gamma"], counts["none"]) > 3
 
@@ -61,7 +61,9 @@ def test_vectorized_counting_of_missed_writes_matches_a_plain_loop():
         n = 400
         moments = generator.permutation(4 * n)
         writes = Writes(np.arange(n), generator.integers(0, 3, n), generator.permutation(n), moments[:n])
-        reads = Reads(np.arange(n), generator.integers(0, 3, n), generator.integers(-1, n, n), moments[n : 2 * n])
+        reads = ReadsToJudge(
+            np.arange(n), generator.integers(0, 3, n), generator.integers(-1, n, n), moments[n : 2 * n]
+        )
         missed = count(reads, writes)
         for place in range(n):
             newer = [
@@ -104,7 +106,7 @@ def test_conflicts_of_many_values_are_those_of_all_pairs():
         reads = generator.random(count) < 0.6
         begin = generator.integers(0, 50, count)
         done = Done(reads, generator.integers(0, values, count), begin, begin + generator.integers(1, 30, count))
-        zones = Zones.of(done)
+        zones = KeyZones.of(done)
         expected = [
             max(
                 [
