@@ -37,7 +37,7 @@ ANOMALIES_MAX: Final = 100
 KEYS_NAMED_MAX: Final = 3
 
 
-class Part(Sequence[Op]):
+class EventSubset(Sequence[Op]):
     """A subset of a history's events that keeps their original indices. Iteration skips the missing ones."""
 
     def __init__(self, events: Mapping[int, Op], length: int) -> None:
@@ -134,7 +134,7 @@ def _part(history: History, rows: Iterable[int], faults: Iterable[Op]) -> Histor
         for index in (int(operations.invoke[row]), int(operations.completion[row])):
             if index >= 0:
                 members[index] = events[index]
-    return History(history.header, Part(members, len(events)), history.truncated)
+    return History(history.header, EventSubset(members, len(events)), history.truncated)
 
 
 def merged(checker: Keyed, verdicts: Sequence[Verdict]) -> Verdict:

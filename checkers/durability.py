@@ -48,7 +48,7 @@ from typing import Any, Final, NamedTuple
 
 from splitbrain.checkers.certificates.durability import verify_durability
 from splitbrain.checkers.json_values import Token, token_of
-from splitbrain.checkers.missed_writes import Access, Missed, MissedWrites, Rank, Sighting
+from splitbrain.checkers.missed_writes import KeyAccess, MissedWrite, MissedWrites, Rank, Sighting
 from splitbrain.checkers.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.wording import format_key, format_plain, format_version
 from splitbrain.harness.base.deadline import with_checkpoints
@@ -62,12 +62,12 @@ ANOMALIES_MAX: Final = 100
 KEYS_NAMED_MAX: Final = 5
 
 
-class Lost(NamedTuple):
+class LostWrite(NamedTuple):
     """A lost write, the kind of evidence ("versions" or "real-time"), and the newest final read."""
 
-    write: Access
+    write: KeyAccess
     by: str
-    final: Access
+    final: KeyAccess
 
 
 @dataclass(frozen=True)
@@ -93,30 +93,30 @@ class Durability:
         if not keys:
             return Verdict(self.info.name, "unknown", "Nothing was written.", reason="no write was acknowledged.")
         start, why_not = final_round(history)
-        judge = _Judge(history, self.info.name, keys, start)
+        judge = _LossFinder(history, self.info.name, keys, start)
         if why_not:
             summary = "There is no final read of what was written."
             return Verdict(self.info.name, "unknown", summary, counts=judge.count(), reason=why_not)
         return judge.verdict(budget)
 
 
-class _Key:
+class _KeyHistory:
     """The accesses of one key, and the order in which its values were written.
 
     A rank is a version, or else an event index. A value came before a write if its rank is lower.
     """
 
-    def __init__(self, accesses: Sequence[Access], initial: Token) -> None:
+    def __init__(self, accesses: Sequence[KeyAccess], initial: Token) -> None:
         self.accesses = accesses
         self.initial = initial
         self.writes = [access for access in accesses if _is_acknowledged(access)]
         self.written_by = _find_write_deadlines(accesses, initial)
         self.is_versioned = _are_versions_consistent(accesses) and _versions_follow_real_time(accesses, self.written_by)
 
-    def rank_write(self, write: Access) -> Rank:
+    def rank_write(self, write: KeyAccess) -> Rank:
         return _version(write) if self.is_versioned else (0, write.invoke)
 
-    def rank_read(self, read: Access) -> Rank:
+    def rank_read(self, read: KeyAccess) -> Rank:
         return _version(read) if self.is_versioned else (0, self.written_by.get(read.token, NEVER))
 
     def list_sightings(self) -> list[Sighting]:
@@ -137,7 +137,7 @@ class _Key:
                 sightings.append(Sighting(access, token, rank))
         return sightings
 
-    def find_verified(self, finals: Sequence[Access]) -> list[Access]:
+    def find_verified(self, finals: Sequence[KeyAccess]) -> list[KeyAccess]:
         """The acknowledged writes that one of these reads certainly returned."""
         if self.is_versioned:
             versions = {read.version for read in finals}
@@ -148,7 +148,7 @@ class _Key:
 
 
 @dataclass
-class _Judge:
+class _LossFinder:
     """Judges the keys of one history, whose final reads are invoked from event `start` on.
 
     Attributes:
@@ -159,13 +159,13 @@ class _Judge:
 
     history: History
     name: str
-    keys: dict[int, list[Access]]
+    keys: dict[int, list[KeyAccess]]
     start: int
-    lost: list[Lost] = field(default_factory=list)
+    lost: list[LostWrite] = field(default_factory=list)
     verified: int = 0
     unread: int = 0
     undecided: list[Any] = field(default_factory=list)
-    missed: list[Missed] = field(default_factory=list)
+    missed: list[MissedWrite] = field(default_factory=list)
     certificate: list[dict[str, Any]] = field(default_factory=list)
 
     def verdict(self, budget: Budget) -> Verdict:
@@ -177,7 +177,7 @@ class _Judge:
         for number, (code, accesses) in enumerate(self.keys.items()):
             if budget.spent():
                 return self._conclude(f"the time ran out after {number} of {len(self.keys)} keys")
-            key = _Key(accesses, initial)
+            key = _KeyHistory(accesses, initial)
             finals = [access for access in accesses if access.reads and access.invoke >= self.start]
             lost: set[int] = set()
             if finals:
@@ -205,14 +205,14 @@ class _Judge:
             "unread_writes": self.unread,
         }
 
-    def _judge_key(self, name: Any, key: _Key, finals: Sequence[Access]) -> set[int]:
+    def _judge_key(self, name: Any, key: _KeyHistory, finals: Sequence[KeyAccess]) -> set[int]:
         """Count the verified and the lost writes of a key. Returns the invocations of the lost ones."""
         final = max(finals, key=key.rank_read)
         by = "versions" if key.is_versioned else "real-time"
         self.certificate.append({"key": name, "by": by, "final": final.invoke})
         self.verified += len(key.find_verified(finals))
         lost = [write for write in key.writes if key.rank_write(write) > key.rank_read(final)]
-        self.lost += [Lost(write, by, final) for write in lost]
+        self.lost += [LostWrite(write, by, final) for write in lost]
         return {write.invoke for write in lost}
 
     def _conclude(self, timeout: str) -> Verdict:
@@ -246,10 +246,10 @@ class _Judge:
         return f"no final read of {examples}{more} succeeded"
 
 
-def _accesses_by_key(history: History) -> dict[int, list[Access]]:
+def _accesses_by_key(history: History) -> dict[int, list[KeyAccess]]:
     """Parse reads, writes and compare-and-sets. A failed compare-and-set that returned the current value is a read."""
     o = history.operations
-    keys = defaultdict[int, list[Access]](list)
+    keys = defaultdict[int, list[KeyAccess]](list)
     values = list(o.values)
     columns = (o.key, o.f, o.status, o.argument, o.result, o.invoke, o.response, o.generation, o.log_index)
     rows = zip(*(column.tolist() for column in columns), strict=True)
@@ -261,14 +261,14 @@ def _accesses_by_key(history: History) -> dict[int, list[Access]]:
         result = values[result]
         common = row, invoke, response, (generation, index) if generation >= 0 else None
         if f == "read" and status == OK:
-            keys[key].append(Access(*common, True, OK, result, token_of(result)))
+            keys[key].append(KeyAccess(*common, True, OK, result, token_of(result)))
         elif f == "write":
-            keys[key].append(Access(*common, False, status, argument, token_of(argument)))
+            keys[key].append(KeyAccess(*common, False, status, argument, token_of(argument)))
         elif f == "cas" and isinstance(argument, list) and len(argument) == 2:
             if status == FAIL and isinstance(result, list) and len(result) == 3 and history.returns_state(row):
-                keys[key].append(Access(*common, True, OK, result[2], token_of(result[2])))
+                keys[key].append(KeyAccess(*common, True, OK, result[2], token_of(result[2])))
             before = (token_of(argument[0]),) if status == OK else ()
-            keys[key].append(Access(*common, False, status, argument[1], token_of(argument[1]), before))
+            keys[key].append(KeyAccess(*common, False, status, argument[1], token_of(argument[1]), before))
     return keys
 
 
@@ -293,11 +293,11 @@ def final_round(history: History) -> tuple[int, str]:
     return start, ""
 
 
-def _is_acknowledged(access: Access) -> bool:
+def _is_acknowledged(access: KeyAccess) -> bool:
     return not access.reads and access.status == OK
 
 
-def _are_versions_consistent(accesses: Sequence[Access]) -> bool:
+def _are_versions_consistent(accesses: Sequence[KeyAccess]) -> bool:
     """Whether the versions of a key can be trusted.
 
     Every successful access must have one, no version may belong to two values or two writes, and a value that was
@@ -314,13 +314,13 @@ def _are_versions_consistent(accesses: Sequence[Access]) -> bool:
     return all(count == 1 or write_counts[token] != 1 for token, count in version_counts.items())
 
 
-def _find_write_deadlines(accesses: Sequence[Access], initial: Token) -> dict[Token, int]:
+def _find_write_deadlines(accesses: Sequence[KeyAccess], initial: Token) -> dict[Token, int]:
     """Find the event by which each value had certainly been written. Values without a known write are left out.
 
     With one writer, that is the first response of an operation that wrote or read the value. With several, a final read
     may have returned any of them, so it is the response of the last writer.
     """
-    writers: dict[Token, list[Access]] = {}
+    writers: dict[Token, list[KeyAccess]] = {}
     for access in accesses:
         if not access.reads and access.status != FAIL:
             writers.setdefault(access.token, []).append(access)
@@ -334,7 +334,7 @@ def _find_write_deadlines(accesses: Sequence[Access], initial: Token) -> dict[To
     return written_by
 
 
-def _versions_follow_real_time(accesses: Sequence[Access], written_by: dict[Token, int]) -> bool:
+def _versions_follow_real_time(accesses: Sequence[KeyAccess], written_by: dict[Token, int]) -> bool:
     """Whether versions grow along real time: what had certainly been written before a write was invoked is older."""
     shown = sorted(_shown_versions(accesses, written_by))
     newest = (-1, -1)
@@ -348,7 +348,7 @@ def _versions_follow_real_time(accesses: Sequence[Access], written_by: dict[Toke
     return True
 
 
-def _shown_versions(accesses: Sequence[Access], written_by: dict[Token, int]) -> Iterator[tuple[int, Version]]:
+def _shown_versions(accesses: Sequence[KeyAccess], written_by: dict[Token, int]) -> Iterator[tuple[int, Version]]:
     """Yield (event, version) for versions that had certainly been written by that event.
 
     A compare-and-set also proves the value that it replaced, if that value had only one version.
@@ -364,7 +364,7 @@ def _shown_versions(accesses: Sequence[Access], written_by: dict[Token, int]) ->
                 yield written_by.get(token, NEVER), *known
 
 
-def _written_versions(accesses: Sequence[Access]) -> Iterator[tuple[int, Version]]:
+def _written_versions(accesses: Sequence[KeyAccess]) -> Iterator[tuple[int, Version]]:
     """List the invocation and version of every write, including indeterminate ones whose version a read returned."""
     indeterminate: dict[Token, int] = {}
     acknowledged: set[Version] = set()
@@ -379,12 +379,12 @@ def _written_versions(accesses: Sequence[Access]) -> Iterator[tuple[int, Version
             yield indeterminate[access.token], _version(access)
 
 
-def _version(access: Access) -> Version:
+def _version(access: KeyAccess) -> Version:
     assert access.version is not None
     return access.version
 
 
-def _explain(operations: Operations, loss: Lost) -> Anomaly:
+def _explain(operations: Operations, loss: LostWrite) -> Anomaly:
     write, by, final = loss
     key = operations.keys[operations.key[write.row]]
     process = operations.names[operations.process[write.row]]
@@ -402,7 +402,7 @@ def _explain(operations: Operations, loss: Lost) -> Anomaly:
     return Anomaly("lost-write", "durability", sentence, key, ops, final.invoke, "", "lost-write", certificate)
 
 
-def _explain_missed(operations: Operations, missed: Sequence[Missed]) -> str:
+def _explain_missed(operations: Operations, missed: Sequence[MissedWrite]) -> str:
     write, sighting = missed[0]
     key = operations.keys[operations.key[write.row]]
     process = operations.names[operations.process[write.row]]
@@ -417,5 +417,5 @@ def _explain_missed(operations: Operations, missed: Sequence[Missed]) -> str:
     )
 
 
-def _describe_version(access: Access) -> str:
+def _describe_version(access: KeyAccess) -> str:
     return f" (version {format_version(access.version)})" if access.version else ""

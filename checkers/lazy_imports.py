@@ -3,7 +3,7 @@
     if TYPE_CHECKING:
         from splitbrain.checkers.datatypes.counter import Counter
     else:
-        __getattr__ = names_on_demand(__name__, {"Counter": "counter"})
+        __getattr__ = names_on_demand(__name__, {"LinearizableCounter": "counter"})
 
 Then `from splitbrain.checkers.datatypes import Counter` imports `checkers.datatypes.counter` and nothing else of the
 package. A command that checks a small file spends most of its time on imports.

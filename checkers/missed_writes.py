@@ -25,7 +25,7 @@ CHANGES_SHARE_MIN: Final = 0.2
 """If the acknowledging node changes this often outside faults, in number and per write, followers forward writes."""
 
 
-class Access(NamedTuple):
+class KeyAccess(NamedTuple):
     """A read that returned, or a write with any outcome.
 
     Attributes:
@@ -50,16 +50,16 @@ class Access(NamedTuple):
 class Sighting(NamedTuple):
     """A value that a read returned, or that a successful compare-and-set replaced."""
 
-    access: Access
+    access: KeyAccess
     token: Token
     rank: Rank
 
 
-class Missed(NamedTuple):
+class MissedWrite(NamedTuple):
     """A write, and an operation that found an older value after it."""
 
-    write: Access
-    by: Access
+    write: KeyAccess
+    by: KeyAccess
 
 
 class MissedWrites:
@@ -69,10 +69,10 @@ class MissedWrites:
         self._history = history
         self._start = start
         self._reads_lag = False
-        self._missed_by_leader: list[Missed] = []
-        self._missed_by_others: list[Missed] = []
+        self._missed_by_leader: list[MissedWrite] = []
+        self._missed_by_others: list[MissedWrite] = []
 
-    def add_key(self, writes: Sequence[tuple[Access, Rank]], sightings: Sequence[Sighting]) -> None:
+    def add_key(self, writes: Sequence[tuple[KeyAccess, Rank]], sightings: Sequence[Sighting]) -> None:
         """Search one key.
 
         Args:
@@ -92,18 +92,18 @@ class MissedWrites:
             by_leader = of_leaders.find_below(rank, after=max(write.response, seen))
             by_any = of_all.find_below(rank, after=write.response)
             if by_leader is not None:
-                self._missed_by_leader.append(Missed(write, by_leader.access))
+                self._missed_by_leader.append(MissedWrite(write, by_leader.access))
             elif by_any is not None and seen < write.invoke:
-                self._missed_by_others.append(Missed(write, by_any.access))
+                self._missed_by_others.append(MissedWrite(write, by_any.access))
                 self._reads_lag |= self._admits_lag(by_any.access, write)
 
-    def list_missed(self) -> list[Missed]:
+    def list_missed(self) -> list[MissedWrite]:
         """The missed writes of all keys, the earliest first."""
         missed = self._missed_by_leader if self._reads_lag else self._missed_by_leader + self._missed_by_others
         return sorted(missed, key=lambda one: one.write.invoke)
 
     def _find_unexplained(
-        self, writes: Sequence[tuple[Access, Rank]], sightings: Sequence[Sighting], last_seen: dict[Token, int]
+        self, writes: Sequence[tuple[KeyAccess, Rank]], sightings: Sequence[Sighting], last_seen: dict[Token, int]
     ) -> list[Sighting]:
         """Return the stale reads that lag cannot explain. A read lagged if a write that it missed was seen later."""
         upcoming = sorted(writes, key=lambda ranked: ranked[0].response, reverse=True)
@@ -127,12 +127,12 @@ class MissedWrites:
                 unexplained.append(sighting)
         return unexplained
 
-    def _admits_lag(self, read: Access, write: Access) -> bool:
+    def _admits_lag(self, read: KeyAccess, write: KeyAccess) -> bool:
         """Whether the node said in its answer that it had not applied the log as far as the write."""
         applied = self._history.events[read.response].applied
         return applied is not None and write.version is not None and applied < write.version
 
-    def _is_by_leader(self, access: Access) -> bool:
+    def _is_by_leader(self, access: KeyAccess) -> bool:
         node = int(self._history.operations.node[access.row])
         if node == 0:  # unknown
             return True

@@ -132,7 +132,7 @@ def call_isolated(function: Callable[[Budget], T], budget: Budget, times: float)
     return result
 
 
-class _Process(ChildProcess):
+class _CheckerProcess(ChildProcess):
     """A process that runs `serve`."""
 
     def __init__(self) -> None:
@@ -167,17 +167,17 @@ class _Process(ChildProcess):
         raise TimeIsUp
 
 
-_idle: list[_Process] = []
+_idle: list[_CheckerProcess] = []
 os.register_at_fork(after_in_child=_idle.clear)  # they belong to the parent
 
 
-def _take_process() -> _Process:
+def _take_process() -> _CheckerProcess:
     """An idle process that is still alive, or else a new one."""
     while True:
         try:
             process = _idle.pop()
         except IndexError:
-            return _Process()
+            return _CheckerProcess()
         if process.is_alive():
             return process
         process.kill()

@@ -7,7 +7,7 @@ not recognize a retry.
 
 from __future__ import annotations
 
-from splitbrain.checkers.datatypes import Counter
+from splitbrain.checkers.datatypes import LinearizableCounter
 from splitbrain.harness.interfaces.protocols import Option
 from splitbrain.workloads.objects import ObjectWorkload, object_options
 
@@ -18,5 +18,5 @@ WORKLOAD = ObjectWorkload(
     change="increment",
     value=1,
     options=object_options("counter", 400, Option("reads", 0.3, "share of reads")),
-    judges=lambda: (Counter(),),
+    judges=lambda: (LinearizableCounter(),),
 )

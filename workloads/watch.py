@@ -38,7 +38,7 @@ STARTS: Final = Option(
 
 
 @dataclass(frozen=True, slots=True)
-class Stream:
+class WatcherStream:
     """A watcher's stream: its key (None for all keys), and the next revision that it needs."""
 
     key: str | None = None
@@ -71,7 +71,7 @@ class WatchOps:
 
     workers: int
     starts: str
-    streams: Mapping[Any, Stream]
+    streams: Mapping[Any, WatcherStream]
     left_out: frozenset[str] = frozenset()
     latest: Mapping[str, int] = field(default_factory=dict)
     compactable: int = 0
@@ -124,13 +124,13 @@ class WatchOps:
         word, _, detail = (event.error or "").partition(": ")
         if event.type == "ok" and event.f == "watch":
             start = event.value.get("from") or (event.version or (0, 0))[1] + 1
-            stream = Stream(event.value.get("key"), start, is_open=True)
+            stream = WatcherStream(event.value.get("key"), start, is_open=True)
         elif event.type == "ok":
             changes = [(one[1], one[3]) for response in event.value if isinstance(response, list) for one in response]
             revisions = [*(at for _, at in changes), *(one for one in event.value if isinstance(one, int))]
             stream = replace(stream, position=max(stream.position, max(revisions, default=0) + 1))
         elif word == "compacted" and detail.isdecimal():
-            stream = Stream(stream.key, int(detail))
+            stream = WatcherStream(stream.key, int(detail))
         elif (event.f, event.type, word) != ("events", "fail", "timeout"):
             stream = replace(stream, is_open=False)
         return replace(self._having_seen(changes), streams={**self.streams, worker: stream})
@@ -170,7 +170,7 @@ class WatchWorkload(Workload):
         return Header(splitbrain=1, model="watch", workload=self.name, plan=plan.digest())
 
     def generator(self, plan: Plan) -> WatchOps:
-        streams = dict.fromkeys(range(plan.concurrency // 2), Stream())
+        streams = dict.fromkeys(range(plan.concurrency // 2), WatcherStream())
         return WatchOps(plan.concurrency, str(plan.options["starts"]), streams, self.left_out)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:

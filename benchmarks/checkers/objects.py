@@ -26,7 +26,7 @@ from typing import Any
 import msgspec
 import sessions
 
-from splitbrain.checkers.datatypes import Counter, FencedLock, SetFull, TotalQueue
+from splitbrain.checkers.datatypes import FencedLock, LinearizableCounter, SetFull, TotalQueue
 from splitbrain.checkers.datatypes.checker import Structure
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.recheck import verify
@@ -214,8 +214,8 @@ CASES = {
     "set, whole reads": Case("set", SetFull(), grown, 0.02, final_read),
     "mutex": Case("mutex", Structure("mutex"), mutex),
     "fenced lock": Case("fenced-lock", FencedLock(), fenced),
-    "counter, adds": Case("counter", Counter(), lambda: counter("add")),
-    "counter, numbers": Case("counter", Counter(), lambda: counter("increment")),
+    "counter, adds": Case("counter", LinearizableCounter(), lambda: counter("add")),
+    "counter, numbers": Case("counter", LinearizableCounter(), lambda: counter("increment")),
 }
 
 

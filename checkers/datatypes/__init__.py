@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from splitbrain.checkers.lazy_imports import names_on_demand
 
 if TYPE_CHECKING:
-    from splitbrain.checkers.datatypes.counter import Counter
+    from splitbrain.checkers.datatypes.counter import LinearizableCounter
     from splitbrain.checkers.datatypes.fenced_lock import FencedLock
     from splitbrain.checkers.datatypes.grow_only import AppendOnly, SetFull
     from splitbrain.checkers.datatypes.total_queue import TotalQueue
@@ -17,7 +17,7 @@ else:
     __getattr__ = names_on_demand(
         __name__,
         {
-            "Counter": "counter",
+            "LinearizableCounter": "counter",
             "AppendOnly": "grow_only",
             "SetFull": "grow_only",
             "FencedLock": "fenced_lock",
@@ -25,4 +25,4 @@ else:
         },
     )
 
-__all__ = ["AppendOnly", "Counter", "FencedLock", "SetFull", "TotalQueue"]
+__all__ = ["AppendOnly", "FencedLock", "LinearizableCounter", "SetFull", "TotalQueue"]

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from splitbrain.checkers.datatypes.calls import Call, by_key, first_anomalies
-from splitbrain.checkers.datatypes.decision import Decision, Violation
+from splitbrain.checkers.datatypes.decision import BrokenRule, Decision
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import SEARCH_ENDS, Budget
 from splitbrain.checkers.proven import record_proven
@@ -43,7 +43,7 @@ class Ruling(NamedTuple):
         if not self.anomalies:
             return None if self.inapplicable or self.unknowable else list(self.order)
         best = min(self.anomalies, key=lambda anomaly: (len(anomaly.ops), anomaly.culprit or 0))
-        return Violation(
+        return BrokenRule(
             name=best.name,
             rule=best.rule,
             ops=best.ops,

@@ -13,7 +13,7 @@ from typing import Any
 
 from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.datatypes.calls import by_key, first_anomalies
-from splitbrain.checkers.datatypes.decision import Violation
+from splitbrain.checkers.datatypes.decision import BrokenRule
 from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
 from splitbrain.checkers.protocol import Budget, CheckerInfo
 from splitbrain.checkers.proven import record_proven
@@ -54,7 +54,7 @@ class Structure:
         for calls in keys.values():
             key = calls[0].key
             decision = None if budget.spent() else FAST_PATHS[self.model](calls, history.header.initial)
-            if isinstance(decision, Violation):
+            if isinstance(decision, BrokenRule):
                 anomalies.append(record_proven(decision.anomaly(key)))
             elif decision is None:
                 undecided = "the time ran out" if budget.spent() else f"{self.model}{format_name(key)} takes a search"

@@ -31,7 +31,7 @@ from splitbrain.checkers.certificates.invariants import verify_counter_bounds
 from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.datatypes.by_object import Objects, Ruling
 from splitbrain.checkers.datatypes.calls import Call, by_key, first_to_end
-from splitbrain.checkers.datatypes.decision import Decision, Order, Violation, violation
+from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order, violation
 from splitbrain.checkers.datatypes.ranks import Placed, inversions, order
 from splitbrain.checkers.finding import finding, verdict_of
 from splitbrain.checkers.protocol import Budget, CheckerInfo
@@ -161,7 +161,7 @@ def _summary(reads: int) -> str:
 
 
 @dataclass(frozen=True)
-class Counter:
+class LinearizableCounter:
     """Increments are counted once each, in an order that agrees with real time."""
 
     info = CheckerInfo(
@@ -226,7 +226,7 @@ def _calls_before(event: int, calls: Sequence[Call]) -> list[Call]:
 def _judge(calls: Sequence[Call], start: int) -> Ruling:
     name = f"counter{format_name(calls[0].key)}"
     if _returns_numbers(calls):
-        return _Numbered(calls[0].key, calls, start).judge()
+        return _NumberedCounter(calls[0].key, calls, start).judge()
     decision = _judge_unnumbered(calls, start)
     if decision is None:
         return Ruling(inapplicable=f"{name} is changed by several amounts")
@@ -249,7 +249,7 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
 
 
 @dataclass
-class _Numbered:
+class _NumberedCounter:
     """A counter whose increments return the new number.
 
     The increment that returns 7 is the seventh, so numbers order all acknowledged increments. A number that no client
@@ -382,7 +382,7 @@ def _judge_unnumbered(calls: Sequence[Call], start: int) -> Decision:
     reads = [call for call in calls if call.f == "read" and call.ok]
     amounts = {call.argument for call in adds} - {0}
     if len(amounts) < 2:
-        return _Unnumbered(adds, reads, start, amounts.pop() if amounts else 1).judge()
+        return _UnnumberedCounter(adds, reads, start, amounts.pop() if amounts else 1).judge()
     bounds = _bounds_of(adds, start)
     for read in reads:
         number = _number(read, start)
@@ -393,7 +393,7 @@ def _judge_unnumbered(calls: Sequence[Call], start: int) -> Decision:
     return None
 
 
-class _Unnumbered:
+class _UnnumberedCounter:
     """A counter whose adds are all of one amount, so only the number of counted adds matters: its level.
 
     An add is counted when it ends, not before. If a read shows more than was counted, some open adds must have been
@@ -483,7 +483,7 @@ class _Unnumbered:
 
     # ── violations ───────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _explain(self, failed: int) -> Violation | None:
+    def _explain(self, failed: int) -> BrokenRule | None:
         """Find the latest other read, or else the start, such that the adds in between do not fit."""
         read = self.reads[failed]
         level = self.levels[failed]
@@ -502,7 +502,7 @@ class _Unnumbered:
                 return self._too_many(other, read, most)
         return None
 
-    def _too_few(self, other: Call | None, read: Call, certain: int) -> Violation:
+    def _too_few(self, other: Call | None, read: Call, certain: int) -> BrokenRule:
         end = other.response if other else -1
         between = [call for call in self.adds if end < call.invoke and call.response < read.invoke]
         since = f"p{other.process} had read {_number(other, self.start)}" if other else "the start"
@@ -514,7 +514,7 @@ class _Unnumbered:
         sentence = f"p{read.process} read {_number(read, self.start)} from the counter{why}."
         return self._violation("stale-read", "counter-few", other, read, between, sentence)
 
-    def _too_many(self, other: Call | None, read: Call, most: int) -> Violation:
+    def _too_many(self, other: Call | None, read: Call, most: int) -> BrokenRule:
         since = f"since p{other.process} read {_number(other, self.start)}" if other else "since the start"
         adds = f"{most:,} adds" if most != 1 else "one add"
         sentence = (
@@ -527,11 +527,11 @@ class _Unnumbered:
 
     def _violation(
         self, name: str, rule: str, other: Call | None, read: Call, between: Sequence[Call], sentence: str
-    ) -> Violation:
+    ) -> BrokenRule:
         certificate = {"from": other.invoke if other else -1, "to": read.invoke}
         return violation(name, rule, [other, *between[-ADDS_SHOWN:]], read, sentence, **certificate)
 
-    def _impossible_number(self, read: Call) -> Violation:
+    def _impossible_number(self, read: Call) -> BrokenRule:
         sentence = (
             f"p{read.process} read {format_value(read.result)} from the counter, which starts at {self.start} and only "
             f"ever changes by {self.amount}."

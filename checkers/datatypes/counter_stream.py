@@ -40,7 +40,7 @@ class StreamingCounter:
     def __init__(self, header: Header) -> None:
         self.initial = header.initial or 0
         self.anomalies: list[Anomaly] = []
-        self._keys: dict[Token, _Counter] = {}
+        self._keys: dict[Token, _StreamedCounter] = {}
         self._running: dict[int | str, tuple[Op, Any]] = {}
 
     def event(self, op: Op) -> Sequence[Anomaly]:
@@ -48,7 +48,7 @@ class StreamingCounter:
             return ()
         if op.type == "invoke":
             token = token_of(op.key)
-            counter = self._keys.setdefault(token, _Counter(op.key, self.initial))
+            counter = self._keys.setdefault(token, _StreamedCounter(op.key, self.initial))
             self._running[op.process] = op, counter.begin(op)
             return ()
         if op.process not in self._running:
@@ -89,7 +89,7 @@ class StreamingCounter:
         return len(self._running) + sum(counter.held() for counter in self._keys.values())
 
 
-class _Counter:
+class _StreamedCounter:
     """One counter. Its first increment shows whether increments return nothing (`silent`); until then, track both."""
 
     def __init__(self, key: Any, initial: int) -> None:
@@ -99,7 +99,10 @@ class _Counter:
         self.undecided = "" if type(initial) is int else "counters do not start with a whole number"
         self.silent: bool | None = None
         self._open: list[int] = []  # open or indeterminate increments, by invocation
-        self._unnumbered, self._numbered = _Unnumbered(initial, self._open), _Numbered(initial, self._open)
+        self._unnumbered, self._numbered = (
+            _UnnumberedIncrements(initial, self._open),
+            _NumberedIncrements(initial, self._open),
+        )
 
     def held(self) -> int:
         """See `StreamingCounter.held`."""
@@ -157,7 +160,7 @@ def _can_match(needed: Sequence[int], begun: Sequence[int]) -> bool:
     return all(bisect_left(begun, event) >= count for count, event in enumerate(needed, 1))
 
 
-class _Unnumbered:
+class _UnnumberedIncrements:
     """Increments that return nothing."""
 
     def __init__(self, initial: int, begun: list[int]) -> None:
@@ -189,7 +192,7 @@ class _Unnumbered:
         return "" if _can_match(self.credits, self._open) else MORE
 
 
-class _Numbered:
+class _NumberedIncrements:
     """Increments that return the new number. Increment n has rank 2n, a read of n has rank 2n + 1."""
 
     def __init__(self, initial: int, begun: list[int]) -> None:

@@ -21,7 +21,7 @@ from splitbrain.harness.history.verdict import Anomaly
 Order = list[int]
 
 
-class Violation(NamedTuple):
+class BrokenRule(NamedTuple):
     """Operations of one object that no order explains.
 
     Attributes:
@@ -42,7 +42,7 @@ class Violation(NamedTuple):
     certificate: dict[str, Any]
     other_cause: str = ""
 
-    def maybe_retried(self) -> Violation:
+    def maybe_retried(self) -> BrokenRule:
         """See `checkers.wording.maybe_retried`."""
         return self._replace(sentence=f"{self.sentence} {APPLIED_TWICE}", other_cause=APPLIED_TWICE)
 
@@ -61,13 +61,13 @@ class Violation(NamedTuple):
         )
 
 
-Decision = Order | Violation | None
+Decision = Order | BrokenRule | None
 Decide = Callable[[Sequence[Call], Any], Decision]
 
 
 def violation(
     name: str, rule: str, ops: Iterable[Call | None], culprit: Call, sentence: str, **certificate: Any
-) -> Violation:
+) -> BrokenRule:
     """Build a violation from its calls.
 
     Args:
@@ -80,4 +80,4 @@ def violation(
     """
     indices = {call.invoke for call in ops if call is not None} | {culprit.invoke}
     plain = {field: thawed(values) for field, values in certificate.items()}
-    return Violation(name, rule, tuple(sorted(indices)), culprit.invoke, sentence, plain)
+    return BrokenRule(name, rule, tuple(sorted(indices)), culprit.invoke, sentence, plain)

@@ -113,7 +113,7 @@ def _check(name: str, f: str, history: History, budget: Budget) -> Verdict:
 
 
 @dataclass
-class _Read:
+class _IndexedRead:
     """A read, with the first position of each element's token."""
 
     call: Call
@@ -145,7 +145,7 @@ class GrowOnlyObject:
 
     key: Any
     ordered: bool
-    reads: list[_Read] = field(default_factory=list)
+    reads: list[_IndexedRead] = field(default_factory=list)
     inserts: dict[Hashable, Call] = field(default_factory=dict)
     failed: dict[Hashable, Call] = field(default_factory=dict)
     acknowledged: dict[Hashable, Call] = field(default_factory=dict)
@@ -192,7 +192,7 @@ class GrowOnlyObject:
             self.why_not = f"a read of {self.name} is not a list"
             return
         elements = list(call.result or ())
-        self.reads.append(_Read(call, elements, _first_positions(elements)))
+        self.reads.append(_IndexedRead(call, elements, _first_positions(elements)))
 
     def ruling(self) -> Ruling:
         """Judge it, unless the rules do not apply."""
@@ -284,7 +284,7 @@ class GrowOnlyObject:
                     reported.add((token, 2))
                     yield self._describe_duplicate(read.call, read.elements[read.positions[token]], times)
 
-    def _repeated(self, read: _Read) -> dict[Hashable, int]:
+    def _repeated(self, read: _IndexedRead) -> dict[Hashable, int]:
         """Elements that a read shows more often than they can be there, and how often."""
         if len(read.positions) == len(read.elements):
             return {}
@@ -331,7 +331,7 @@ class GrowOnlyObject:
                 )
                 yield self._anomaly("incomparable-reads", "grown-reads", (small.call, large.call), sentence)
 
-    def _is_part(self, small: _Read, large: _Read) -> bool:
+    def _is_part(self, small: _IndexedRead, large: _IndexedRead) -> bool:
         if not self.ordered:
             return small.positions.keys() <= large.positions.keys()
         return all(token_of(a) == token_of(b) for a, b in zip(small.elements, large.elements, strict=False))

@@ -23,7 +23,7 @@ from operator import attrgetter
 from typing import Any, Final
 
 from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.decision import Decision, Order, Violation, violation
+from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order, violation
 from splitbrain.checkers.wording import format_times
 from splitbrain.harness.history.operations import FAIL, NEVER
 
@@ -117,7 +117,7 @@ class _LazyOrder:
 
 def _find_unbalanced_interval(
     calls: Sequence[Call], kinds: Sequence[int], held: bool, culprit: int
-) -> Violation | None:
+) -> BrokenRule | None:
     """Find the shortest interval that ends with the culprit and has too many operations of its kind."""
     until = calls[culprit].response
     kind = kinds[culprit]
@@ -140,7 +140,7 @@ def _find_unbalanced_interval(
     return None
 
 
-def _describe_prefix(calls: Sequence[Call], culprit: int) -> Violation:
+def _describe_prefix(calls: Sequence[Call], culprit: int) -> BrokenRule:
     """Blame all operations up to the culprit's end, and show the last few."""
     last = calls[culprit]
     before = [call for call in calls if call.invoke < last.response and call is not last]
@@ -157,7 +157,7 @@ def _describe_prefix(calls: Sequence[Call], culprit: int) -> Violation:
 
 def _describe_imbalance(
     calls: Sequence[Call], kinds: Sequence[int], kind: int, since: int, until: int, matched: int
-) -> Violation:
+) -> BrokenRule:
     pairs = list(zip(calls, kinds, strict=True))
     same_kind = [
         call for call, its_kind in pairs if its_kind == kind and call.invoke >= since and call.response <= until

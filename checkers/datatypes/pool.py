@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.decision import Violation, violation
+from splitbrain.checkers.datatypes.decision import BrokenRule, violation
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK
@@ -32,7 +32,7 @@ SHOWN_MAX: Final = 20
 
 
 @dataclass
-class Pool:
+class PutsAndTakes:
     """The values of a queue or stack as parallel lists, numbered in order of their puts.
 
     Attributes:
@@ -66,14 +66,14 @@ class Pool:
         """List the values that no client is known to have taken."""
         return [value for value, take in enumerate(self.takes) if take is None]
 
-    def only(self, values: Sequence[int]) -> Pool:
+    def only(self, values: Sequence[int]) -> PutsAndTakes:
         """Keep only some values, and no indeterminate takes. Valid if the whole pool is. Values get new numbers."""
         columns: list[Any] = [self.puts, self.takes, self.put_from, self.put_until, self.take_from, self.take_until]
-        part = Pool(self.noun, *([column[value] for value in values] for column in columns))
+        part = PutsAndTakes(self.noun, *([column[value] for value in values] for column in columns))
         part.empties = self.empties
         return part
 
-    def without(self, values: frozenset[int]) -> Pool:
+    def without(self, values: frozenset[int]) -> PutsAndTakes:
         """Like `only`, but drop these values."""
         return self.only([value for value in range(len(self)) if value not in values])
 
@@ -81,7 +81,7 @@ class Pool:
         """The puts and takes of some values."""
         return [*(self.puts[value] for value in values), *(self.takes[value] for value in values)]
 
-    def broken(self, name: str, values: Sequence[int], culprit: Call, sentence: str, *others: Call) -> Violation:
+    def broken(self, name: str, values: Sequence[int], culprit: Call, sentence: str, *others: Call) -> BrokenRule:
         """Build a violation of the rule "<noun>-values": the operations on these values have no legal order.
 
         Args:
@@ -96,7 +96,7 @@ class Pool:
         return violation(name, rule, [*self.ops(values), *others], culprit, sentence, values=names, observers=[])
 
 
-def pool_of(calls: Sequence[Call], noun: str, put: str, take: str) -> Pool | Violation | None:
+def pool_of(calls: Sequence[Call], noun: str, put: str, take: str) -> PutsAndTakes | BrokenRule | None:
     """Collect the calls on a queue or stack by value.
 
     Args:
@@ -109,7 +109,7 @@ def pool_of(calls: Sequence[Call], noun: str, put: str, take: str) -> Pool | Vio
         The pool; a violation if a value was taken twice, too early, or was never put in; or None if a value was put in
         twice.
     """
-    pool = Pool(noun)
+    pool = PutsAndTakes(noun)
     numbers: dict[Hashable, int] = {}
     puts = pool.puts
     empties = pool.empties
@@ -148,7 +148,7 @@ def pool_of(calls: Sequence[Call], noun: str, put: str, take: str) -> Pool | Vio
     return pool
 
 
-def _fill_intervals(pool: Pool, take_of: Sequence[Call | None]) -> None:
+def _fill_intervals(pool: PutsAndTakes, take_of: Sequence[Call | None]) -> None:
     """Fill the pool's lists, dropping indeterminate puts whose value was never taken."""
     calls = pool.puts
     pool.puts = []
@@ -172,7 +172,7 @@ def _fill_intervals(pool: Pool, take_of: Sequence[Call | None]) -> None:
             pool.take_until.append(taken_until)
 
 
-def empty_moments(pool: Pool) -> list[tuple[int, Call]] | Violation | None:
+def empty_moments(pool: PutsAndTakes) -> list[tuple[int, Call]] | BrokenRule | None:
     """Find a moment outside all spans for every take that found nothing.
 
     Returns:
@@ -238,7 +238,7 @@ def _find_cover(call: Call, spans: Sequence[tuple[int, int, int]]) -> list[int]:
 # ── in words ─────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _describe_invented(noun: str, take: Call, calls: Sequence[Call], put: str) -> Violation:
+def _describe_invented(noun: str, take: Call, calls: Sequence[Call], put: str) -> BrokenRule:
     element = token_of(take.result)
     failed = next((c for c in calls if c.f == put and c.status == FAIL and token_of(c.argument) == element), None)
     why = f"although p{failed.process} had failed to put it in" if failed else "a value that was never put in"
@@ -248,7 +248,7 @@ def _describe_invented(noun: str, take: Call, calls: Sequence[Call], put: str) -
     return violation(name, f"{noun}-values", [failed], take, sentence, **certificate)
 
 
-def _describe_duplicate(pool: Pool, number: int, first: Call, other: Call) -> Violation:
+def _describe_duplicate(pool: PutsAndTakes, number: int, first: Call, other: Call) -> BrokenRule:
     put = pool.puts[number]
     sentence = (
         f"p{first.process} and p{other.process} both took {format_value(put.argument)} out of the {pool.noun}, into "
@@ -259,7 +259,7 @@ def _describe_duplicate(pool: Pool, number: int, first: Call, other: Call) -> Vi
     return duplicate.maybe_retried()
 
 
-def _describe_early_take(pool: Pool, number: int, take: Call) -> Violation:
+def _describe_early_take(pool: PutsAndTakes, number: int, take: Call) -> BrokenRule:
     put = pool.puts[number]
     sentence = (
         f"p{take.process} took {format_value(put.argument)} out of the {pool.noun} before p{put.process} "

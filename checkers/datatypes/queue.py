@@ -22,8 +22,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.decision import Decision, Order, Violation
-from splitbrain.checkers.datatypes.pool import Pool, empty_moments, pool_of
+from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order
+from splitbrain.checkers.datatypes.pool import PutsAndTakes, empty_moments, pool_of
 from splitbrain.checkers.wording import format_count, format_value
 from splitbrain.harness.history.operations import NEVER
 
@@ -31,7 +31,7 @@ from splitbrain.harness.history.operations import NEVER
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
     """Judge one queue."""
     pool = None if initial else pool_of(calls, "queue", "enqueue", "dequeue")
-    if not isinstance(pool, Pool):
+    if not isinstance(pool, PutsAndTakes):
         return pool
     moments = empty_moments(pool)
     kept = pool.kept()
@@ -41,16 +41,16 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
         return moments
     exits = _ExitOrder(pool)
     stuck = exits.build()
-    return stuck if isinstance(stuck, Violation) else _build_order(pool, exits.order, exits.takers, moments)
+    return stuck if isinstance(stuck, BrokenRule) else _build_order(pool, exits.order, exits.takers, moments)
 
 
-def _decide_without_wildcards(pool: Pool, moments: Any) -> Decision:
+def _decide_without_wildcards(pool: PutsAndTakes, moments: Any) -> Decision:
     """Decide a queue if its indeterminate dequeues are not needed, or do not help."""
-    if isinstance(moments, Violation):
+    if isinstance(moments, BrokenRule):
         return moments
     rest = pool.without(frozenset(pool.kept()))
     stuck = _ExitOrder(rest).build()
-    if isinstance(stuck, Violation):
+    if isinstance(stuck, BrokenRule):
         return stuck
     pool.wildcards = []
     exits = _ExitOrder(pool)
@@ -67,14 +67,14 @@ class _ExitOrder:
         takers: Value → the indeterminate dequeue that took it.
     """
 
-    def __init__(self, pool: Pool) -> None:
+    def __init__(self, pool: PutsAndTakes) -> None:
         self.pool = pool
         self.order: list[int] = []
         self.takers: dict[int, Call] = {}
         self._gone = bytearray(len(pool))
         self._overtaken: list[tuple[int, int]] = []
 
-    def build(self) -> Violation | None:
+    def build(self) -> BrokenRule | None:
         """Remove the values one by one. Returns a violation if none can leave next."""
         pool = self.pool
         gone = self._gone
@@ -133,7 +133,7 @@ class _ExitOrder:
         self.order.append(value)
         return True
 
-    def _describe_inversion(self, value: int, other: int) -> Violation:
+    def _describe_inversion(self, value: int, other: int) -> BrokenRule:
         """Report that `other` overtook `value`, which blocks both pointers."""
         pool = self.pool
         put = pool.puts[value]
@@ -161,7 +161,7 @@ class _ExitOrder:
 
 
 def _build_order(
-    pool: Pool, exits: Sequence[int], takers: dict[int, Call], moments: Sequence[tuple[int, Call]]
+    pool: PutsAndTakes, exits: Sequence[int], takers: dict[int, Call], moments: Sequence[tuple[int, Call]]
 ) -> Order:
     """Build an order of the operations in which the values leave in the given order.
 

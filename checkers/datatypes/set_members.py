@@ -25,7 +25,7 @@ from operator import attrgetter
 from typing import Any
 
 from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.decision import Decision, Violation, violation
+from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, violation
 from splitbrain.checkers.json_values import Truth, changed, denies, token_of
 from splitbrain.checkers.wording import format_value
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER
@@ -59,7 +59,7 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
     for element in elements.values():
         if element.simple:
             result = element.judge()
-            if isinstance(result, Violation):
+            if isinstance(result, BrokenRule):
                 return result
             simple = simple and result is not None
             if result is not None:
@@ -98,7 +98,7 @@ class _Element:
             self.remove = call
         return first
 
-    def judge(self) -> list[Moment] | Violation | None:
+    def judge(self) -> list[Moment] | BrokenRule | None:
         """Return a moment for each operation, or a violation; None if a remove may have had nothing to remove."""
         remove = self.remove
         added = NEVER if self.add is None else self.add.response
@@ -113,9 +113,9 @@ class _Element:
             return [(call.invoke, 0, call.invoke) for call in (*self.outside, *idle)]
         assert self.add is not None
         result = self._judge_added(self.add, remove)
-        return None if blind and isinstance(result, Violation) else result
+        return None if blind and isinstance(result, BrokenRule) else result
 
-    def _judge_added(self, add: Call, remove: Call | None) -> list[Moment] | Violation:
+    def _judge_added(self, add: Call, remove: Call | None) -> list[Moment] | BrokenRule:
         """Judge an element that was added, assuming that its remove found it."""
         witnesses = [*self.inside, remove] if remove is not None and remove.ok else self.inside
         seen = min([*witnesses, add], key=_end)
@@ -162,20 +162,20 @@ def _describe_sighting(call: Call) -> str:
     return f"p{call.process} {did} {format_value(call.argument)}" + (", which was" if did == "removed" else "")
 
 
-def _violation(ops: Sequence[Call], culprit: Call, sentence: str, name: str = "phantom-element") -> Violation:
+def _violation(ops: Sequence[Call], culprit: Call, sentence: str, name: str = "phantom-element") -> BrokenRule:
     observers = [call.invoke for call in (*ops, culprit) if call.f == "contains" or denies(call.result)]
     certificate = {"values": [culprit.argument], "observers": observers}
     return violation(name, "set-values", ops, culprit, sentence, **certificate)
 
 
-def _describe_loss(add: Call, seen: Call, outside: Call) -> Violation:
+def _describe_loss(add: Call, seen: Call, outside: Call) -> BrokenRule:
     since = "its add was acknowledged" if seen is add else f"p{seen.process} had seen it"
     subject = f"p{outside.process} did not find {format_value(outside.argument)} in the set after {since}"
     sentence = f"{subject}, although it was never removed."
     return _violation([add, seen], outside, sentence, "lost-element")
 
 
-def _describe_gap(add: Call, remove: Call, seen: Call, last: Call, outside: Call) -> Violation:
+def _describe_gap(add: Call, remove: Call, seen: Call, last: Call, outside: Call) -> BrokenRule:
     sentence = (
         f"p{outside.process} did not find {format_value(outside.argument)} in the set, but it was there from when "
         f"p{seen.process} had {'added' if seen is add else 'seen'} it until p{last.process} began to "

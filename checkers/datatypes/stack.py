@@ -24,8 +24,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.datatypes.calls import Call
-from splitbrain.checkers.datatypes.decision import Decision, Order, Violation
-from splitbrain.checkers.datatypes.pool import Pool, empty_moments, pool_of
+from splitbrain.checkers.datatypes.decision import BrokenRule, Decision, Order
+from splitbrain.checkers.datatypes.pool import PutsAndTakes, empty_moments, pool_of
 from splitbrain.checkers.datatypes.stack_layers import Layers
 from splitbrain.checkers.datatypes.stack_nesting import Nesting
 from splitbrain.checkers.wording import format_value
@@ -39,10 +39,10 @@ SHOWN_MAX: Final = 40
 def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
     """Judge one stack."""
     pool = None if initial else pool_of(calls, "stack", "push", "pop")
-    if not isinstance(pool, Pool):
+    if not isinstance(pool, PutsAndTakes):
         return pool
     moments = empty_moments(pool)
-    if isinstance(moments, Violation):
+    if isinstance(moments, BrokenRule):
         return moments
     values = range(len(pool))
     # A value whose push and pop overlap can come and go at one moment, and constrains nothing.
@@ -77,7 +77,7 @@ class _Positions:
     take_until: list[int]
 
     @classmethod
-    def of(cls, pool: Pool) -> _Positions:
+    def of(cls, pool: PutsAndTakes) -> _Positions:
         """Number the events."""
         columns = np.array([pool.put_from, pool.put_until, pool.take_from, pool.take_until], dtype=np.int64)
         events = np.sort(np.concatenate([*columns, np.array([call.invoke for call in pool.empties], np.int64)]))
@@ -179,7 +179,7 @@ class _IntervalIndex:
         return hits
 
 
-def _merge_brief_values(pool: Pool, brief: Sequence[int], nested: list[tuple[int, int]]) -> Order:
+def _merge_brief_values(pool: PutsAndTakes, brief: Sequence[int], nested: list[tuple[int, int]]) -> Order:
     """Add the values that are pushed and popped at one moment, and return the order of all invocations."""
     extra = [
         (pool.take_from[value], call.invoke)
@@ -191,7 +191,7 @@ def _merge_brief_values(pool: Pool, brief: Sequence[int], nested: list[tuple[int
 
 
 def _nest(
-    pool: Pool, line: _Positions, removed: Sequence[tuple[int, int, int]], moments: Sequence[tuple[int, Call]]
+    pool: PutsAndTakes, line: _Positions, removed: Sequence[tuple[int, int, int]], moments: Sequence[tuple[int, Call]]
 ) -> list[tuple[int, int]]:
     """List (moment, invocation) in a properly nested order in which the stack is empty at the given moments."""
     nesting = Nesting(line.length + 1, line.positions([moment for moment, _ in moments]))
@@ -209,7 +209,7 @@ def _nest(
 # ── a violation ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _violation(stuck: Pool) -> Violation:
+def _violation(stuck: PutsAndTakes) -> BrokenRule:
     """Reduce values that have no legal order to a few that still have none, and report these."""
 
     def is_invalid(values: Sequence[int]) -> bool:
@@ -241,7 +241,7 @@ def _minimize(values: Sequence[int], is_invalid: Callable[[Sequence[int]], bool]
     return needed
 
 
-def _describe(pool: Pool, values: Sequence[int]) -> str:
+def _describe(pool: PutsAndTakes, values: Sequence[int]) -> str:
     names = [format_value(pool.puts[value].argument) for value in values]
     if len(values) == 2:
         for low, high in (values, values[::-1]):

@@ -24,7 +24,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from splitbrain.checkers.by_key import Part
+from splitbrain.checkers.by_key import EventSubset
 from splitbrain.checkers.json_values import token_of
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.transactions.checker import Transactions
@@ -90,7 +90,7 @@ class StreamingTransactions:
     def _judge(self) -> Sequence[Anomaly]:
         self._unjudged = 0
         events = {op.index: op for op in self._list_events()}
-        window = History(self._header, Part(events, max(events) + 1))
+        window = History(self._header, EventSubset(events, max(events) + 1))
         verdict = self._checker.check(window, Budget(CHECK_S))
         # A certificate fits only the window.
         anomalies = tuple(replace(anomaly, rule="", certificate={}) for anomaly in verdict.anomalies)

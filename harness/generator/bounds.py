@@ -31,7 +31,7 @@ def repeat(generator: Generator, count: int | None = None) -> Generator:
 
 def cycle(generator: Generator, count: int | None = None) -> Generator:
     """Run the whole generator `count` times, or forever."""
-    return Cycle(generator, generator, count)
+    return Cycling(generator, generator, count)
 
 
 def process_limit(count: int, generator: Generator) -> Generator:
@@ -77,7 +77,7 @@ class Repeat(Wrapper, frozen=True):
         return op, self if self.remaining is None else Repeat(self.generator, self.remaining - 1)
 
 
-class Cycle(Wrapper, frozen=True):
+class Cycling(Wrapper, frozen=True):
     """See `cycle`; `generator` is the rest of the current round, and `original` starts the next one."""
 
     original: Generator
@@ -88,10 +88,10 @@ class Cycle(Wrapper, frozen=True):
             return None
         step = ask(self.generator, ctx)
         if step is not None:
-            return step[0], Cycle(step[1], self.original, self.remaining)
+            return step[0], Cycling(step[1], self.original, self.remaining)
         remaining = None if self.remaining is None else self.remaining - 1
         step = ask(self.original, ctx) if remaining != 0 else None
-        return (step[0], Cycle(step[1], self.original, remaining)) if step is not None else None
+        return (step[0], Cycling(step[1], self.original, remaining)) if step is not None else None
 
 
 class ProcessLimit(Wrapper, frozen=True):

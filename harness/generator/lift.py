@@ -30,7 +30,7 @@ def lift(generator: Generator) -> Step | None:
     if isinstance(generator, Op):
         return Template(generator)
     if callable(generator):
-        return Call(generator)
+        return FunctionCalls(generator)
     if isinstance(generator, Sequence) and not isinstance(generator, str | bytes):
         return Concat(generator) if generator else None
     raise SplitbrainError(
@@ -119,7 +119,7 @@ class Template(msgspec.Struct, frozen=True):
         return self
 
 
-class Call(msgspec.Struct, frozen=True):
+class FunctionCalls(msgspec.Struct, frozen=True):
     """A function of the context, called again each time what it returned is exhausted, until it returns None."""
 
     function: Callable[[Context], Generator]
@@ -133,13 +133,13 @@ class Call(msgspec.Struct, frozen=True):
             if step is None:
                 return None  # an empty generator counts as None, or this would loop forever
         op, rest = step
-        return op, Call(self.function, lift(rest))
+        return op, FunctionCalls(self.function, lift(rest))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if self.current is None:
             return self
         updated = self.current.update(ctx, event)
-        return self if updated is self.current else Call(self.function, lift(updated))
+        return self if updated is self.current else FunctionCalls(self.function, lift(updated))
 
 
 class Concat(msgspec.Struct, frozen=True):

@@ -46,7 +46,7 @@ def simulate(
     Raises:
         SplitbrainError: The generator is stuck.
     """
-    return _Simulation(generator, complete, concurrency, seed).run(max_events)
+    return _DryRun(generator, complete, concurrency, seed).run(max_events)
 
 
 def quick(generator: Generator, concurrency: int = 2, seed: int = 0) -> list[Op]:
@@ -59,7 +59,7 @@ def perfect(generator: Generator, concurrency: int = 2, seed: int = 0) -> list[O
     return simulate(generator, lambda op: (op.ok(), LATENCY_NS), concurrency, seed)
 
 
-class _Simulation:
+class _DryRun:
     """The loop of the interpreter, with a heap of completions in place of workers."""
 
     def __init__(self, generator: Generator, complete: Complete, concurrency: int, seed: int) -> None:

@@ -51,7 +51,7 @@ def trace(label: str, write_line: Callable[[str], None], generator: Generator) -
         write_line: Receives the lines; for example `print`.
         generator: The generator to trace.
     """
-    return Trace(label, write_line, generator)
+    return Tracing(label, write_line, generator)
 
 
 def validate(generator: Generator) -> Generator:
@@ -136,7 +136,7 @@ class IgnoreUpdates(msgspec.Struct, frozen=True):
         return self
 
 
-class Trace(msgspec.Struct, frozen=True):
+class Tracing(msgspec.Struct, frozen=True):
     """See `trace`."""
 
     label: str
@@ -147,11 +147,11 @@ class Trace(msgspec.Struct, frozen=True):
         step = ask(self.generator, ctx)
         answer = "exhausted" if step is None else step[0]
         self.write_line(f"{self.label} at {ctx.time_ns} ns, free {ctx.free}: {answer}")
-        return None if step is None else (step[0], Trace(self.label, self.write_line, step[1]))
+        return None if step is None else (step[0], Tracing(self.label, self.write_line, step[1]))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         self.write_line(f"{self.label} at {ctx.time_ns} ns hears {event}")
-        return Trace(self.label, self.write_line, tell(self.generator, ctx, event))
+        return Tracing(self.label, self.write_line, tell(self.generator, ctx, event))
 
 
 class Validate(Wrapper, frozen=True):

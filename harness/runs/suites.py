@@ -131,7 +131,7 @@ _SUITES: Final[Mapping[str, Callable[[Header], list[Any]]]] = {
     SESSION: _built_in("sessions", "Sessions"),
     "bank": _built_in("transactions.bank", "Bank"),
     "comments": _built_in("transactions.comments", "Comments"),
-    "counter": _built_in("datatypes", "Counter"),
+    "counter": _built_in("datatypes", "LinearizableCounter"),
     "counter-bounds": _built_in("datatypes.counter", "CounterBounds"),
     "eventual-counter": _built_in("eventual.checker", "Eventual"),
     "eventual-set": _built_in("eventual.checker", "Eventual"),

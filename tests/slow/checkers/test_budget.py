@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.compose import checked
-from splitbrain.checkers.datatypes import AppendOnly, Counter
+from splitbrain.checkers.datatypes import AppendOnly, LinearizableCounter
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import RECHECK_ENDS, Budget, CheckerInfo
 from splitbrain.checkers.recheck import TOO_LONG, recheck
@@ -108,7 +108,7 @@ def repeats():
 CASES = {
     "a string": (Linearizability("kv"), busy_strings("b" * 41)),
     "a counter": (Linearizability("counter"), crowd("counter", 400, 0)),
-    "amounts": (Counter(), amounts()),
+    "amounts": (LinearizableCounter(), amounts()),
     "a queue": (Linearizability("queue"), crowd("queue", 300, 0)),
     "a stack": (Linearizability("stack"), crowd("stack", 1000, 0)),
     "a log": (Linearizability("log"), crowd("log", 100, 0)),
@@ -205,6 +205,6 @@ def test_a_checker_that_does_not_look_at_its_budget_is_stopped():
 def test_a_violation_of_one_key_is_not_lost_to_the_search_of_another():
     slow = [msgspec.structs.replace(op, key="slow") for op in crowd("counter", 400, 0).events]
     wrong = [Op(process=9_999, key="wrong", f="read"), Op(process=9_999, type="ok", key="wrong", f="read", value=5)]
-    for checker in (Linearizability("counter"), Counter()):
+    for checker in (Linearizability("counter"), LinearizableCounter()):
         verdict = checked(history([*slow, *wrong], "counter"), checker, Budget(BUDGET_S))
         assert "wrong" in [anomaly.key for anomaly in verdict.anomalies], checker

@@ -7,7 +7,7 @@ The twin of a story differs from it in one answer, and is valid.
 import msgspec
 import pytest
 
-from splitbrain.checkers.datatypes import AppendOnly, Counter, FencedLock, SetFull, TotalQueue
+from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCounter, SetFull, TotalQueue
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.history import Header, History
@@ -82,12 +82,36 @@ EMPTY, HELD, NOT_HOLDER, NO_LEADER = (("fail", word) for word in ("empty", "held
 
 # name: checker, story, index and replacement that make the twin, anomaly, size of the witness, expected text
 PLANTED = {
-    "two increments to one": (Counter(), [inc(0, 1), inc(1, 1)], 1, inc(1, 2), "lost-increment", 2, "both got 1"),
-    "counter read stale": (Counter(), [inc(0, 1), inc(1, 2), read(0, 1)], 2, read(0, 2), "stale-read", 2, "went back"),
-    "counter never seen": (Counter(), [inc(0, 1), read(1, None)], 1, read(1, 1), "stale-read", 2, "read 0"),
-    "counted twice": (Counter(), [inc(0, "info"), inc(1, 3)], 1, inc(1, 2), "counted-twice", 1, "sent it twice"),
+    "two increments to one": (
+        LinearizableCounter(),
+        [inc(0, 1), inc(1, 1)],
+        1,
+        inc(1, 2),
+        "lost-increment",
+        2,
+        "both got 1",
+    ),
+    "counter read stale": (
+        LinearizableCounter(),
+        [inc(0, 1), inc(1, 2), read(0, 1)],
+        2,
+        read(0, 2),
+        "stale-read",
+        2,
+        "went back",
+    ),
+    "counter never seen": (LinearizableCounter(), [inc(0, 1), read(1, None)], 1, read(1, 1), "stale-read", 2, "read 0"),
+    "counted twice": (
+        LinearizableCounter(),
+        [inc(0, "info"), inc(1, 3)],
+        1,
+        inc(1, 2),
+        "counted-twice",
+        1,
+        "sent it twice",
+    ),
     "counted before it began": (
-        Counter(),
+        LinearizableCounter(),
         [inc(0, 2), inc(1, "info")],
         0,
         inc(0, 1),
@@ -252,7 +276,7 @@ PLANTED = {
         "nothing explains",
     ),
     "an increment by two missing": (
-        Counter(),
+        LinearizableCounter(),
         [inc(0, 2, by=2), inc(0, 4, by=3)],
         1,
         inc(0, 5, by=3),
@@ -261,7 +285,7 @@ PLANTED = {
         "at least 5",
     ),
     "two increments at the same number": (
-        Counter(),
+        LinearizableCounter(),
         [("begin", 0, "increment", 2), inc(1, 3, by=3), ("end", 0, "increment", 2, 2)],
         2,
         ("end", 0, "increment", 2, 5),
@@ -386,7 +410,7 @@ def test_the_verifier_refuses_to_call_a_planted_mistake_valid(name):
     assert verify(history, judge(checker, twin)) != []
 
 
-@pytest.mark.parametrize("checker", [Counter(), TotalQueue(), FencedLock(), AppendOnly(), SetFull()])
+@pytest.mark.parametrize("checker", [LinearizableCounter(), TotalQueue(), FencedLock(), AppendOnly(), SetFull()])
 def test_the_verifier_refuses_empty_and_malformed_certificates(checker):
     history = history_of([inc(0, 1), enq(0, 1), acq(0, 1), app(0, 1), add(0, 1)])
     assert verify(history, Verdict(checker.info.name, "invalid")) != []
@@ -412,8 +436,8 @@ def test_the_verifier_refuses_an_order_against_real_time(name):
 # ── undecidable histories ────────────────────────────────────────────────────────────────────────────────────────────
 
 UNDECIDED = {
-    "an increment by a word": (Counter(), [inc(0, 2, by="two")], "not a whole number"),
-    "a word as a number": (Counter(), [inc(0, "one")], "not a whole number"),
+    "an increment by a word": (LinearizableCounter(), [inc(0, 2, by="two")], "not a whole number"),
+    "a word as a number": (LinearizableCounter(), [inc(0, "one")], "not a whole number"),
     "a queue that nobody found empty": (TotalQueue(), [enq(0, 5)], "not seen empty"),
     "a word as a token": (FencedLock(), [acq(0, "mine")], "not a whole number"),
     "a token from an acquire in doubt": (FencedLock(), [acq(0, "info"), rel(1, 3)], "may have got token 3"),
@@ -444,7 +468,7 @@ def test_an_element_that_was_there_at_first_is_not_new():
 @pytest.mark.parametrize(
     ("checker", "story"),
     [
-        (Counter(), [inc(0, 1)]),
+        (LinearizableCounter(), [inc(0, 1)]),
         (TotalQueue(), [enq(0, 1), deq(0, 1)]),
         (FencedLock(), [acq(0, 1)]),
         (AppendOnly(), [app(0, 1)]),
@@ -459,11 +483,11 @@ def test_the_verdict_is_unknown_if_the_budget_is_spent(checker, story):
 
 
 def test_a_counter_may_start_anywhere():
-    assert judge(Counter(), history_of([inc(0, 8), read(1, 8)], initial=7)).answer == "valid"
-    assert judge(Counter(), history_of([read(1, 6)], initial=7)).answer == "invalid"
+    assert judge(LinearizableCounter(), history_of([inc(0, 8), read(1, 8)], initial=7)).answer == "valid"
+    assert judge(LinearizableCounter(), history_of([read(1, 6)], initial=7)).answer == "invalid"
 
 
-@pytest.mark.parametrize("checker", [Counter(), Linearizability("counter")])
+@pytest.mark.parametrize("checker", [LinearizableCounter(), Linearizability("counter")])
 def test_sums_of_fractions_are_left_open(checker):
     for story, initial in (
         ([add(0, 0.1), add(0, 0.2)], 0),
@@ -485,5 +509,5 @@ def test_a_counter_with_fractions_does_not_hide_a_violation_on_another_key():
 
 def test_increments_by_other_amounts_are_held_to_their_bounds():
     story = [inc(0, 5, by=5), inc(1, "info", by=-2), read(2, 6)]
-    [anomaly] = judge(Counter(), history_of(story)).anomalies
+    [anomaly] = judge(LinearizableCounter(), history_of(story)).anomalies
     assert "at least 3 and at most 5" in anomaly.sentence

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from splitbrain.checkers.availability import Availability
-from splitbrain.checkers.datatypes import AppendOnly, Counter, FencedLock, SetFull, TotalQueue
+from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCounter, SetFull, TotalQueue
 from splitbrain.checkers.datatypes.checker import Structure
 from splitbrain.checkers.datatypes.counter import CounterBounds
 from splitbrain.checkers.datatypes.fast_paths import FAST_PATHS
@@ -46,7 +46,7 @@ CHECKERS = [
     *(Structure(model) for model in FAST_PATHS),
     Eventual(),
     *(FinalSet(), UniqueIds(), CounterBounds(), Bank(), LongFork(), Comments(), Availability(), LogPattern()),
-    *(TotalQueue(), SetFull(), AppendOnly(), FencedLock(), Counter()),
+    *(TotalQueue(), SetFull(), AppendOnly(), FencedLock(), LinearizableCounter()),
 ]
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.checkers.datatypes import AppendOnly, Counter, FencedLock, SetFull
+from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCounter, SetFull
 from splitbrain.checkers.datatypes.checker import Structure
 from splitbrain.checkers.datatypes.models import model
 from splitbrain.checkers.linearizability import Linearizability
@@ -165,7 +165,7 @@ CASES = {
     "counter": Case(Structure("counter"), made.FakeCounter, oracle.counter, 0, str),
     "counter from seven": Case(Structure("counter"), lambda: made.FakeCounter(1, 7), oracle.counter, 7, str, 7),
     "counter that tells": Case(Structure("counter"), made.FakeReturningCounter, oracle.numbered, 0, str),
-    "the counter": Case(Counter(), made.FakeReturningCounter, oracle.numbered, 0, str),
+    "the counter": Case(LinearizableCounter(), made.FakeReturningCounter, oracle.numbered, 0, str),
     "the fenced lock": Case(FencedLock(), made.FakeFencedLock, oracle.fenced, (None, -1), format_lock),
     "the log": Case(AppendOnly(), lambda: made.FakeGrowOnly("append"), oracle.grown),
     "the set": Case(SetFull(), lambda: made.FakeGrowOnly("add"), oracle.grown, (), format_set),
