@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from splitbrain.harness.archive.evidence import Gap
+from splitbrain.harness.archive.evidence import NightGap
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.triage import STATES, Triage, Triaged, likely_share
 from splitbrain.harness.history.verdict import FAILED
@@ -70,7 +70,7 @@ class NightSummary:
 
     night: str
     triage: Triage
-    gaps: Sequence[Gap]
+    gaps: Sequence[NightGap]
     stories: Mapping[str, Story] = field(default_factory=dict)
     store: str = "store"
     url: str = ""

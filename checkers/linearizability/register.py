@@ -28,7 +28,7 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.operations import FAIL, NEVER, OK, Interner, Operations
-from splitbrain.harness.history.values import Values
+from splitbrain.harness.history.values import ValueTable
 
 READ: Final = 0
 NOT: Final = 1
@@ -247,7 +247,7 @@ class RegisterColumns:
         rows = np.flatnonzero(self._has_function("cas"))
         argument = operations.argument[rows]
         values = operations.values
-        if isinstance(values, Values):
+        if isinstance(values, ValueTable):
             # Pairs of numbers are taken apart already. Their codes follow those of null (0) and of the numbers.
             pair = argument - 1 - len(values.numbers)
             plain = (pair >= 0) & (pair < len(values.firsts))
@@ -315,7 +315,7 @@ class _ValueCodes:
         """The number of a value. 1, 1.0 and true are three different values."""
         if value is None:
             return 0
-        numbers = self.source.numbers if isinstance(self.source, Values) else None
+        numbers = self.source.numbers if isinstance(self.source, ValueTable) else None
         # The numbers of a history are sorted, and have the codes from 1 on. All other values need a dictionary, which
         # is built when the first of them comes up.
         if numbers is not None and type(value) is int:

@@ -1,8 +1,8 @@
 """The evidence that the claim "this night is clean" needs, compared with what was recorded.
 
-    gaps = find_gaps(Evidence(jobs))
+    gaps = find_gaps(NightEvidence(jobs))
 
-`NEEDS` lists the evidence. Each need yields a `Gap` for whatever it does not find, and a night with a gap is not clean.
+`NEEDS` lists the evidence. Each need yields a `NightGap` for what is missing, and a night with a gap is not clean.
 What the runs found, and whether they prove anything, is for `triage.py`.
 """
 
@@ -32,7 +32,7 @@ _CHUNK: Final = 1 << 20
 
 
 @dataclass(frozen=True)
-class Gap:
+class NightGap:
     """Evidence that a night lacks.
 
     Attributes:
@@ -57,7 +57,7 @@ class Gap:
 
 
 @dataclass(frozen=True)
-class Evidence:
+class NightEvidence:
     """What was recorded for a night, and what was expected of it.
 
     Attributes:
@@ -77,7 +77,7 @@ class Evidence:
     excuses_findings: bool = False
 
 
-class _Attempt(NamedTuple):
+class _ShardAttempt(NamedTuple):
     """One execution of a shard."""
 
     job: Job
@@ -89,10 +89,10 @@ class _Attempt(NamedTuple):
         return f"job {self.job.name}{shard}"
 
 
-def _find_campaigns(evidence: Evidence) -> list[list[_Attempt]]:
+def _find_campaigns(evidence: NightEvidence) -> list[list[_ShardAttempt]]:
     """For each campaign that no later one replaces, the last attempt at each of its shards."""
-    attempts = [_Attempt(job, receipt) for job in evidence.jobs for receipt in job.receipts.values()]
-    last: dict[tuple[str, int], dict[int, _Attempt]] = {}
+    attempts = [_ShardAttempt(job, receipt) for job in evidence.jobs for receipt in job.receipts.values()]
+    last: dict[tuple[str, int], dict[int, _ShardAttempt]] = {}
     for attempt in sorted(attempts, key=lambda attempt: attempt.receipt.began):
         last.setdefault(attempt.receipt.whole, {})[attempt.receipt.number] = attempt
 
@@ -105,7 +105,7 @@ def _find_campaigns(evidence: Evidence) -> list[list[_Attempt]]:
     return current
 
 
-def _replaces(later: Sequence[_Attempt], earlier: Sequence[_Attempt]) -> bool:
+def _replaces(later: Sequence[_ShardAttempt], earlier: Sequence[_ShardAttempt]) -> bool:
     new = later[0].receipt
     old = earlier[0].receipt
     if sum(shard.receipt.is_complete for shard in later) < new.count:
@@ -115,26 +115,26 @@ def _replaces(later: Sequence[_Attempt], earlier: Sequence[_Attempt]) -> bool:
     return new.campaign == old.campaign or (new.series == old.series and has_same_stores)
 
 
-def _need_every_job(evidence: Evidence) -> Iterator[Gap]:
+def _need_every_job(evidence: NightEvidence) -> Iterator[NightGap]:
     for absent in evidence.absent:
         tested = name_some(sorted(absent.combinations), NAMED_MAX)
         advice = "If you removed it, give the number of jobs with --expect-jobs."
-        yield Gap("missing", f"job {absent.name}", f"Earlier nights had it test {tested}. {advice}")
+        yield NightGap("missing", f"job {absent.name}", f"Earlier nights had it test {tested}. {advice}")
     for job in evidence.jobs:
         if not job.folders:
-            yield Gap("missing", f"job {job.name}", "Its store holds no run.", job.name)
+            yield NightGap("missing", f"job {job.name}", "Its store holds no run.", job.name)
     names = [*(job.name for job in evidence.jobs), *evidence.stale]
     if len(names) < evidence.expected_jobs:
         detail = f"Only {len(names)} of {evidence.expected_jobs} jobs left a store: {name_some(names, NAMED_MAX)}."
-        yield Gap("missing", "a job", detail)
+        yield NightGap("missing", "a job", detail)
 
 
-def _need_fresh_jobs(evidence: Evidence) -> Iterator[Gap]:
+def _need_fresh_jobs(evidence: NightEvidence) -> Iterator[NightGap]:
     for name, reason in evidence.stale.items():
-        yield Gap("stale", f"job {name}", reason, name)
+        yield NightGap("stale", f"job {name}", reason, name)
 
 
-def _need_every_shard(evidence: Evidence) -> Iterator[Gap]:
+def _need_every_shard(evidence: NightEvidence) -> Iterator[NightGap]:
     if evidence.is_one_shard:
         return
     for shards in _find_campaigns(evidence):
@@ -143,29 +143,29 @@ def _need_every_shard(evidence: Evidence) -> Iterator[Gap]:
         missing = (number for number in range(1, count + 1) if number not in numbers)
         for number in islice(missing, NAMED_MAX):
             detail = f"It did not run, or with other plans or seeds. {len(numbers)} of {count} shards are here."
-            yield Gap("missing", f"shard {number}/{count}", detail)
+            yield NightGap("missing", f"shard {number}/{count}", detail)
 
 
-def _need_every_plan(evidence: Evidence) -> Iterator[Gap]:
+def _need_every_plan(evidence: NightEvidence) -> Iterator[NightGap]:
     for job in evidence.jobs:
         planned = {receipt.night for receipt in job.receipts.values()}
         if any(record.night and record.night not in planned for record in job.records):
             detail = "Without its receipt, nothing says that all its runs are here."
-            yield Gap("missing", f"the plan of job {job.name}", detail, job.name)
+            yield NightGap("missing", f"the plan of job {job.name}", detail, job.name)
 
 
-def _need_every_shard_to_pass(evidence: Evidence) -> Iterator[Gap]:
+def _need_every_shard_to_pass(evidence: NightEvidence) -> Iterator[NightGap]:
     for shards in _find_campaigns(evidence):
         for shard in shards:
             job, receipt = shard
             if not receipt.is_complete:
                 detail = "It was interrupted or killed, it failed, or it is still running."
-                yield Gap("unfinished", shard.name, detail + _describe_unmade(job, receipt), job.name)
+                yield NightGap("unfinished", shard.name, detail + _describe_unmade(job, receipt), job.name)
             code = _count_code(receipt, excuses_findings=evidence.excuses_findings)
             # What an unfinished shard left undecided needs no second gap.
             if code != 0 and (receipt.is_complete or code != 2):
                 detail = f"It {MEANINGS[code]}, and exited with {receipt.exit_code}."
-                yield Gap("failed", shard.name, detail, job.name, exit_code=code)
+                yield NightGap("failed", shard.name, detail, job.name, exit_code=code)
 
 
 def _count_code(receipt: Receipt, *, excuses_findings: bool) -> Literal[0, 1, 2, 255]:
@@ -183,14 +183,14 @@ def _count_code(receipt: Receipt, *, excuses_findings: bool) -> Literal[0, 1, 2,
     return 255 if receipt.failed_runs and 255 not in receipt.provisional_codes else 0  # the 1 has hidden these runs
 
 
-def _need_every_run_that_was_made(evidence: Evidence) -> Iterator[Gap]:
+def _need_every_run_that_was_made(evidence: NightEvidence) -> Iterator[NightGap]:
     for job in evidence.jobs:
         folders = job.folders
         for receipt in job.receipts.values():
             for run in receipt.made if receipt.is_complete else ():
                 if run not in folders:
                     detail = f"The job made it, but it is gone.{_describe_unmade(job, receipt)}"
-                    yield Gap("missing", f"run {job.store / run}", detail, job.name)
+                    yield NightGap("missing", f"run {job.store / run}", detail, job.name)
 
 
 def _describe_unmade(job: Job, receipt: Receipt) -> str:
@@ -202,19 +202,21 @@ def _describe_unmade(job: Job, receipt: Receipt) -> str:
     return f" No result for {unmade.total()} of {len(receipt.planned)} planned runs: {names}."
 
 
-def _need_a_record_of_every_run(evidence: Evidence) -> Iterator[Gap]:
+def _need_a_record_of_every_run(evidence: NightEvidence) -> Iterator[NightGap]:
     for job in evidence.jobs:
         for folder in job.unreadable:
             run = Run(job.store / folder)
             if folder.startswith(f"{FAMILY}/"):
-                yield Gap("damaged", f"the plan of job {job.name}", f"{run.path} holds no readable receipt.", job.name)
+                yield NightGap(
+                    "damaged", f"the plan of job {job.name}", f"{run.path} holds no readable receipt.", job.name
+                )
             elif _needs_no_record(job, folder):
                 continue
             elif (run.path / RECORD).exists() or run.read_optional("verdict.json"):
-                yield Gap("damaged", f"run {run.path}", f"Its {RECORD} is missing or cannot be read.", job.name)
+                yield NightGap("damaged", f"run {run.path}", f"Its {RECORD} is missing or cannot be read.", job.name)
             else:
                 detail = "It has no verdict: it was killed, or it is still running."
-                yield Gap("unfinished", f"run {run.path}", detail, job.name)
+                yield NightGap("unfinished", f"run {run.path}", detail, job.name)
 
 
 def _needs_no_record(job: Job, folder: str) -> bool:
@@ -232,7 +234,7 @@ def _needs_no_record(job: Job, folder: str) -> bool:
     return bool(plan) and any(Run(job.store / each.run).read_optional("plan.json") == plan for each in later)
 
 
-def _need_intact_runs(evidence: Evidence) -> Iterator[Gap]:
+def _need_intact_runs(evidence: NightEvidence) -> Iterator[NightGap]:
     for job in evidence.jobs:
         by_run: dict[str, list[Record]] = {}
         for record in job.records:
@@ -242,10 +244,10 @@ def _need_intact_runs(evidence: Evidence) -> Iterator[Gap]:
             try:
                 unfinished = _inspect(run, records)
             except UsageError as error:
-                yield Gap("damaged", f"run {run.path}", str(error).removeprefix(f"{run.path}/"), job.name)
+                yield NightGap("damaged", f"run {run.path}", str(error).removeprefix(f"{run.path}/"), job.name)
                 continue
             if unfinished:
-                yield Gap("unfinished", f"run {run.path}", unfinished, job.name)
+                yield NightGap("unfinished", f"run {run.path}", unfinished, job.name)
 
 
 def _inspect(run: Run, records: Sequence[Record]) -> str:
@@ -292,7 +294,7 @@ def _read_history(run: Run) -> None:
         raise UsageError("Its history is missing or cannot be read.")
 
 
-NEEDS: Final[tuple[Callable[[Evidence], Iterator[Gap]], ...]] = (
+NEEDS: Final[tuple[Callable[[NightEvidence], Iterator[NightGap]], ...]] = (
     _need_every_job,
     _need_fresh_jobs,
     _need_every_shard,
@@ -304,6 +306,6 @@ NEEDS: Final[tuple[Callable[[Evidence], Iterator[Gap]], ...]] = (
 )
 
 
-def find_gaps(evidence: Evidence) -> list[Gap]:
+def find_gaps(evidence: NightEvidence) -> list[NightGap]:
     """Everything that a clean night needs and this one lacks; jobs come before runs."""
     return [gap for need in NEEDS for gap in need(evidence)]

@@ -22,7 +22,7 @@ KNOWN: Final = "known.toml"
 EMPTY_LIST: Final = re.compile(r"^[ \t]*known *= *\[\s*\]", re.MULTILINE)
 
 
-class Mark(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+class KnownFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """One finding that is known, why, and where to read more."""
 
     configuration: str
@@ -37,8 +37,8 @@ class Mark(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         return self.configuration, self.fault, self.anomaly
 
 
-class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    known: tuple[Mark, ...] = ()
+class _MarksFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    known: tuple[KnownFinding, ...] = ()
 
 
 def find_marks(plan: Path | None) -> Path:
@@ -46,14 +46,14 @@ def find_marks(plan: Path | None) -> Path:
     return plan.parent / KNOWN if plan and (plan.parent / KNOWN).exists() else Path(KNOWN)
 
 
-def read_marks(path: Path) -> tuple[Mark, ...]:
+def read_marks(path: Path) -> tuple[KnownFinding, ...]:
     """The marks of a file; none if it does not exist.
 
     Raises:
         UsageError: It is broken.
     """
     try:
-        return msgspec.toml.decode(path.read_bytes(), type=_File).known
+        return msgspec.toml.decode(path.read_bytes(), type=_MarksFile).known
     except FileNotFoundError:
         return ()
     except OSError as error:
@@ -62,7 +62,7 @@ def read_marks(path: Path) -> tuple[Mark, ...]:
         raise UsageError(f"{path}: this is not a list of known findings: {error}.") from error
 
 
-def add_mark(path: Path, mark: Mark) -> None:
+def add_mark(path: Path, mark: KnownFinding) -> None:
     """Append a mark to the file. What somebody wrote there by hand stays as it is.
 
     Raises:
@@ -72,7 +72,7 @@ def add_mark(path: Path, mark: Mark) -> None:
     marks = read_marks(path)
     if mark.finding in {known.finding for known in marks}:
         raise UsageError(f"{path}: this finding is marked as known already.")
-    fields = [(name, getattr(mark, name)) for name in Mark.__struct_fields__ if getattr(mark, name)]
+    fields = [(name, getattr(mark, name)) for name in KnownFinding.__struct_fields__ if getattr(mark, name)]
     # A JSON string is a TOML string, too, except that TOML wants DEL escaped.
     lines = [f"{name} = {msgspec.json.encode(text).decode()}".replace("\x7f", "\\u007f") for name, text in fields]
     try:

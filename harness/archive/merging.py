@@ -15,7 +15,7 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.evidence import Evidence, Gap, find_gaps
+from splitbrain.harness.archive.evidence import NightEvidence, NightGap, find_gaps
 from splitbrain.harness.archive.jobs import (
     CountedJob,
     Job,
@@ -25,7 +25,7 @@ from splitbrain.harness.archive.jobs import (
     read_summaries,
     write_summaries,
 )
-from splitbrain.harness.archive.marks import Mark
+from splitbrain.harness.archive.marks import KnownFinding
 from splitbrain.harness.archive.receipts import FAMILY
 from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Record, name_night
 from splitbrain.harness.base import clock
@@ -38,7 +38,7 @@ class MergedNight:
 
     night: str
     records: list[Record]
-    gaps: list[Gap]
+    gaps: list[NightGap]
 
 
 def merge_night(
@@ -47,7 +47,7 @@ def merge_night(
     *,
     pipeline: str = "",
     expected_jobs: int = 0,
-    marks: Sequence[Mark] = (),
+    marks: Sequence[KnownFinding] = (),
     only_new_fails: bool = False,
 ) -> MergedNight:
     """Copy the judged runs of the sources into a store as one night.
@@ -85,7 +85,7 @@ def merge_night(
 
     absent = [] if expected_jobs else _find_absent(all_jobs, [each for each in summaries if each.night != night])
     findings = {(*record.combination, found.anomaly) for record in records for found in record.findings}
-    evidence = Evidence(
+    evidence = NightEvidence(
         jobs,
         stale=stale,
         absent=absent,
@@ -218,7 +218,7 @@ def _find_absent(jobs: Sequence[Job], summaries: Sequence[Summary]) -> list[Coun
     return untested or [job for job in gone if not job.shards][: len(before) - len(jobs)]
 
 
-def _remember(job: Job, gaps: Sequence[Gap], *, is_stale: bool) -> CountedJob:
+def _remember(job: Job, gaps: Sequence[NightGap], *, is_stale: bool) -> CountedJob:
     return CountedJob(
         name=job.name,
         combinations=frozenset(job.combinations),

@@ -27,7 +27,7 @@ from pathlib import Path
 from typing import Final, Literal
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.marks import Mark
+from splitbrain.harness.archive.marks import KnownFinding
 from splitbrain.harness.archive.record import Record
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import StoreError
@@ -45,14 +45,14 @@ _RUN: Final = re.compile(r"[^/.][^/]*/\d{8}T\d{6}-[0-9a-f]{6}", re.ASCII)
 
 
 @dataclass(frozen=True)
-class Limit:
+class Retention:
     """How much of a store is kept: so many of the newest runs, so many days, or so many bytes."""
 
     number: int
     unit: Literal["runs", "days", "bytes"]
 
 
-def parse_limit(text: str) -> Limit:
+def parse_limit(text: str) -> Retention:
     """A limit from the command line: 500, 30d, 20GB.
 
     Raises:
@@ -62,10 +62,10 @@ def parse_limit(text: str) -> Limit:
     if match is None or not int(match[1]):
         raise argparse.ArgumentTypeError(f"must be days, runs or a size, as in 30d, 500 or 20GB, not {text!r}")
     unit, factor = _UNITS[match[2]]
-    return Limit(int(match[1]) * factor, unit)  # type: ignore[arg-type]  # from the table above
+    return Retention(int(match[1]) * factor, unit)  # type: ignore[arg-type]  # from the table above
 
 
-def prune(store: Path, limit: Limit, marks: Sequence[Mark], spared: Collection[str] = ()) -> Iterator[str]:
+def prune(store: Path, limit: Retention, marks: Sequence[KnownFinding], spared: Collection[str] = ()) -> Iterator[str]:
     """Remove the oldest runs beyond a limit; yields a sentence for each.
 
     Args:
@@ -95,7 +95,7 @@ def prune(store: Path, limit: Limit, marks: Sequence[Mark], spared: Collection[s
             index.forget_pages(store, removed)
 
 
-def _beyond(runs: Sequence[Record], store: Path, limit: Limit) -> list[tuple[str, int]]:
+def _beyond(runs: Sequence[Record], store: Path, limit: Retention) -> list[tuple[str, int]]:
     """Runs beyond the limit that still have files, the oldest first, with their sizes in bytes."""
     oldest = clock.utc_now() - timedelta(days=min(limit.number, 36_500)) if limit.unit == "days" else None
     beyond = []
@@ -115,7 +115,7 @@ def _beyond(runs: Sequence[Record], store: Path, limit: Limit) -> list[tuple[str
     return beyond[::-1]
 
 
-def _evidence(runs: Sequence[Record], store: Path, marks: Sequence[Mark]) -> Iterator[str]:
+def _evidence(runs: Sequence[Record], store: Path, marks: Sequence[KnownFinding]) -> Iterator[str]:
     """For each mark, the newest run that shows its finding and still has its files."""
     for mark in marks:
         for record in runs:

@@ -25,8 +25,8 @@ from typing import Final, Literal
 
 import msgspec
 
-from splitbrain.harness.archive.marks import Mark
-from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Configuration, Record, finding_id, format_settings
+from splitbrain.harness.archive.marks import KnownFinding
+from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Record, TestedConfiguration, finding_id, format_settings
 from splitbrain.harness.history.verdict import are_enough_decided
 
 State = Literal["new", "open", "flaky", "untested", "resolved", "known"]
@@ -58,7 +58,7 @@ class Triaged:
     """
 
     state: State
-    configuration: Configuration
+    configuration: TestedConfiguration
     fault: str
     anomaly: str
     headline: str
@@ -119,7 +119,7 @@ class _Failures:
 
 
 @dataclass
-class _Combination:
+class _RunSeries:
     """The runs of one configuration under one kind of fault; nights are numbered."""
 
     runs: dict[int, list[Record]] = field(default_factory=dict)
@@ -166,7 +166,7 @@ class _Combination:
             failures.example, failures.promised = record, found.promised
 
 
-def triage(records: Iterable[Record], marks: Iterable[Mark] = (), until: str = "9999") -> Triage:
+def triage(records: Iterable[Record], marks: Iterable[KnownFinding] = (), until: str = "9999") -> Triage:
     """Sort the findings of a store by what a reader has to do about them.
 
     Args:
@@ -179,9 +179,9 @@ def triage(records: Iterable[Record], marks: Iterable[Mark] = (), until: str = "
     if not nights:
         return Triage()
     number = {night: place for place, night in enumerate(nights)}
-    combinations: dict[tuple[str, str], _Combination] = {}
+    combinations: dict[tuple[str, str], _RunSeries] = {}
     for record in past:
-        combinations.setdefault(record.combination, _Combination()).add(number[record.date], record)
+        combinations.setdefault(record.combination, _RunSeries()).add(number[record.date], record)
     known = {mark.finding: mark for mark in marks}
     findings = [
         finding
@@ -211,7 +211,10 @@ def _assign_nights(records: Iterable[Record]) -> Iterable[Record]:
 
 
 def _triage_combination(
-    key: tuple[str, str], combination: _Combination, nights: Sequence[str], known: Mapping[tuple[str, str, str], Mark]
+    key: tuple[str, str],
+    combination: _RunSeries,
+    nights: Sequence[str],
+    known: Mapping[tuple[str, str, str], KnownFinding],
 ) -> Iterable[Triaged]:
     for anomaly, by_allowed in combination.failures.items():
         mark = known.get((*key, anomaly))
@@ -254,7 +257,7 @@ def _name_variants(some: Sequence[Record], records: Sequence[Record]) -> str:
 
 
 def _triage_failures(
-    anomaly: str, failures: _Failures, combination: _Combination, nights: Sequence[str], mark: Mark | None
+    anomaly: str, failures: _Failures, combination: _RunSeries, nights: Sequence[str], mark: KnownFinding | None
 ) -> Triaged | None:
     """The finding; None if it last failed before the window."""
     failing = sorted(failures.nights)
@@ -300,7 +303,7 @@ def _triage_failures(
     )
 
 
-def _last_good(combination: _Combination, before: int) -> Record | None:
+def _last_good(combination: _RunSeries, before: int) -> Record | None:
     """The newest run before a night that found nothing."""
     for night in sorted((night for night in combination.runs if night < before), reverse=True):
         for record in reversed(combination.runs[night]):

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from splitbrain.harness.archive.record import DECIDED, Configuration, Found, Record
+from splitbrain.harness.archive.record import DECIDED, Found, Record, TestedConfiguration
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import find_versions
@@ -16,7 +16,7 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.records import configuration_of, variant_of
 
 if TYPE_CHECKING:
-    from splitbrain.harness.interfaces.matrix.table import Table
+    from splitbrain.harness.interfaces.matrix.table import MatrixTable
     from splitbrain.reports.hunt import HuntReport
     from splitbrain.reports.terminal.bugs import BugsReport
 
@@ -66,14 +66,14 @@ def hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "")
     )
 
 
-def hunted_configuration(plan: Plan) -> Configuration:
+def hunted_configuration(plan: Plan) -> TestedConfiguration:
     """The configuration of a hunt. It differs from that of a run, which would otherwise resolve the hunt's findings."""
     configuration = configuration_of(plan)
     settings = dict(sorted({**configuration.settings, "search": "hunt"}.items()))
     return msgspec.structs.replace(configuration, settings=settings)
 
 
-def matrix_records(folder: Run, table: Table) -> Iterator[Record]:
+def matrix_records(folder: Run, table: MatrixTable) -> Iterator[Record]:
     """A record for each row of the table, which is a configuration under faults."""
     from splitbrain.reports.story.kinds import kind_of
 
@@ -84,7 +84,7 @@ def matrix_records(folder: Run, table: Table) -> Iterator[Record]:
             folder,
             table.system,
             kind="matrix",
-            configuration=Configuration(table.system, cell.workload, table.on, settings | dict(cell.options)),
+            configuration=TestedConfiguration(table.system, cell.workload, table.on, settings | dict(cell.options)),
             faults=tuple(sorted(cell.faults)),
             findings=tuple(
                 Found(one.guarantee, kind_of(one.guarantee).headline, one.sentence, one.promise.holds, one.broken)
@@ -106,7 +106,7 @@ def bug_records(folder: Run, report: BugsReport) -> list[Record]:
             folder,
             "leader-follower",
             kind="bugs",
-            configuration=Configuration("leader-follower", row.workload, "sim", {"bug": row.name}),
+            configuration=TestedConfiguration("leader-follower", row.workload, "sim", {"bug": row.name}),
             findings=() if row.runs else (Found("missed-bug", missed, row.safeguard, True, row.given_up),),
             runs=sum(row.runs) + row.given_up * row.limit,
             decided=len(row.runs) + row.given_up,
@@ -121,7 +121,9 @@ def bug_records(folder: Run, report: BugsReport) -> list[Record]:
                 folder,
                 "leader-follower",
                 kind="bugs",
-                configuration=Configuration("leader-follower", correct.workload, "sim", {"setting": correct.setting}),
+                configuration=TestedConfiguration(
+                    "leader-follower", correct.workload, "sim", {"setting": correct.setting}
+                ),
                 findings=(alarm,) if correct.alarms else (),
                 runs=sum(correct.outcomes.values()),
                 decided=sum(correct.outcomes.get(outcome, 0) for outcome in DECIDED),

@@ -23,12 +23,12 @@ from splitbrain.harness.history.verdict import FAILED, Verdict, answers_by_guara
 from splitbrain.harness.interfaces.environment_kind import find_environment
 from splitbrain.harness.interfaces.matrix import (
     Cell,
+    CheckedStatement,
+    MatrixRow,
+    MatrixTable,
     Narrowed,
     Promises,
-    Row,
     RunReport,
-    Shown,
-    Table,
     covering,
     named_cells,
     row_of,
@@ -245,9 +245,9 @@ class MatrixCampaign(Campaign):
             rows = "named" if rows == "all" else rows
         return [*(named if rows != "pairs" else []), *(covering(promises, judged) if rows != "named" else [])]
 
-    def _table(self, rows: Sequence[Row]) -> Table:
+    def _table(self, rows: Sequence[MatrixRow]) -> MatrixTable:
         observed = [observation.guarantee for row in rows for observation in row.observations]
-        return Table(
+        return MatrixTable(
             system=self.options.system,
             on=self.on,
             command=self.command,
@@ -257,11 +257,11 @@ class MatrixCampaign(Campaign):
             statements=self._statements(rows),
         )
 
-    def _statements(self, rows: Sequence[Row]) -> tuple[Shown, ...]:
+    def _statements(self, rows: Sequence[MatrixRow]) -> tuple[CheckedStatement, ...]:
         """Judge each of the system's statements whose rows were all run."""
         figures = {row.cell.name: row.figures for row in rows if row.cell.name and row.figures is not None}
         return tuple(
-            Shown(
+            CheckedStatement(
                 statement.sentence,
                 *statement.judge({name: figures[name] for name in statement.scenarios}),
                 statement.scenarios,

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.evidence import Gap
+from splitbrain.harness.archive.evidence import NightGap
 from splitbrain.harness.archive.marks import read_marks
 from splitbrain.harness.archive.pruning import parse_limit
 from splitbrain.harness.archive.store import Run, default_store
@@ -38,7 +38,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--annotate", choices=("github", "gitlab"), help="also report findings to this CI service")
 
 
-def finish_night(night: str, made: Sequence[Run], gaps: Sequence[Gap], given: argparse.Namespace) -> int:
+def finish_night(night: str, made: Sequence[Run], gaps: Sequence[NightGap], given: argparse.Namespace) -> int:
     """Write `store/nights/` and the page of all runs, and print the findings; returns the exit code.
 
     Args:

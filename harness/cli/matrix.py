@@ -19,7 +19,7 @@ from splitbrain.harness.campaigns.tally import most_urgent
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import all_environments
-from splitbrain.harness.interfaces.matrix import Table
+from splitbrain.harness.interfaces.matrix import MatrixTable
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.resolve import require_available, resolve
 
@@ -89,7 +89,7 @@ def main(argv: Sequence[str]) -> int:
     return result.finish(exit_code)
 
 
-def _print_table(table: Table, folder: Path | None, exit_code: int, *, as_json: bool) -> None:
+def _print_table(table: MatrixTable, folder: Path | None, exit_code: int, *, as_json: bool) -> None:
     if as_json:
         facts = {"counts": table.counts(), "exit_code": exit_code, "path": str(folder) if folder else None}
         arguments.print_json(msgspec.to_builtins(table) | facts)

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from splitbrain.harness.archive.evidence import Evidence, find_gaps
+from splitbrain.harness.archive.evidence import NightEvidence, find_gaps
 from splitbrain.harness.archive.jobs import read_job
 from splitbrain.harness.archive.marks import KNOWN, find_marks, read_marks
 from splitbrain.harness.archive.store import Run
@@ -74,7 +74,7 @@ def main(argv: Sequence[str]) -> int:
 
     made = [folder for result in results for folder in result.made]
     receipts = [campaign.receipt_folder.name_in_store for campaign, _, _ in parts if campaign.receipt_folder]
-    gaps = find_gaps(Evidence([read_job(given.store, [*receipts, *made])], is_one_shard=True))
+    gaps = find_gaps(NightEvidence([read_job(given.store, [*receipts, *made])], is_one_shard=True))
     kept = [Run(given.store / folder) for folder in made]
     return last.finish(night_summary.finish_night(runs.night, kept, gaps, given))
 

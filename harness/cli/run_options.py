@@ -29,7 +29,7 @@ from splitbrain.harness.runs.default_faults import names_faults
 from splitbrain.harness.runs.resolve import Selection, find_environments_with
 
 if TYPE_CHECKING:
-    from splitbrain.harness.archive.pruning import Limit
+    from splitbrain.harness.archive.pruning import Retention
 
 USAGE: Final = "splitbrain run [SYSTEM | FILE.py | PLAN.toml | SCENARIO.txt...] [OPTIONS]"
 EXAMPLES: Final = """examples:
@@ -187,7 +187,7 @@ def _add_runs(parser: Parser) -> None:
     add("--debug", action="store_true", help="show the traceback of an error")
 
 
-def _parse_limit(text: str) -> Limit:
+def _parse_limit(text: str) -> Retention:
     from splitbrain.harness.archive.pruning import parse_limit  # only --keep pays for importing the archive
 
     return parse_limit(text)

@@ -43,8 +43,8 @@ from splitbrain.harness.history.normalize import in_order
 from splitbrain.harness.history.op import NEMESIS, Op, OpType
 from splitbrain.harness.history.operations import INFO, NEVER, Interner, Operations
 from splitbrain.harness.history.repeated_names import find_repeated_name, may_repeat_names
-from splitbrain.harness.history.validate import Event, EventCheck, MalformedError, check_header
-from splitbrain.harness.history.values import ABSENT, NUMBER, OTHER, PAIR, SILENT, Values, ranks
+from splitbrain.harness.history.validate import EventCheck, MalformedError, WrittenEvent, check_header
+from splitbrain.harness.history.values import ABSENT, NUMBER, OTHER, PAIR, SILENT, ValueTable, ranks
 
 Numbers = NDArray[np.int64]
 
@@ -52,7 +52,7 @@ BLOCK: Final = 2 << 20
 SHAPES_MAX: Final = 200
 PATIENCE: Final = 4
 """After this many blocks in a row that had to be decoded line by line, shapes are tried only on every nth block."""
-_EVENTS: Final = msgspec.json.Decoder(Event)
+_EVENTS: Final = msgspec.json.Decoder(WrittenEvent)
 _DIGITS: Final = b"0123456789"
 _ONLY_NUMBERS: Final = bytes(c if c in b"0123456789-" else ord(" ") for c in range(256))
 """A `bytes.translate` table that keeps numbers and turns everything else into spaces."""
@@ -86,7 +86,7 @@ _POWERS: Final = 10 ** np.arange(1, 17, dtype=np.int64)
 
 
 @dataclass(frozen=True)
-class _Shape:
+class _LineLayout:
     """How to read all lines that have the same skeleton.
 
     Attributes:
@@ -111,7 +111,7 @@ def _insert_marks(text: bytes, marks: NDArray[np.intp]) -> bytes:
     return bytes(marked)
 
 
-def _parse_shape(skeleton: bytes) -> _Shape | None:
+def _parse_shape(skeleton: bytes) -> _LineLayout | None:
     """Decode a skeleton. Returns None unless it is certain where each of its numbers belongs."""
     # "[]" may have been "[5]", and a string with anything but letters may have had digits anywhere.
     if (
@@ -161,7 +161,7 @@ def _parse_shape(skeleton: bytes) -> _Shape | None:
     unusual = op.session is not None or isinstance(op.value, dict | float) or type(op.key) not in _SIMPLE
     if unusual or slots.count("") or op.process == -1 or "index" not in slots:
         return None
-    return _Shape(op, tuple(slots), tag, words)
+    return _LineLayout(op, tuple(slots), tag, words)
 
 
 _ROW: Final = -2
@@ -184,7 +184,7 @@ _COLUMNS: Final[dict[str, tuple[Any, int]]] = {
 """The dtype and the default of each column. The default index, _ROW, stands for the number of the row."""
 
 
-class _Block:
+class _BlockColumns:
     """The columns of a block of events. A column is allocated when it is first used."""
 
     def __init__(self, rows: int) -> None:
@@ -205,9 +205,9 @@ class _Block:
         return selected
 
     @staticmethod
-    def of(blocks: list[_Block]) -> _Block:
+    def of(blocks: list[_BlockColumns]) -> _BlockColumns:
         """Concatenate blocks, and free their columns one at a time to limit peak memory."""
-        whole = _Block(sum(block.rows for block in blocks))
+        whole = _BlockColumns(sum(block.rows for block in blocks))
         for name in _COLUMNS:
             if any(name in block.columns for block in blocks):
                 whole.columns[name] = np.concatenate([block[name] for block in blocks])
@@ -225,7 +225,7 @@ class _SkeletonIds(dict[bytes, int]):
 
 
 @dataclass
-class _Reader:
+class _BlockParser:
     """Turns blocks of lines into columns. Named processes, such as "nemesis", get the numbers -2, -3, ..."""
 
     names: Interner = field(default_factory=Interner)
@@ -235,13 +235,17 @@ class _Reader:
     words: Interner = field(default_factory=Interner)
     errors: Interner = field(default_factory=Interner)
     shapes: _SkeletonIds = field(default_factory=_SkeletonIds)
-    known: list[_Shape | None] = field(default_factory=list)
+    known: list[_LineLayout | None] = field(default_factory=list)
     misses: int = 0
 
     def __post_init__(self) -> None:
-        self.coded_fs, self.coded_names, self.coded_keys = _Codes(self.fs), _Codes(self.names), _Codes(self.keys)
+        self.coded_fs, self.coded_names, self.coded_keys = (
+            _CodeCache(self.fs),
+            _CodeCache(self.names),
+            _CodeCache(self.keys),
+        )
 
-    def block(self, text: bytes, first: int) -> _Block | None:
+    def block(self, text: bytes, first: int) -> _BlockColumns | None:
         """Read a block of whole lines whose first event has the index `first`. Returns None if it is malformed."""
         try_shapes = self.misses < PATIENCE or self.misses % PATIENCE == 0
         block = self._read_by_shapes(text, first) if try_shapes and len(self.shapes) < SHAPES_MAX else None
@@ -250,7 +254,7 @@ class _Reader:
 
     # ── by shapes ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _read_by_shapes(self, text: bytes, first: int) -> _Block | None:
+    def _read_by_shapes(self, text: bytes, first: int) -> _BlockColumns | None:
         if _MARK in text:
             return None
         classes = np.frombuffer(text.translate(_CLASSES), dtype=np.uint8)
@@ -277,7 +281,7 @@ class _Reader:
             numbers, len(text) - len(skeletons) + len(marks)
         ):
             return None
-        block = _Block(len(lines))
+        block = _BlockColumns(len(lines))
         for number in present.tolist():
             shape = self.known[number]
             rows = np.flatnonzero(shape_ids == number)
@@ -295,7 +299,13 @@ class _Reader:
         return largest < _LIMIT and len(size) + extra == digits
 
     def _fill(
-        self, block: _Block, rows: NDArray[np.intp], shape: _Shape, numbers: Numbers, begins: Numbers, first: int
+        self,
+        block: _BlockColumns,
+        rows: NDArray[np.intp],
+        shape: _LineLayout,
+        numbers: Numbers,
+        begins: Numbers,
+        first: int,
     ) -> bool:
         """Fill the rows that have one shape. Returns False if an index or a process number is wrong."""
         op = shape.op
@@ -331,12 +341,12 @@ class _Reader:
 
     # ── line by line ─────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _read_by_lines(self, text: bytes) -> _Block | None:
+    def _read_by_lines(self, text: bytes) -> _BlockColumns | None:
         if may_repeat_names(text):
             return None
         try:
             ops = _EVENTS.decode_lines(text)
-            block = _Block(len(ops))
+            block = _BlockColumns(len(ops))
             block["index"][:] = np.fromiter(map(_INDEX, ops), np.int64, len(ops))
             if not self._fill_processes(block, ops):
                 return None
@@ -346,7 +356,7 @@ class _Reader:
             return None
         return block
 
-    def _fill_processes(self, block: _Block, ops: Sequence[Op]) -> bool:
+    def _fill_processes(self, block: _BlockColumns, ops: Sequence[Op]) -> bool:
         """Fill the process column. Returns False if a process number is out of range."""
         processes = list(map(_PROCESS, ops))
         if set(map(type, processes)) != {int}:
@@ -359,7 +369,7 @@ class _Reader:
                 return False
         return int(block["process"].max()) < 1 << 31
 
-    def _fill_codes(self, block: _Block, ops: Sequence[Op]) -> None:
+    def _fill_codes(self, block: _BlockColumns, ops: Sequence[Op]) -> None:
         """Fill the interned columns: type, function, node, key, error and session."""
         block["kind"][:] = np.fromiter(map(_KINDS.__getitem__, map(_TYPE, ops)), np.uint8, len(ops))
         for name, getter, codes in (("f", _F, self.coded_fs), ("node", _NODE, self.coded_names)):
@@ -376,7 +386,7 @@ class _Reader:
         if set(sessions) != {None}:
             block["session"][:] = [-1 if session is None else self.names.code(session) for session in sessions]
 
-    def _fill_numbers(self, block: _Block, ops: Sequence[Op]) -> None:
+    def _fill_numbers(self, block: _BlockColumns, ops: Sequence[Op]) -> None:
         """Fill the columns of times, versions and values."""
         times = list(map(_TIME, ops))
         known = set(map(type, times)) == {int}
@@ -401,7 +411,7 @@ class _Reader:
         block["tag"][:], block["first"][:], block["second"][:] = np.fromiter(split, np.int64).reshape(-1, 3).T
 
 
-class _Codes(dict[Any, int]):
+class _CodeCache(dict[Any, int]):
     """A cache in front of an `Interner`: a known string or integer costs one dict lookup."""
 
     def __init__(self, interner: Interner) -> None:
@@ -443,8 +453,8 @@ def read_columns(path: Path, start: int, header: Header) -> History | None:
 
 
 def _read(path: Path, start: int, header: Header) -> History | None:
-    reader = _Reader()
-    blocks: list[_Block] = []
+    reader = _BlockParser()
+    blocks: list[_BlockColumns] = []
     starts: list[int] = []
     ends: list[int] = []
     firsts = [0]
@@ -469,7 +479,7 @@ def _read(path: Path, start: int, header: Header) -> History | None:
         opened.pop_all()  # the events close it
     if not blocks or "" in reader.fs.values:
         return None
-    columns = _Block.of(blocks)
+    columns = _BlockColumns.of(blocks)
     faults = columns["process"] == -1 - reader.words.code(NEMESIS)
     examples = _list_examples(columns, faults, reader)
     model = header.model or guess_model(examples).model
@@ -493,7 +503,7 @@ def _read(path: Path, start: int, header: Header) -> History | None:
     return history
 
 
-def _is_certain(columns: _Block, examples: Sequence[Event], header: Header) -> bool:
+def _is_certain(columns: _BlockColumns, examples: Sequence[WrittenEvent], header: Header) -> bool:
     """Whether the events are in order and well-formed, so that `harness.history.normalize` has nothing to do."""
     if "index" in columns.columns:
         index = columns.columns.pop("index")
@@ -504,7 +514,7 @@ def _is_certain(columns: _Block, examples: Sequence[Event], header: Header) -> b
     return all(check.certain(event.type, event.f, event.value) for event in examples)
 
 
-def _list_examples(columns: _Block, faults: NDArray[np.bool_], reader: _Reader) -> list[Event]:
+def _list_examples(columns: _BlockColumns, faults: NDArray[np.bool_], reader: _BlockParser) -> list[WrittenEvent]:
     """Events that stand for those of all clients: some for each combination of function, type and tag."""
     fs = reader.fs.values
     examples = []
@@ -513,11 +523,11 @@ def _list_examples(columns: _Block, faults: NDArray[np.bool_], reader: _Reader) 
         f, kind = divmod(number // (SILENT + 1), len(_TYPES))
         tag = number % (SILENT + 1)
         values = _sample_others(reader, columns["first"][packed == number]) if tag == OTHER else [_EXAMPLES[tag]]
-        examples += [Event(type=_TYPES[kind], f=fs[f], value=value) for value in values]
+        examples += [WrittenEvent(type=_TYPES[kind], f=fs[f], value=value) for value in values]
     return examples
 
 
-def _sample_others(reader: _Reader, codes: Numbers) -> list[Any]:
+def _sample_others(reader: _BlockParser, codes: Numbers) -> list[Any]:
     """Pick the values to validate: all lists, objects and booleans, whose content matters; else one per type."""
     known = reader.others.values
     if set(map(type, known)) <= {type(None), type(known[-1])} - {list, dict, bool}:
@@ -527,7 +537,9 @@ def _sample_others(reader: _Reader, codes: Numbers) -> list[Any]:
     return [value for kind, sample in kinds.items() for value in (values if kind in (list, dict, bool) else (sample,))]
 
 
-def _pair_events(columns: _Block, faults: NDArray[np.bool_], reader: _Reader, events: Events) -> Operations | None:
+def _pair_events(
+    columns: _BlockColumns, faults: NDArray[np.bool_], reader: _BlockParser, events: Events
+) -> Operations | None:
     """Pair invocations with completions. Returns None unless they alternate within each process."""
     is_invoke = columns["kind"] == _KINDS["invoke"]
     completion_of = completions(columns["process"], is_invoke, faults, len(reader.words.values))
@@ -541,7 +553,7 @@ def _pair_events(columns: _Block, faults: NDArray[np.bool_], reader: _Reader, ev
         return None
     status = columns["kind"][at]
     status[~answered] = INFO
-    table, codes = Values.of(columns["tag"], columns["first"], columns["second"], reader.others.values)
+    table, codes = ValueTable.of(columns["tag"], columns["first"], columns["second"], reader.others.values)
     names = reader.names
     process = _process_codes(columns["process"][invoke], reader)
     session = columns.at("session", invoke)
@@ -609,7 +621,7 @@ def completions(
     return completion_of
 
 
-def _process_codes(process: Numbers, reader: _Reader) -> NDArray[np.int32]:
+def _process_codes(process: Numbers, reader: _BlockParser) -> NDArray[np.int32]:
     """Convert the process column to codes into `reader.names`."""
     inverse, distinct = ranks(process)
     words = reader.words.values

@@ -23,7 +23,15 @@ from numpy.typing import NDArray
 
 from splitbrain.harness.history.op import NEMESIS
 from splitbrain.harness.history.ties import ABSENT, order_by_time
-from splitbrain.harness.history.validate import ASKS, NO_EVENT, Event, MalformedError, has_steps, is_pair, shows_keys
+from splitbrain.harness.history.validate import (
+    ASKS,
+    NO_EVENT,
+    MalformedError,
+    WrittenEvent,
+    has_steps,
+    is_pair,
+    shows_keys,
+)
 
 _READS: Final = ("r", "rr", "rp")
 
@@ -31,7 +39,7 @@ _READS: Final = ("r", "rr", "rp")
 class ArrangementError(MalformedError):
     """The file is contradictory or ambiguous; `index` is the event at which that shows."""
 
-    def __init__(self, event: Event, problem: str) -> None:
+    def __init__(self, event: WrittenEvent, problem: str) -> None:
         super().__init__(problem)
         self.index = event.index
 
@@ -57,7 +65,7 @@ def _is_ascending(numbers: NDArray[np.int64]) -> bool:
     return bool((np.diff(numbers) >= 0).all())
 
 
-def order(events: Sequence[Event]) -> tuple[list[Event], bool]:
+def order(events: Sequence[WrittenEvent]) -> tuple[list[WrittenEvent], bool]:
     """Sort the events, and set each `index` to the event's position in the file, for error messages.
 
     Returns:
@@ -86,7 +94,7 @@ def order(events: Sequence[Event]) -> tuple[list[Event], bool]:
 # ── names and keys ───────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def with_names(events: list[Event]) -> list[Event]:
+def with_names(events: list[WrittenEvent]) -> list[WrittenEvent]:
     """Set `f` to "txn" if no client event has an `f` and some values are clearly transactions.
 
     Raises:
@@ -101,7 +109,7 @@ def with_names(events: list[Event]) -> list[Event]:
     return [event if event.process == NEMESIS else msgspec.structs.replace(event, f="txn") for event in events]
 
 
-def with_keys(events: list[Event]) -> list[Event]:
+def with_keys(events: list[WrittenEvent]) -> list[WrittenEvent]:
     """Split `[key, value]` into `key` and `value` if the history uses independent keys.
 
     Events that already have a `key` stay as they are.
@@ -114,7 +122,7 @@ def with_keys(events: list[Event]) -> list[Event]:
     if sample is None:
         return events
     keys: dict[int | str, Any] = {}
-    split: list[Event] = []
+    split: list[WrittenEvent] = []
     for event in events:
         value = event.value
         if event.key is None and event.process != NEMESIS:
@@ -131,12 +139,12 @@ def with_keys(events: list[Event]) -> list[Event]:
 # ── invocations and processes ────────────────────────────────────────────────────────────────────────────────────────
 
 
-def is_ordered_by_time(events: Sequence[Event]) -> bool:
+def is_ordered_by_time(events: Sequence[WrittenEvent]) -> bool:
     """Whether nothing but their times orders the events of a file."""
     return all(event.index < 0 and event.time is not None and event.time >= 0 for event in events)
 
 
-def with_invocations(events: list[Event]) -> tuple[list[Event], bool]:
+def with_invocations(events: list[WrittenEvent]) -> tuple[list[WrittenEvent], bool]:
     """Add invocations to a history that has only completions. Any other history is returned unchanged.
 
     Returns:
@@ -150,7 +158,7 @@ def with_invocations(events: list[Event]) -> tuple[list[Event], bool]:
         return [*map(_invocation, separate), *separate, *(event for event in events if event.process == NEMESIS)], True
     # inserted[row] lists the invocations that go before that row. For completions of the processes 0, 1, 0 the result
     # is: invoke 0, invoke 1, ok 0, invoke 0, ok 1, ok 0.
-    inserted: dict[int, list[Event]] = {}
+    inserted: dict[int, list[WrittenEvent]] = {}
     last: dict[int | str, int] = {}
     for row, event in enumerate(events):
         if event.process != NEMESIS:
@@ -161,7 +169,7 @@ def with_invocations(events: list[Event]) -> tuple[list[Event], bool]:
     return [each for row, event in enumerate(events) for each in (*inserted.get(row, ()), event)], False
 
 
-def _invocation(completion: Event) -> Event:
+def _invocation(completion: WrittenEvent) -> WrittenEvent:
     """Reconstruct the invocation of a completion."""
     value = None if completion.f in ASKS else _without_results(completion.value)
     return msgspec.structs.replace(completion, type="invoke", value=value, node=None, error=None, version=None)
@@ -172,7 +180,7 @@ def _without_results(value: Any) -> Any:
     return [[*step[:2], None] if step[0] in _READS else step for step in value] if has_steps(value) else value
 
 
-def apart(events: list[Event]) -> list[Event] | None:
+def apart(events: list[WrittenEvent]) -> list[WrittenEvent] | None:
     """Move overlapping operations of one process to processes of their own.
 
     A completion belongs to the running operation with the same function. If there are several, the value decides.
@@ -181,8 +189,8 @@ def apart(events: list[Event]) -> list[Event] | None:
         None if a completion matches no operation or several, or if a process leaves several operations open.
     """
     unused = 1 + max((event.process for event in events if isinstance(event.process, int)), default=-1)
-    running: dict[int | str, list[tuple[Event, int | str]]] = {}
-    separated: list[Event] = []
+    running: dict[int | str, list[tuple[WrittenEvent, int | str]]] = {}
+    separated: list[WrittenEvent] = []
     for event in events:
         process = event.process
         open_ops = running.setdefault(process, [])
@@ -200,7 +208,7 @@ def apart(events: list[Event]) -> list[Event] | None:
     return None if any(len(left) > 1 for left in running.values()) else separated
 
 
-def _find_invocation(completion: Event, running: Sequence[Event]) -> int | None:
+def _find_invocation(completion: WrittenEvent, running: Sequence[WrittenEvent]) -> int | None:
     """Return the position of the only running operation that matches a completion, or None."""
     fitting = [index for index, op in enumerate(running) if op.f == completion.f]
     if len(fitting) > 1:

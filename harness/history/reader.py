@@ -40,10 +40,10 @@ from splitbrain.harness.history.ties import order_by_time
 from splitbrain.harness.history.validate import (
     UNREADABLE,
     Broken,
-    Event,
     EventCheck,
     MalformedError,
     OverlapError,
+    WrittenEvent,
     check_header,
     decoded,
     event_of,
@@ -75,7 +75,7 @@ LONG: Final = 512 << 10
 
 
 @dataclass
-class _File:
+class _ParsedFile:
     """A parsed file, before its events are sorted and validated.
 
     Attributes:
@@ -84,7 +84,7 @@ class _File:
         lines: The line number of every event, if reports are to name them.
     """
 
-    events: list[Event]
+    events: list[WrittenEvent]
     line: Callable[[int], int]
     header: Header = field(default_factory=Header)
     broken: Broken | None = None
@@ -154,7 +154,7 @@ def changed(path: Path, header: Header, changes: Mapping[str, Any]) -> Header:
     return header
 
 
-def _parse(path: Path, raw: bytes, ignored: Sequence[str]) -> _File:
+def _parse(path: Path, raw: bytes, ignored: Sequence[str]) -> _ParsedFile:
     """Detect the format and parse. `ignored` names fields to leave out of EDN that has no header."""
     start = raw[:4096].lstrip()
     if not start:
@@ -256,7 +256,7 @@ def _describe_folder(path: Path) -> str:
 # ── formats ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _read_lines(path: Path, raw: bytes) -> _File:
+def _read_lines(path: Path, raw: bytes) -> _ParsedFile:
     """One JSON object per line; the first may be a header."""
     whole, cut = without_cut_line(raw)
     start = len(whole) - len(whole.lstrip())
@@ -268,12 +268,12 @@ def _read_lines(path: Path, raw: bytes) -> _File:
     if cut and not events and header is None:
         raise _LineError(1, "there is not one whole operation in the file; wanted a history")
     truncated = cut_off(path, whole.count(b"\n") + 1, len(events)) if cut else ""
-    return _File(
+    return _ParsedFile(
         events, lambda position: line_of(body.split(b"\n"), line, position), header or Header(), broken, truncated
     )
 
 
-def _read_array(raw: bytes) -> _File:
+def _read_array(raw: bytes) -> _ParsedFile:
     """A JSON array of operations; the first element may be a header."""
     try:
         items = msgspec.json.decode(raw, type=list[msgspec.Raw])
@@ -294,7 +294,7 @@ def _read_array(raw: bytes) -> _File:
     header = _parse_header(*elements[0]) if elements else None
     body = elements[header is not None :]
     events, broken = events_of(body)
-    return _File(events, lambda position: body[position][0], header or Header(), broken)
+    return _ParsedFile(events, lambda position: body[position][0], header or Header(), broken)
 
 
 def without_cut_line(raw: bytes) -> tuple[bytes, bool]:
@@ -337,7 +337,7 @@ def _parse_header(line: int, text: bytes) -> Header | None:
         raise _LineError(line, error) from error
 
 
-def _read_edn(path: Path, raw: bytes, ignored: Sequence[str]) -> _File:
+def _read_edn(path: Path, raw: bytes, ignored: Sequence[str]) -> _ParsedFile:
     """Jepsen's history.edn: one vector of maps, or one map per line."""
     from splitbrain.harness.history.foreign.edn import EdnError, read_edn
 
@@ -360,8 +360,8 @@ def _read_edn(path: Path, raw: bytes, ignored: Sequence[str]) -> _File:
         except MalformedError as error:
             raise _LineError(line(edn.start(operations[0])), error) from error
         operations = operations[1:]
-    events: list[Event] = []
-    file = _File(events, lambda position: line(edn.start(operations[position])), header or Header())
+    events: list[WrittenEvent] = []
+    file = _ParsedFile(events, lambda position: line(edn.start(operations[position])), header or Header())
     for fields in with_checkpoints(operations):
         if header is None and isinstance(fields, dict):
             for name in ignored:
@@ -388,7 +388,7 @@ def _find_lines(text: str, offsets: Iterable[int]) -> list[int]:
     return lines
 
 
-def _read_text(path: Path, raw: bytes) -> _File:
+def _read_text(path: Path, raw: bytes) -> _ParsedFile:
     """Jepsen's history.txt or jepsen.log. Any other text is refused here."""
     from splitbrain.harness.history.foreign import jepsen_text
 
@@ -409,13 +409,13 @@ def _read_text(path: Path, raw: bytes) -> _File:
         raise _LineError(last, "this log of Jepsen ends before any operation, so there is nothing to judge")
     header = Header(fail_cas="mismatch") if parsed.is_porcupines else Header()
     truncated = "" if parsed.cut_line is None else cut_off(path, parsed.cut_line, len(parsed.events))
-    return _File(parsed.events, parsed.lines.__getitem__, header, truncated=truncated, lines=parsed.lines)
+    return _ParsedFile(parsed.events, parsed.lines.__getitem__, header, truncated=truncated, lines=parsed.lines)
 
 
 # ── from events to a history ─────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _build_history(file: _File, header: Header, preferred: Sequence[str]) -> History:
+def _build_history(file: _ParsedFile, header: Header, preferred: Sequence[str]) -> History:
     """Normalize and validate the events of a file.
 
     Raises:
@@ -445,7 +445,9 @@ def _build_history(file: _File, header: Header, preferred: Sequence[str]) -> His
     return History(header, ops, file.truncated, unknown, lines)
 
 
-def _interpret(events: list[Event], header: Header, preferred: Sequence[str]) -> tuple[list[Event], Header]:
+def _interpret(
+    events: list[WrittenEvent], header: Header, preferred: Sequence[str]
+) -> tuple[list[WrittenEvent], Header]:
     """Return the events in our form and with their keys, and the header with their model, unless that stays open."""
     if header.splitbrain:
         events = normalize.with_keys(events)
@@ -455,7 +457,7 @@ def _interpret(events: list[Event], header: Header, preferred: Sequence[str]) ->
     return adapt(events, header, preferred)
 
 
-def _validate(file: _File, events: list[Event], header: Header) -> tuple[list[Op], tuple[int, ...]]:
+def _validate(file: _ParsedFile, events: list[WrittenEvent], header: Header) -> tuple[list[Op], tuple[int, ...]]:
     """Validate the events. Returns them, and the indexes of the writes whose value was not recorded."""
     check = EventCheck(header, lambda index: f"line {file.line(index)}")
     ops: list[Op] = []

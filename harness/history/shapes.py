@@ -14,50 +14,50 @@ Offset = Annotated[int, msgspec.Meta(ge=0)]
 Messages = dict[str, list[tuple[Offset, Any]]]
 
 
-class _Step(msgspec.Struct, array_like=True, forbid_unknown_fields=True, gc=False):
+class _TaggedList(msgspec.Struct, array_like=True, forbid_unknown_fields=True, gc=False):
     """A list that begins with the tag."""
 
 
-class _Send(_Step, tag="send"):
+class _SendAsked(_TaggedList, tag="send"):
     key: str
     value: Any
 
 
-class _Sent(_Step, tag="send"):
+class _SendAnswered(_TaggedList, tag="send"):
     key: str
     message: tuple[Offset | None, Any]
 
 
-class _Poll(_Step, tag="poll"):
+class _PollAsked(_TaggedList, tag="poll"):
     messages: None = None
 
 
-class _Polled(_Step, tag="poll"):
+class _PollAnswered(_TaggedList, tag="poll"):
     messages: Messages
 
 
-class _Rebalance(_Step, tag="rebalance"):
+class _Rebalance(_TaggedList, tag="rebalance"):
     keys: list[str]
 
 
-class _Commit(_Step, tag="commit"):
+class _CommitAsked(_TaggedList, tag="commit"):
     offsets: dict[str, Offset] | None = None
 
 
-class _Committed(_Step, tag="commit"):
+class _CommitAnswered(_TaggedList, tag="commit"):
     offsets: dict[str, Offset]
 
 
-class _Put(_Send, tag="put"):
+class _Put(_SendAsked, tag="put"):
     pass
 
 
-class _Delete(_Step, tag="delete"):
+class _Delete(_TaggedList, tag="delete"):
     key: str
     existed: bool | None = None
 
 
-class _Event(_Step):
+class _WatchedChange(_TaggedList):
     kind: Literal["put", "delete"]
     key: str
     value: Any
@@ -65,7 +65,7 @@ class _Event(_Step):
     previous: Any = None
 
 
-class Filter(msgspec.Struct, forbid_unknown_fields=True):
+class WatchFilter(msgspec.Struct, forbid_unknown_fields=True):
     """What a watch asks for."""
 
     key: str | msgspec.UnsetType = msgspec.UNSET
@@ -77,10 +77,10 @@ class Filter(msgspec.Struct, forbid_unknown_fields=True):
             raise ValueError("either a key or a prefix")
 
 
-LOG_ASKED: Final = list[_Send | _Poll | _Commit]
-LOG_ANSWERED: Final = list[_Sent | _Polled | _Committed | _Rebalance]
+LOG_ASKED: Final = list[_SendAsked | _PollAsked | _CommitAsked]
+LOG_ANSWERED: Final = list[_SendAnswered | _PollAnswered | _CommitAnswered | _Rebalance]
 CHANGES: Final = list[_Put | _Delete]
-RESPONSES: Final = list[int | list[_Event]]
+RESPONSES: Final = list[int | list[_WatchedChange]]
 
 _WRAPPERS: Final[dict[int, type[msgspec.Struct]]] = {}
 """msgspec analyzes a type anew for every value, except for the fields of a Struct. Each keeps its shape alive."""

@@ -26,10 +26,10 @@ from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.reader import changed, cut_off, file_of, line_of, top_of, without_cut_line
 from splitbrain.harness.history.validate import (
-    Event,
     EventCheck,
     MalformedError,
     SequenceError,
+    WrittenEvent,
     events_in,
     is_pair,
     op_of,
@@ -136,7 +136,7 @@ class EventStream:
             raise self._error(*broken)
         return ops
 
-    def _renumber(self, event: Event) -> Event:
+    def _renumber(self, event: WrittenEvent) -> WrittenEvent:
         """Set the event's index to its position. Raises `StreamError` if it belongs before an earlier line."""
         if self.count and (event.index < 0) != (self._index < 0):
             raise StreamError("some events have an index and others have none")
@@ -154,7 +154,7 @@ class EventStream:
             raise StreamError("its events are not in the order of the lines")
         return msgspec.structs.replace(event, index=self.count)
 
-    def _needs_whole_file(self, event: Event, error: MalformedError) -> bool:
+    def _needs_whole_file(self, event: WrittenEvent, error: MalformedError) -> bool:
         """Whether `harness.history.normalize` might resolve this error, given the whole file."""
         alone = event.process == -1 and event.type != "invoke"
         return alone or isinstance(error, SequenceError) or (event.key is None and is_pair(event.value))

@@ -30,7 +30,7 @@ _Op = TypeVar("_Op", bound=Op)
 
 
 @dataclass
-class _Moment(Generic[_Op]):
+class _TiedEvents(Generic[_Op]):
     """The events of one time. `turns` has a list for each process that turns: completion, invocation, completion, …"""
 
     first: list[_Op] = field(default_factory=list)
@@ -109,13 +109,13 @@ class Ties:
         return History(self._history.header, numbered, self._history.truncated, unknown)
 
 
-def _split(events: Sequence[_Op]) -> list[_Moment[_Op]]:
+def _split(events: Sequence[_Op]) -> list[_TiedEvents[_Op]]:
     """Group events that are sorted by time."""
     ranks = _rank_processes(events)
     running = Counter[int | str]()
     moments = []
     for time, simultaneous in groupby(events, lambda event: event.time):
-        moment = _Moment[_Op]()
+        moment = _TiedEvents[_Op]()
         moments.append(moment)
         if time is None:
             moment.first += simultaneous

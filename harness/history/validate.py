@@ -47,7 +47,7 @@ class MalformedError(Exception):
     """An event or header is malformed. The reader puts the file and line before the message."""
 
 
-class Event(Op, frozen=True, gc=False):
+class WrittenEvent(Op, frozen=True, gc=False):
     """An event as it was written: its `value` is UNSET where there is none, which is not the same as null.
 
     The other two fields are Jepsen's, for `foreign/jepsen_kafka.py`.
@@ -58,7 +58,7 @@ class Event(Op, frozen=True, gc=False):
     rebalance_log: Any = msgspec.field(default=None, name="rebalance-log")
 
 
-_EVENTS: Final = msgspec.json.Decoder(Event)
+_EVENTS: Final = msgspec.json.Decoder(WrittenEvent)
 Broken = tuple[int, MalformedError]
 """The line number of a malformed event, and the error."""
 
@@ -127,7 +127,7 @@ def check_header(header: Header) -> None:
             raise MalformedError(describe_unknown(header.level if isinstance(header.level, str) else header.level[0]))
 
 
-def event_of(fields: Any) -> Event:
+def event_of(fields: Any) -> WrittenEvent:
     """Build an event from decoded JSON.
 
     Raises:
@@ -142,10 +142,10 @@ def event_of(fields: Any) -> Event:
     time = fields.get("time")
     if isinstance(time, float) and math.isfinite(time):
         fields["time"] = int(time)
-    return _convert(fields, Event)
+    return _convert(fields, WrittenEvent)
 
 
-def op_of(event: Event, index: int) -> Op:
+def op_of(event: WrittenEvent, index: int) -> Op:
     """Convert an event to an `Op` with the given index. A missing value becomes None."""
     return Op(
         index,
@@ -193,7 +193,7 @@ def decoded(text: bytes) -> Any:
     return value
 
 
-def events_in(text: bytes, line: int) -> tuple[list[Event], Broken | None]:
+def events_in(text: bytes, line: int) -> tuple[list[WrittenEvent], Broken | None]:
     """Decode whole lines, stopping at the first malformed one. `line` is the number of the first line."""
     if not may_repeat_names(text):
         with suppress(*UNREADABLE):
@@ -201,9 +201,9 @@ def events_in(text: bytes, line: int) -> tuple[list[Event], Broken | None]:
     return events_of((number, row) for number, row in enumerate(text.split(b"\n"), line) if row.strip())
 
 
-def events_of(texts: Iterable[tuple[int, bytes]]) -> tuple[list[Event], Broken | None]:
+def events_of(texts: Iterable[tuple[int, bytes]]) -> tuple[list[WrittenEvent], Broken | None]:
     """Decode (line number, JSON text) pairs, stopping at the first malformed one."""
-    events: list[Event] = []
+    events: list[WrittenEvent] = []
     for line, text in with_checkpoints(texts):
         try:
             events.append(event_of(decoded(text)))
@@ -335,7 +335,7 @@ _WATCH: Final[Functions] = {
     "delete": (None, _BOOLEAN),
     "txn": (_CHANGES, _CHANGES),
     "compact": (_NUMBER, None),
-    "watch": (_shaped('{"key": "k"} or {"prefix": "p"}, optionally with "from": revision', shapes.Filter), None),
+    "watch": (_shaped('{"key": "k"} or {"prefix": "p"}, optionally with "from": revision', shapes.WatchFilter), None),
     "events": (None, _shaped('a list of bookmarks and of lists of ["put", "key", value, revision]', shapes.RESPONSES)),
 }
 MODELS: Final[Mapping[str, Functions]] = {
@@ -451,12 +451,12 @@ class EventCheck:
         self.model, self.functions = header.model, functions_of(header.model)
         self._nil_reads = header.nil_reads
         self._place = place
-        self._running: dict[int | str, Event] = {}
+        self._running: dict[int | str, WrittenEvent] = {}
         rules = [(kind, f, _need(needs, kind)) for f, needs in self.functions.items() for kind in _KINDS]
         self._unconstrained = {(kind, f) for kind, f, need in rules if need in (None, ANYTHING)}
         """The (type, f) pairs that accept any value. Most events are among them, and skip the check of the value."""
 
-    def take(self, event: Event) -> Event:
+    def take(self, event: WrittenEvent) -> WrittenEvent:
         """Validate the next event and normalize it. For example, an `ok` cas with the value false becomes a `fail`.
 
         Raises:

@@ -2,7 +2,7 @@
 
 Code 0 is null. Then come all whole numbers in order, then pairs of them, then everything else.
 
-    table, codes = Values.of(tag, first, second, others)
+    table, codes = ValueTable.of(tag, first, second, others)
     table[code]          the JSON value
     table.numbers        the whole numbers, also those that occur in pairs only
 
@@ -46,7 +46,7 @@ def ranks(numbers: NDArray[np.int64]) -> tuple[NDArray[np.int64], NDArray[np.int
     return (np.cumsum(present) - 1)[numbers - low], distinct
 
 
-class Values(Sequence[Any]):
+class ValueTable(Sequence[Any]):
     """Maps codes to JSON values.
 
     Attributes:
@@ -70,7 +70,7 @@ class Values(Sequence[Any]):
     @staticmethod
     def of(
         tag: NDArray[np.uint8], first: NDArray[np.int64], second: NDArray[np.int64], others: Iterable[Any]
-    ) -> tuple[Values, NDArray[np.int32]]:
+    ) -> tuple[ValueTable, NDArray[np.int32]]:
         """Build the table, and return it with the code of each event's value.
 
         Args:
@@ -93,7 +93,7 @@ class Values(Sequence[Any]):
         codes[paired] = 1 + len(numbers) + pair_ranks
         rest = np.flatnonzero(tag == OTHER)
         codes[rest] = len(numbers) + len(distinct) + first[rest]
-        return Values(numbers, firsts, seconds, list(others)[1:]), codes
+        return ValueTable(numbers, firsts, seconds, list(others)[1:]), codes
 
     def __len__(self) -> int:
         return self._length

@@ -30,7 +30,7 @@ LAST_WORD: Final = re.compile(r"([A-Za-z][\w.-]*)[\s\"'=:]*$")
 
 
 @dataclass(frozen=True, kw_only=True)
-class Choice:
+class ChoicePlaceholder:
     """One `{choose:…}`.
 
     Attributes:
@@ -47,19 +47,19 @@ class Choice:
     drawn: str | None
 
 
-def find_choices(plan: Plan) -> list[Choice]:
+def find_choices(plan: Plan) -> list[ChoicePlaceholder]:
     """The choices in all commands of a plan, in order.
 
     Raises:
         PlanError: A choice is malformed.
     """
-    choices: list[Choice] = []
+    choices: list[ChoicePlaceholder] = []
     for option in COMMANDS:
         choices += _parse(option, str(plan.options.get(option, "")))
     return choices
 
 
-def _parse(option: str, command: str) -> Iterator[Choice]:
+def _parse(option: str, command: str) -> Iterator[ChoicePlaceholder]:
     advice = "Write it as in {choose:20,5000}: two or more values, without braces."
     if len(CHOICE_START.findall(command)) != len(CHOICE.findall(command)):
         raise PlanError(f"{flag(option)}: a {{choose:…}} is not closed, or has braces inside. {advice}")
@@ -75,7 +75,7 @@ def _parse(option: str, command: str) -> Iterator[Choice]:
         if arrow and drawn not in values:
             raise PlanError(f"{flag(option)}: in {match[0]}, {drawn!r} is none of the values.")
         word = LAST_WORD.search(command[: match.start()])
-        yield Choice(
+        yield ChoicePlaceholder(
             option=option,
             start=match.start(),
             name=word[1] if word else forget_values(match[0]),
@@ -84,7 +84,7 @@ def _parse(option: str, command: str) -> Iterator[Choice]:
         )
 
 
-def with_values(plan: Plan, values: Mapping[Choice, str]) -> Plan:
+def with_values(plan: Plan, values: Mapping[ChoicePlaceholder, str]) -> Plan:
     """Return the plan with a value for each of these open choices of it."""
     options = dict(plan.options)
     # From the right, so that an insertion moves no choice that is still to come.

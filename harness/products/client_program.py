@@ -45,7 +45,7 @@ WITHOUT_RESULT: Final = frozenset({"write", "append", "enqueue", "release"})
 LOG: Final = logging.getLogger("client program")
 
 
-class Answer(msgspec.Struct):
+class ProgramAnswer(msgspec.Struct):
     """One line from a program. The fields mean the same as in `Op`."""
 
     type: Literal["ok", "fail", "info"]
@@ -75,7 +75,7 @@ class ClientProgram(asyncio.SubprocessProtocol):
         self.opened_with: dict[str, Any] = {}
         self.operations: frozenset[str] | None = None
         self.exited = asyncio.Future[None]()
-        self._answer = asyncio.Future[Answer]()
+        self._answer = asyncio.Future[ProgramAnswer]()
         self._request_id = 0
         self._asked_s = 0.0
         self._buffers = {STDOUT: bytearray(), STDERR: bytearray()}
@@ -90,7 +90,7 @@ class ClientProgram(asyncio.SubprocessProtocol):
         _, program = await asyncio.get_running_loop().subprocess_exec(cls, "sh", "-c", command, start_new_session=True)
         return program
 
-    async def ask(self, timeout_s: float, **fields: Any) -> Answer:
+    async def ask(self, timeout_s: float, **fields: Any) -> ProgramAnswer:
         """Send one request and return its answer. Fields that are None are left out.
 
         Raises:
@@ -195,7 +195,7 @@ class ClientProgram(asyncio.SubprocessProtocol):
                 raise ValueError("no open request has this id")
             if (name := find_repeated_name(line)) is not None:
                 raise ValueError(f"it has the field {name!r} twice")
-            self._answer.set_result(msgspec.convert(fields, Answer))
+            self._answer.set_result(msgspec.convert(fields, ProgramAnswer))
         except (msgspec.MsgspecError, ValueError, RecursionError) as error:
             self._stray_line = f"({str(error)[:QUOTE_MAX]}) {_decode(line)[:QUOTE_MAX]}"
             if not self._has_logged_stray_line:
@@ -217,12 +217,12 @@ def _decode(line: bytearray) -> str:
     return line[:LOG_LINE_BYTES_MAX].decode(errors="replace").replace("\r", " ").rstrip()
 
 
-def lacks_result(op: Op, answer: Answer) -> bool:
+def lacks_result(op: Op, answer: ProgramAnswer) -> bool:
     """Whether the program answered `ok` without the result that the operation must return."""
     return answer.type == "ok" and answer.value is msgspec.UNSET and (op.value is None or op.f in WITH_RESULT)
 
 
-def complete(op: Op, answer: Answer, home: str) -> Op:
+def complete(op: Op, answer: ProgramAnswer, home: str) -> Op:
     """Build the completion of an operation from the program's answer.
 
     Args:

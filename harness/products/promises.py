@@ -17,7 +17,7 @@ from typing import Final
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.history.levels import STRICT, level_of
 from splitbrain.harness.interfaces.matrix.anomalies import can_explain, is_forbidden
-from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, Promise, Scenario, Statement
+from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, NamedRow, Promise, Statement
 from splitbrain.harness.plan import Setting
 
 GUARANTEES: Final = ("linearizability", "durability", "read-your-writes", "monotonic-reads", "transactions")
@@ -82,7 +82,7 @@ class PromiseTable:
         PlanError: There is no such level, or a value of `isolation` has none.
     """
 
-    scenarios: Sequence[Scenario] = ()
+    scenarios: Sequence[NamedRow] = ()
     statements: Sequence[Statement] = ()
 
     def __init__(

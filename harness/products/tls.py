@@ -22,14 +22,14 @@ VALID_UNTIL: Final = datetime(2999, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True)
-class Certificate:
+class TlsCertificate:
     """A self-signed certificate and its private key, both as PEM."""
 
     certificate: bytes
     key: bytes
 
 
-def make_certificate(cluster: Members) -> Certificate:
+def make_certificate(cluster: Members) -> TlsCertificate:
     """Make the certificate for the hosts of a cluster. Ed25519 is deterministic, so all calls agree."""
     return _make_certificate(cluster.password, tuple(node.host for node in cluster.nodes))
 
@@ -39,7 +39,7 @@ def make_tls_context(cluster: Members) -> SSLContext:
     return _make_context(cluster.password, tuple(node.host for node in cluster.nodes))
 
 
-def _make_certificate(password: str, hosts: tuple[str, ...]) -> Certificate:
+def _make_certificate(password: str, hosts: tuple[str, ...]) -> TlsCertificate:
     # Imported late: cryptography would slow the start of every product.
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -64,7 +64,7 @@ def _make_certificate(password: str, hosts: tuple[str, ...]) -> Certificate:
     )
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
     builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
-    return Certificate(
+    return TlsCertificate(
         certificate=builder.sign(key, algorithm=None).public_bytes(Encoding.PEM),
         key=key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()),
     )

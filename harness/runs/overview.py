@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Final
 
 from splitbrain.harness.archive import index, pruning
-from splitbrain.harness.archive.marks import KNOWN, Mark, add_mark, read_marks
-from splitbrain.harness.archive.pruning import Limit
+from splitbrain.harness.archive.marks import KNOWN, KnownFinding, add_mark, read_marks
+from splitbrain.harness.archive.pruning import Retention
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.archive.triage import Triage, triage
 from splitbrain.harness.base.errors import SplitbrainError, UsageError, nearest
@@ -61,7 +61,7 @@ def refresh(store: Path, *, after_batch: bool = False) -> None:
         sys.stderr.write(f"The page of all runs was not written. {error}\n")
 
 
-def prune(store: Path, limit: Limit, known: Path, made: Iterable[Run]) -> None:
+def prune(store: Path, limit: Retention, known: Path, made: Iterable[Run]) -> None:
     """Remove the oldest runs beyond a limit, and name each on standard error. If that fails, the run still counts.
 
     Args:
@@ -78,7 +78,7 @@ def prune(store: Path, limit: Limit, known: Path, made: Iterable[Run]) -> None:
         sys.stderr.write(f"Not all runs beyond the limit were removed. {error}\n")
 
 
-def mark_known(store: Path, known: Path, finding: str, reason: str, link: str = "") -> Mark:
+def mark_known(store: Path, known: Path, finding: str, reason: str, link: str = "") -> KnownFinding:
     """Write a mark into the file of known findings.
 
     Args:
@@ -97,6 +97,8 @@ def mark_known(store: Path, known: Path, finding: str, reason: str, link: str = 
     if not reason.strip():
         raise UsageError("A mark needs a reason.")
     one = findings[finding]
-    mark = Mark(configuration=one.configuration.key, fault=one.fault, anomaly=one.anomaly, reason=reason, link=link)
+    mark = KnownFinding(
+        configuration=one.configuration.key, fault=one.fault, anomaly=one.anomaly, reason=reason, link=link
+    )
     add_mark(known, mark)
     return mark

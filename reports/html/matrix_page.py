@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
-from splitbrain.harness.interfaces.matrix.table import STATE_WORDS, Observation, Row, State, Table
+from splitbrain.harness.interfaces.matrix.table import STATE_WORDS, MatrixRow, MatrixTable, Observation, State
 from splitbrain.reports.html.shell import hash_source, load_template, read_assets
 from splitbrain.reports.terminal.matrix import label, mark
 from splitbrain.reports.text import inert
@@ -94,7 +94,7 @@ class Group:
     lines: list[Line]
 
 
-def render_matrix_page(table: Table) -> str:
+def render_matrix_page(table: MatrixTable) -> str:
     """The page as text."""
     style = read_assets("page.css", "matrix.css")
     outcome, word, glyph = _WORDS.get(table.exit_code, ("harness", "RUNS FAILED", "!"))
@@ -122,7 +122,7 @@ def render_matrix_page(table: Table) -> str:
 class _Picture:
     """The layout of the table, in SVG pixels."""
 
-    def __init__(self, table: Table) -> None:
+    def __init__(self, table: MatrixTable) -> None:
         self.table = table
         self.dimensions = list(table.usual)
         self.kinds = sorted({kind for row in table.rows for kind in row.cell.faults})
@@ -153,7 +153,7 @@ class _Picture:
 
     def _groups(self) -> Iterator[Group]:
         """The named rows, then the others by the first dimension."""
-        groups: dict[str, list[tuple[int, Row]]] = {}
+        groups: dict[str, list[tuple[int, MatrixRow]]] = {}
         first = self.dimensions[0] if self.dimensions else ""
         for number, row in enumerate(self.table.rows):
             title = "The system's own statements" if row.cell.name else f"{first} {row.cell.configuration.get(first)}"
@@ -165,7 +165,7 @@ class _Picture:
             yield Group(inert(title, 100), top, lines)
             top += len(members) * ROW_PX
 
-    def _line(self, number: int, row: Row, top: int) -> Line:
+    def _line(self, number: int, row: MatrixRow, top: int) -> Line:
         cell = row.cell
         values = [
             (
@@ -186,14 +186,14 @@ class _Picture:
         ]
         return Line(top, name, bool(cell.name), values, dots, blanks, squares, f"row-{number}")
 
-    def _square(self, number: int, row: Row, observed: Observation) -> Square:
+    def _square(self, number: int, row: MatrixRow, observed: Observation) -> Square:
         left = self.marks_left + self.table.guarantees.index(observed.guarantee) * GUARANTEE_PX
         runs = f"{observed.broken} of {observed.decided} runs"
         title = f"{observed.guarantee}: {STATE_WORDS[observed.state]} ({runs}). {observed.promise.reason}"
         return Square(left, observed.state, mark(observed), f"row-{number}-{observed.guarantee}", inert(title, 600))
 
 
-def _describe_row(number: int, row: Row, table: Table) -> dict[str, Any]:
+def _describe_row(number: int, row: MatrixRow, table: MatrixTable) -> dict[str, Any]:
     return {
         "id": f"row-{number}",
         "name": label(row, table),

@@ -46,7 +46,7 @@ def describe_operation(f: str, argument: Any, result: Any, keys: Collection[Any]
         return describe_step(["commit", argument])
     if f == "committed" and isinstance(result, dict):
         return f"asks where its group goes on: {_positions(result)}"
-    if f == "watch" and shapes.fits(shapes.Filter, argument):
+    if f == "watch" and shapes.fits(shapes.WatchFilter, argument):
         keys = f"{argument['prefix']}*" if argument.get("prefix") else argument.get("key")
         start = f" from revision {argument['from']}" if argument.get("from") else ""
         return f"watches {'all keys' if keys is None else name_text(keys, 24)}{start}"

@@ -16,10 +16,10 @@ from typing import Final
 
 from rich import box
 from rich.console import Console
-from rich.table import Table as Grid
+from rich.table import MatrixTable as Grid
 from rich.text import Text
 
-from splitbrain.harness.interfaces.matrix.table import STATE_WORDS, Observation, Row, State, Table
+from splitbrain.harness.interfaces.matrix.table import STATE_WORDS, MatrixRow, MatrixTable, Observation, State
 from splitbrain.reports.terminal.console import screen
 from splitbrain.reports.terminal.report import shown_path
 from splitbrain.reports.text import counted, inert
@@ -36,7 +36,7 @@ DRY_LEGEND: Final = "must: promised, so it must hold   may: not promised, so it 
 WIDEST: Final = 120
 
 
-def print_table(table: Table, folder: Path | None = None, console: Console | None = None) -> None:
+def print_table(table: MatrixTable, folder: Path | None = None, console: Console | None = None) -> None:
     """Print a `table` on the `console`, with statements, broken promises and totals. `folder` holds the page."""
     console = console or screen()
     width = min(console.width, WIDEST)
@@ -69,12 +69,12 @@ def mark(observation: Observation) -> str:
     }[observation.state]
 
 
-def label(row: Row, table: Table) -> str:
+def label(row: MatrixRow, table: MatrixTable) -> str:
     """Return a row's name, or else its non-default options."""
     return inert(row.cell.name or row.cell.described(table.usual), 200)
 
 
-def _build_grid(table: Table) -> Grid:
+def _build_grid(table: MatrixTable) -> Grid:
     grid = Grid(box=box.SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False, expand=False)
     grid.add_column("configuration", min_width=18)
     grid.add_column("faults", min_width=9, max_width=16)
@@ -88,11 +88,11 @@ def _build_grid(table: Table) -> Grid:
     return grid
 
 
-def _is_named(table: Table, index: int) -> bool:
+def _is_named(table: MatrixTable, index: int) -> bool:
     return index < len(table.rows) and bool(table.rows[index].cell.name)
 
 
-def _mark_text(row: Row, guarantee: str, dry: bool) -> Text:
+def _mark_text(row: MatrixRow, guarantee: str, dry: bool) -> Text:
     for observation in row.observations:
         if observation.guarantee == guarantee:
             if dry:
@@ -101,7 +101,7 @@ def _mark_text(row: Row, guarantee: str, dry: bool) -> Text:
     return Text("·", "dim")
 
 
-def _statement_lines(table: Table) -> Iterator[Text]:
+def _statement_lines(table: MatrixTable) -> Iterator[Text]:
     if table.statements:
         yield Text("\nStatements of the pattern, and what was seen", "bold")
     for statement in table.statements:
@@ -112,7 +112,7 @@ def _statement_lines(table: Table) -> Iterator[Text]:
         yield Text(f"    {inert(statement.figures, 600)}", "dim")
 
 
-def _broken_lines(table: Table) -> Iterator[Text]:
+def _broken_lines(table: MatrixTable) -> Iterator[Text]:
     for row in table.rows:
         for result in row.observations:
             if result.state == "broken":
@@ -126,7 +126,7 @@ def _broken_lines(table: Table) -> Iterator[Text]:
                 yield _command_line("  repeat    ", result.repeat)
 
 
-def _trouble_lines(table: Table) -> Iterator[Text]:
+def _trouble_lines(table: MatrixTable) -> Iterator[Text]:
     for row in table.rows:
         undecided = [result.guarantee for result in row.observations if result.state == "untested"]
         if table.runs and (undecided or any(run.kept and run.reason for run in row.runs)):
@@ -137,7 +137,7 @@ def _trouble_lines(table: Table) -> Iterator[Text]:
             yield from (Text(f"    {inert(trouble, 400)}") for trouble in row.troubles[:3])
 
 
-def _summary_lines(table: Table, folder: Path | None) -> Iterator[Text]:
+def _summary_lines(table: MatrixTable, folder: Path | None) -> Iterator[Text]:
     if not table.runs:
         promised = [result.promise.holds for row in table.rows for result in row.observations]
         expected = f"{sum(promised)} guarantees must hold, {promised.count(False)} may break"

@@ -25,7 +25,7 @@ from typing import Final
 
 from splitbrain.harness.interfaces.matrix.anomalies import can_explain
 from splitbrain.harness.interfaces.matrix.promise import Configuration as Switches
-from splitbrain.harness.interfaces.matrix.promise import Faults, Promise, Scenario, Statement
+from splitbrain.harness.interfaces.matrix.promise import Faults, NamedRow, Promise, Statement
 from splitbrain.harness.plan import Setting
 
 from .configuration import Configuration
@@ -143,7 +143,7 @@ class StorePromises:
     workloads = WORKLOADS
     guarantees = GUARANTEES
     faults = FAULTS
-    scenarios: tuple[Scenario, ...] = SCENARIOS
+    scenarios: tuple[NamedRow, ...] = SCENARIOS
     statements: tuple[Statement, ...] = STATEMENTS
 
     def possible(self, configuration: Switches) -> bool:

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from splitbrain.harness.interfaces.matrix.figures import Figures
-from splitbrain.harness.interfaces.matrix.promise import Scenario, Statement
+from splitbrain.harness.interfaces.matrix.promise import NamedRow, Statement
 from splitbrain.harness.plan import Setting
 
 SAFE: Final[dict[str, Setting]] = {
@@ -66,11 +66,11 @@ def _with(**switches: Setting) -> dict[str, Setting]:
 
 SCENARIOS: Final = (
     *(
-        Scenario(name=f"{mode} at rest", workload="register", configuration=_with(replication=mode, election="none"))
+        NamedRow(name=f"{mode} at rest", workload="register", configuration=_with(replication=mode, election="none"))
         for mode in MODES
     ),
     *(
-        Scenario(
+        NamedRow(
             name=f"{mode} with one node paused",
             workload="register",
             configuration=_with(replication=mode, election="none"),
@@ -80,7 +80,7 @@ SCENARIOS: Final = (
         for mode in MODES
     ),
     *(
-        Scenario(
+        NamedRow(
             name=f"{mode} with the leader cut off",
             workload="register",
             configuration=_with(replication=mode),
@@ -90,7 +90,7 @@ SCENARIOS: Final = (
         )
         for mode in MODES
     ),
-    Scenario(
+    NamedRow(
         name="quorum with a minority killed",
         workload="register",
         configuration=_with(),
@@ -99,7 +99,7 @@ SCENARIOS: Final = (
         docker=True,
     ),
     *(
-        Scenario(
+        NamedRow(
             name=f"{read} reads",
             workload="session",
             configuration=_with(read=read),
@@ -110,7 +110,7 @@ SCENARIOS: Final = (
         for read in ("follower", "session")
     ),
     *(
-        Scenario(
+        NamedRow(
             name=f"{read} reads of a leader cut off",
             workload="register",
             configuration=_with(read=read),
@@ -120,7 +120,7 @@ SCENARIOS: Final = (
         for read in ("leader", "leader-local")
     ),
     *(
-        Scenario(
+        NamedRow(
             name=f"lease on the {clock} clock",
             workload="register",
             configuration=_with(read="lease", lease=clock),
@@ -131,7 +131,7 @@ SCENARIOS: Final = (
         for clock in ("monotonic", "wall")
     ),
     *(
-        Scenario(
+        NamedRow(
             name=f"two leaders {word} fencing",
             workload="register",
             configuration=_with(replication="async", fencing=word == "with"),
@@ -141,7 +141,7 @@ SCENARIOS: Final = (
         for word in ("with", "without")
     ),
     *(
-        Scenario(
+        NamedRow(
             name=f"power loss with fsync {policy}",
             workload="register",
             configuration=_with(fsync=policy),

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import Configuration, Found, Record
+from splitbrain.harness.archive.record import Found, Record, TestedConfiguration
 
-STORE = Configuration("store", "register", "sim")
+STORE = TestedConfiguration("store", "register", "sim")
 
 
 def make_run(store: Path, day: int, anomaly: str = "lost-write", size: int = 1000) -> Record:

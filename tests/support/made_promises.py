@@ -2,7 +2,7 @@
 
 from typing import ClassVar
 
-from splitbrain.harness.interfaces.matrix import Figures, Promise, Scenario, Statement
+from splitbrain.harness.interfaces.matrix import Figures, NamedRow, Promise, Statement
 
 NOTHING = Figures(
     runs=1,
@@ -24,15 +24,15 @@ class MadePromises:
     guarantees = ("linearizability", "durability", "read-your-writes")
     faults = (frozenset(), frozenset({"kill"}), frozenset({"power"}), frozenset({"kill", "power"}))
     scenarios = (
-        Scenario(
+        NamedRow(
             name="one copy", workload="register", configuration={"copies": "one", "sync": True, "colour": "red"},
             faults=("kill",), settings={"target": "leader"}, docker=True,
         ),
-        Scenario(
+        NamedRow(
             name="with clocks", workload="register", configuration={"copies": "all", "sync": True, "colour": "red"},
             faults=("clock",),
         ),
-        Scenario(
+        NamedRow(
             name="in pink", workload="register", configuration={"copies": "all", "sync": True, "colour": "pink"},
         ),
     )  # fmt: skip

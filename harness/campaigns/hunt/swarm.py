@@ -37,7 +37,7 @@ from splitbrain.harness.interfaces.protocols import CRASH_POINTS
 from splitbrain.harness.plan import Plan, Setting
 from splitbrain.harness.plan.plan import Fields
 from splitbrain.harness.plan.script import PlannedFault
-from splitbrain.harness.products.choices import Choice, find_choices, reopen, with_values
+from splitbrain.harness.products.choices import ChoicePlaceholder, find_choices, reopen, with_values
 from splitbrain.harness.randomness.streams import Random, Streams
 from splitbrain.harness.runs.command import format_value
 from splitbrain.harness.runs.default_faults import FIRST_EPISODES, KINDS, drop_unasked_kills
@@ -85,7 +85,7 @@ NO_FAULTS: Final = "no faults"
 class _Setting:
     """A server setting that rounds vary: one of its options, or a choice in a command."""
 
-    source: str | Choice
+    source: str | ChoicePlaceholder
     values: Mapping[Column, Setting]
 
 
@@ -209,7 +209,7 @@ class Swarm:
 
     def _list_settings(self) -> list[_Setting]:
         # Each has a name, a source, the values, and the same values as reports may show them.
-        sources: list[tuple[str, str | Choice, Sequence[Setting], Sequence[Setting]]] = []
+        sources: list[tuple[str, str | ChoicePlaceholder, Sequence[Setting], Sequence[Setting]]] = []
         for option, values in self.test.system.varies.items():
             if option in self.plan.options and option not in self._typed_options:
                 sources.append((option.replace("_", "-"), option, values, values))
@@ -395,13 +395,13 @@ class Swarm:
     def _deal_settings(self, plan: Plan, barren: Collection[Column], hand: list[Hashable]) -> tuple[Plan, list[Column]]:
         """Give each setting a value; a `barren` one only if there is no other."""
         options = dict(plan.options)
-        chosen: dict[Choice, str] = {}
+        chosen: dict[ChoicePlaceholder, str] = {}
         columns = []
         for setting in self._settings:
             candidates = [column for column in setting.values if column not in barren] or list(setting.values)
             column = self._dealer.deal(dict.fromkeys(candidates, 1.0), hand)
             columns.append(column)
-            if isinstance(setting.source, Choice):
+            if isinstance(setting.source, ChoicePlaceholder):
                 chosen[setting.source] = str(setting.values[column])
             else:
                 options[setting.source] = setting.values[column]

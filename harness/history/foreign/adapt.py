@@ -20,13 +20,13 @@ from splitbrain.harness.history.foreign import (
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.infer_model import EVENTUAL_MODELS, guess_model
 from splitbrain.harness.history.op import NEMESIS
-from splitbrain.harness.history.validate import Event
+from splitbrain.harness.history.validate import WrittenEvent
 
 _INIT: Final = "init"
 """The operation with which some of Jepsen's tests create their tables."""
 
 
-def adapt(events: list[Event], header: Header, preferred: Sequence[str]) -> tuple[list[Event], Header]:
+def adapt(events: list[WrittenEvent], header: Header, preferred: Sequence[str]) -> tuple[list[WrittenEvent], Header]:
     """Translate the events of another tool into ours.
 
     Args:
@@ -71,7 +71,7 @@ def adapt(events: list[Event], header: Header, preferred: Sequence[str]) -> tupl
     return events, replace(header, model=model)
 
 
-def _has_bare_init(events: Sequence[Event], functions: Set[str]) -> bool:
+def _has_bare_init(events: Sequence[WrittenEvent], functions: Set[str]) -> bool:
     """Whether there are inits among other operations, and none is given a value, which it might store."""
     if not functions > {_INIT}:
         return False

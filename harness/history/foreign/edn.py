@@ -101,7 +101,7 @@ class Edn:
 
 
 @dataclass(slots=True)
-class _Frame:
+class _OpenForm:
     """An open bracket, or a tag or `#_` that waits for its value."""
 
     kind: str
@@ -115,7 +115,7 @@ def read_edn(text: str) -> Edn:
     Raises:
         EdnError: The text has any other syntax error.
     """
-    root = _Frame("", 0, [])
+    root = _OpenForm("", 0, [])
     stack = [root]
     starts: dict[int, int] = {}
     for match in with_checkpoints(_TOKEN.finditer(text)):
@@ -133,7 +133,7 @@ def read_edn(text: str) -> Edn:
         elif kind == "numbers":
             _add(stack, list(map(int, token[1:-1].split())))
         elif kind == "atom" and token[0] == "#" and token not in _WORDS:
-            stack.append(_Frame(token, offset, []))
+            stack.append(_OpenForm(token, offset, []))
         elif kind == "atom":
             _add(stack, _parse_atom(token, offset))
         elif kind in {"open", "discard"}:
@@ -153,15 +153,15 @@ def read_edn(text: str) -> Edn:
     return Edn(root.items, None, starts) if len(stack) == 1 else _keep_complete(stack, text, starts)
 
 
-def _open(token: str, offset: int) -> _Frame:
+def _open(token: str, offset: int) -> _OpenForm:
     """Begin a bracket or a `#_`. A token such as `{:index 7, :type :ok, ` has its first keywords and numbers too."""
     if token[0] != "{":
-        return _Frame(token, offset, [])
+        return _OpenForm(token, offset, [])
     words = token[1:].replace(",", "").split()
-    return _Frame("{", offset, [intern(word[1:]) if word[0] == ":" else int(word) for word in words])
+    return _OpenForm("{", offset, [intern(word[1:]) if word[0] == ":" else int(word) for word in words])
 
 
-def _keep_complete(stack: list[_Frame], text: str, starts: dict[int, int]) -> Edn:
+def _keep_complete(stack: list[_OpenForm], text: str, starts: dict[int, int]) -> Edn:
     """Return the complete values of a truncated text.
 
     Raises:
@@ -178,7 +178,7 @@ def _keep_complete(stack: list[_Frame], text: str, starts: dict[int, int]) -> Ed
     return Edn([stack[1].items] if in_vector else root.items, offset, starts)
 
 
-def _close(stack: list[_Frame], token: str, offset: int, starts: dict[int, int]) -> None:
+def _close(stack: list[_OpenForm], token: str, offset: int, starts: dict[int, int]) -> None:
     frame = stack[-1]
     if _CLOSES.get(frame.kind) != token:
         wanted = f"the {_CLOSES.get(frame.kind, 'value')!r} of {frame.kind!r}" if frame.kind else "a value"
@@ -206,7 +206,7 @@ def _sort_set(elements: list[Any]) -> list[Any]:
     return sorted(elements, key=canonical)
 
 
-def _add(stack: list[_Frame], value: Any) -> None:
+def _add(stack: list[_OpenForm], value: Any) -> None:
     """Apply any pending tags to a value, and append it to the innermost bracket."""
     while (tag := stack[-1].kind) not in _CLOSES and tag:
         stack.pop()

@@ -17,7 +17,7 @@ from msgspec import json
 from msgspec.structs import replace
 
 from splitbrain.harness.history.op import FINAL_READS, NEMESIS
-from splitbrain.harness.history.validate import Event
+from splitbrain.harness.history.validate import WrittenEvent
 
 SILENCE_NS: Final = 4_500_000_000
 """Just under five seconds, which is the shortest sleep that is usual."""
@@ -25,7 +25,7 @@ _INJECTING: Final = ("kill", "partition", "pause", "start-")
 """How the functions of a nemesis begin that inject a fault. A bare `start` may also restart what was killed."""
 
 
-def mark_after_silence(events: list[Event]) -> list[Event]:
+def mark_after_silence(events: list[WrittenEvent]) -> list[WrittenEvent]:
     """Mark the reads after the last long time without a running operation, unless another operation follows it."""
     if _has_marks(events):
         return events
@@ -55,7 +55,7 @@ def mark_after_silence(events: list[Event]) -> list[Event]:
     return unmark_repeated(_mark(events, set(final_rows)))
 
 
-def unmark_repeated(events: list[Event]) -> list[Event]:
+def unmark_repeated(events: list[WrittenEvent]) -> list[WrittenEvent]:
     """Of the final reads that follow each other at one node, keep the last that succeeded: it shows where the node got.
 
     Where events name no node, each process stands for one.
@@ -79,12 +79,12 @@ def unmark_repeated(events: list[Event]) -> list[Event]:
     return [replace(event, final=False) if row in repeated else event for row, event in enumerate(events)]
 
 
-def are_unknown(events: Sequence[Event]) -> bool:
+def are_unknown(events: Sequence[WrittenEvent]) -> bool:
     """Whether neither marks nor times show the final reads."""
     return not _has_marks(events) and all(event.time is None for event in events)
 
 
-def mark_without_times(events: list[Event]) -> list[Event]:
+def mark_without_times(events: list[WrittenEvent]) -> list[WrittenEvent]:
     """In a history without times, mark the last read of each process, if all that are left end with such a read."""
     last_invocations: dict[int | str, int] = {}
     last_change = -1
@@ -102,15 +102,15 @@ def mark_without_times(events: list[Event]) -> list[Event]:
     return _mark(events, set(last_invocations.values()))
 
 
-def _is_injection(event: Event) -> bool:
+def _is_injection(event: WrittenEvent) -> bool:
     """Whether an event of the nemesis leaves a fault in force. Jepsen's oldest partitioner calls that `start`."""
     is_cut = event.f == "start" and any(word in str(event.value) for word in ("isolated", "Cut off"))
     return is_cut or event.f.startswith(_INJECTING)
 
 
-def _has_marks(events: Sequence[Event]) -> bool:
+def _has_marks(events: Sequence[WrittenEvent]) -> bool:
     return any(event.final or event.f == FINAL_READS for event in events)
 
 
-def _mark(events: Sequence[Event], rows: Collection[int]) -> list[Event]:
+def _mark(events: Sequence[WrittenEvent], rows: Collection[int]) -> list[WrittenEvent]:
     return [replace(event, final=True) if row in rows else event for row, event in enumerate(events)]

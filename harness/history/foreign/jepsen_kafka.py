@@ -23,7 +23,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.history.functions import list_steps
 from splitbrain.harness.history.op import canonical
-from splitbrain.harness.history.validate import MODELS, Event
+from splitbrain.harness.history.validate import MODELS, WrittenEvent
 
 NOT_RECORDED: Final = "not recorded"
 """The `seeks_to_beginning` of events from the text files, which leave that field out."""
@@ -32,7 +32,7 @@ _LEFT_OUT: Final = frozenset({_CRASH, "debug-topic-partitions"})
 _WITH_STEPS: Final = ("send", "poll", "txn")
 
 
-def is_kafka(events: Sequence[Event], functions: Set[str], model: str) -> bool:
+def is_kafka(events: Sequence[WrittenEvent], functions: Set[str], model: str) -> bool:
     """Whether this is a history of logs, and in Jepsen's form rather than ours."""
     if model not in ("", "kafka") or not functions <= {*MODELS["kafka"], *_LEFT_OUT}:
         return False
@@ -42,7 +42,7 @@ def is_kafka(events: Sequence[Event], functions: Set[str], model: str) -> bool:
     return any(_is_in_their_form(event) for event in events if event.is_client())
 
 
-def _is_in_their_form(event: Event) -> bool:
+def _is_in_their_form(event: WrittenEvent) -> bool:
     if event.f in _LEFT_OUT or event.rebalance_log is not None:
         return True
     if event.f == "assign":
@@ -52,7 +52,7 @@ def _is_in_their_form(event: Event) -> bool:
     return event.f in _WITH_STEPS and _translate_steps(event) != event.value
 
 
-def translate(events: Sequence[Event]) -> list[Event]:
+def translate(events: Sequence[WrittenEvent]) -> list[WrittenEvent]:
     """Return the events in our form. What is malformed stays as it is, for the validation to name."""
     translated = []
     for event in events:
@@ -69,7 +69,7 @@ def translate(events: Sequence[Event]) -> list[Event]:
     return translated
 
 
-def _translate_value(event: Event) -> Any:
+def _translate_value(event: WrittenEvent) -> Any:
     if not isinstance(event.value, list):
         return event.value
     if event.f in ("assign", "subscribe"):
@@ -87,7 +87,7 @@ def _translate_value(event: Event) -> Any:
     return steps
 
 
-def _translate_steps(event: Event) -> Any:
+def _translate_steps(event: WrittenEvent) -> Any:
     if not isinstance(event.value, list):
         return event.value
     steps = []

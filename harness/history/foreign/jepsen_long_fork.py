@@ -13,12 +13,12 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.harness.history.op import canonical
-from splitbrain.harness.history.validate import MODELS, Event, has_steps
+from splitbrain.harness.history.validate import MODELS, WrittenEvent, has_steps
 
 _NAMES: Final = frozenset({"read", "write", "txn"})
 
 
-def has_misnamed_transactions(events: Sequence[Event], functions: Set[str], model: str) -> bool:
+def has_misnamed_transactions(events: Sequence[WrittenEvent], functions: Set[str], model: str) -> bool:
     """Whether the reads and writes have steps as their values, and `model`, if there is one, has transactions."""
     if not functions <= _NAMES or functions <= {"txn"} or (model and "txn" not in MODELS.get(model, ())):
         return False
@@ -27,7 +27,7 @@ def has_misnamed_transactions(events: Sequence[Event], functions: Set[str], mode
     return first is not None and has_steps(first.value) and all(has_steps(event.value) for event in invocations)
 
 
-def choose_model(events: Sequence[Event]) -> str:
+def choose_model(events: Sequence[WrittenEvent]) -> str:
     """Return "long-fork" if each key is written at most once, as in that workload; else "transactions"."""
     steps = [step for event in events if event.type == "invoke" and event.is_client() for step in event.value]
     written = [canonical(step[1]) for step in steps if step[0] == "w"]
@@ -35,6 +35,6 @@ def choose_model(events: Sequence[Event]) -> str:
     return "long-fork" if is_long_fork else "transactions"
 
 
-def rename_transactions(events: Sequence[Event]) -> list[Event]:
+def rename_transactions(events: Sequence[WrittenEvent]) -> list[WrittenEvent]:
     """Call each operation of a client a txn."""
     return [replace(event, f="txn") if event.is_client() else event for event in events]

@@ -21,7 +21,7 @@ import msgspec
 from msgspec.structs import replace
 
 from splitbrain.harness.history.foreign.edn import EdnError, read_edn
-from splitbrain.harness.history.validate import Event, shown
+from splitbrain.harness.history.validate import WrittenEvent, shown
 
 _ACTIONS: Final = {
     "kill": "start-kill",
@@ -39,7 +39,7 @@ _OLD_PARTITION: Final = "Cut off "
 """Begins the answer of older versions, which is a string."""
 
 
-def translate(events: list[Event]) -> list[Event]:
+def translate(events: list[WrittenEvent]) -> list[WrittenEvent]:
     """Return the events with their faults in our form. If the nemesis is not Jepsen's, they are unchanged."""
     rows = [row for row, event in enumerate(events) if not event.is_client()]
     if not rows or not all(_is_in_their_form(events[row]) for row in rows):
@@ -58,12 +58,12 @@ def translate(events: list[Event]) -> list[Event]:
     return translated
 
 
-def _is_in_their_form(event: Event) -> bool:
+def _is_in_their_form(event: WrittenEvent) -> bool:
     has_our_fields = isinstance(event.value, dict) and ("fault" in event.value or "proven" in event.value)
     return event.type == "info" and not has_our_fields
 
 
-def _pair(events: Sequence[Event], rows: Sequence[int]) -> Iterator[tuple[int | None, int]]:
+def _pair(events: Sequence[WrittenEvent], rows: Sequence[int]) -> Iterator[tuple[int | None, int]]:
     """Yield the rows of each request and its answer. An event that stands alone counts as an answer."""
     waiting = None
     for row in rows:
@@ -85,7 +85,7 @@ class _Names:
         self._functions = functions
         self._started_kind = ""
 
-    def translate(self, answer: Event) -> str:
+    def translate(self, answer: WrittenEvent) -> str:
         """Return `start-<kind>` or `stop-<kind>`; "" if the action is unknown."""
         verb, _, target = answer.f.partition("-")
         if answer.f in _ACTIONS:
@@ -109,7 +109,7 @@ def _find_kind(value: Any) -> str:
     return next((kind for word, kind in _KINDS_BY_ANSWER.items() if word in text), "")
 
 
-def _describe(f: str, answer: Event) -> dict[str, Any]:
+def _describe(f: str, answer: WrittenEvent) -> dict[str, Any]:
     """Build the value of a completion; see `harness.history.faults`."""
     value = None if answer.value is msgspec.UNSET else answer.value
     fields: dict[str, Any] = {"evidence": f"Jepsen's nemesis answered {answer.f} with {answer.error or shown(value)}."}

@@ -30,7 +30,7 @@ from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history.foreign.edn import EdnError, read_edn
 from splitbrain.harness.history.foreign.jepsen_kafka import NOT_RECORDED
 from splitbrain.harness.history.op import NEMESIS
-from splitbrain.harness.history.validate import Event, shown
+from splitbrain.harness.history.validate import WrittenEvent, shown
 
 _LOGGER: Final = re.compile(r"\bjepsen\.(?:util|print)\b(?::| +-)?[ \t]+")
 _ANY_LOGGER: Final = re.compile(r"\b(?:INFO|WARN)\b.{0,200}\bjepsen\.[a-z]")
@@ -60,7 +60,7 @@ class Text:
         cut_line: The number of the last line, if the text ends inside its event.
     """
 
-    events: list[Event] = field(default_factory=list)
+    events: list[WrittenEvent] = field(default_factory=list)
     lines: list[int] = field(default_factory=list)
     is_porcupines: bool = False
     cut_line: int | None = None
@@ -124,7 +124,7 @@ def read_text(text: str) -> Text:
     return parsed
 
 
-def _may_go_on(event: Event) -> bool:
+def _may_go_on(event: WrittenEvent) -> bool:
     """Whether an event ends in free text, which the next line may continue."""
     return bool(event.error) or event.process == NEMESIS
 
@@ -156,7 +156,7 @@ def _parse_time(prefix: str) -> datetime | None:
         return None
 
 
-def _parse_event(number: int, line: str, match: re.Match[str] | None) -> Event:
+def _parse_event(number: int, line: str, match: re.Match[str] | None) -> WrittenEvent:
     if match is None:
         raise TextError(number, f"found {shown(line.encode())}; wanted a process, a type, a function and a value")
     is_nemesis = match["process"] == ":nemesis"
@@ -169,10 +169,10 @@ def _parse_event(number: int, line: str, match: re.Match[str] | None) -> Event:
             value, _ = _parse_value(number, "ok", match["rest"])
         except TextError:  # a nemesis may return any object, and no verdict depends on it
             value = match["rest"]
-        return Event(process=NEMESIS, type=kind, f=match["f"], value=value)
+        return WrittenEvent(process=NEMESIS, type=kind, f=match["f"], value=value)
     value, error = _parse_value(number, kind, match["rest"])
     process = int(match["process"])
-    return Event(
+    return WrittenEvent(
         process=process, type=kind, f=match["f"], value=value, error=error or None, seeks_to_beginning=NOT_RECORDED
     )
 

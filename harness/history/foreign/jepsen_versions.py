@@ -14,13 +14,13 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.history.validate import Event, is_pair
+from splitbrain.harness.history.validate import WrittenEvent, is_pair
 
 _FUNCTIONS: Final = frozenset({"read", "write", "cas"})
 _UNKNOWN: Final = [None, None]
 
 
-def has_versions(events: Sequence[Event], functions: Set[str]) -> bool:
+def has_versions(events: Sequence[WrittenEvent], functions: Set[str]) -> bool:
     """Whether each read asks for a version and a value, and no invocation knows its version."""
     if "read" not in functions or not functions <= _FUNCTIONS:
         return False
@@ -32,7 +32,7 @@ def has_versions(events: Sequence[Event], functions: Set[str]) -> bool:
     return all(is_pair(value) and value[0] is None for value in values)
 
 
-def drop_versions(events: Sequence[Event]) -> list[Event]:
+def drop_versions(events: Sequence[WrittenEvent]) -> list[WrittenEvent]:
     """Return the events with their keys and their plain values."""
     keys: dict[int | str, Any] = {}
     plain = []
@@ -50,7 +50,7 @@ def drop_versions(events: Sequence[Event]) -> list[Event]:
     return plain
 
 
-def _split_key(invocation: Event) -> tuple[Any, Any]:
+def _split_key(invocation: WrittenEvent) -> tuple[Any, Any]:
     """Return the key, or None, and the rest of the value."""
     value = invocation.value
     if invocation.key is None and is_pair(value) and value[0] is not None:

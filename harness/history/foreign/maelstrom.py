@@ -14,7 +14,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.harness.history.normalize import ArrangementError
-from splitbrain.harness.history.validate import MODELS, Event
+from splitbrain.harness.history.validate import MODELS, WrittenEvent
 
 BROADCAST: Final = "broadcast"
 ECHO: Final = "echo"
@@ -25,12 +25,12 @@ def is_broadcast(functions: Set[str], model: str) -> bool:
     return functions - {"read"} == {BROADCAST} and (not model or "add" in MODELS.get(model, ()))
 
 
-def rename_broadcasts(events: Sequence[Event]) -> list[Event]:
+def rename_broadcasts(events: Sequence[WrittenEvent]) -> list[WrittenEvent]:
     """Call each broadcast an add."""
     return [replace(event, f="add") if event.f == BROADCAST else event for event in events]
 
 
-def refuse_echo(events: Sequence[Event]) -> ArrangementError:
+def refuse_echo(events: Sequence[WrittenEvent]) -> ArrangementError:
     """Build the error for a history of the echo workload."""
     first = next(event for event in events if event.f == ECHO)
     return ArrangementError(

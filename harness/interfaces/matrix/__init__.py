@@ -10,14 +10,14 @@
 
 from splitbrain.harness.interfaces.matrix.cells import Cell, Narrowed, covering, named_cells
 from splitbrain.harness.interfaces.matrix.figures import Figures, measure
-from splitbrain.harness.interfaces.matrix.promise import Promise, Promises, Scenario, Statement
+from splitbrain.harness.interfaces.matrix.promise import NamedRow, Promise, Promises, Statement
 from splitbrain.harness.interfaces.matrix.table import (
+    CheckedStatement,
+    MatrixRow,
+    MatrixTable,
     Observation,
-    Row,
     RunReport,
-    Shown,
     State,
-    Table,
     row_of,
     state_of,
 )
@@ -25,18 +25,18 @@ from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
 
 __all__ = [
     "Cell",
+    "CheckedStatement",
     "Figures",
+    "MatrixRow",
+    "MatrixTable",
+    "NamedRow",
     "Narrowed",
     "Observation",
     "Promise",
     "Promises",
-    "Row",
     "RunReport",
-    "Scenario",
-    "Shown",
     "State",
     "Statement",
-    "Table",
     "covering",
     "describe_unpromised",
     "measure",

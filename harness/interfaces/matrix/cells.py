@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, Promise, Promises, Scenario, Statement
+from splitbrain.harness.interfaces.matrix.promise import Configuration, Faults, NamedRow, Promise, Promises, Statement
 from splitbrain.harness.plan import Setting
 
 if TYPE_CHECKING:
@@ -73,7 +73,7 @@ class Narrowed:
     faults: Sequence[Faults]
     workloads: Sequence[str]
     guarantees: Sequence[str]
-    scenarios: Sequence[Scenario]
+    scenarios: Sequence[NamedRow]
     statements: Sequence[Statement]
 
     @classmethod

@@ -34,7 +34,7 @@ class Promise(msgspec.Struct, frozen=True):
     reason: str
 
 
-class Scenario(msgspec.Struct, frozen=True, kw_only=True):
+class NamedRow(msgspec.Struct, frozen=True, kw_only=True):
     """A named row of the table, with settings that are tuned to show one behaviour.
 
     Attributes:
@@ -91,7 +91,7 @@ class Promises(Protocol):
         """The combinations of fault kinds to test, starting with the empty one."""
 
     @property
-    def scenarios(self) -> Sequence[Scenario]:
+    def scenarios(self) -> Sequence[NamedRow]:
         """The named rows."""
 
     @property

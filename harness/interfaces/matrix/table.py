@@ -85,7 +85,7 @@ class Observation(msgspec.Struct, frozen=True):
     sentence: str = ""
 
 
-class Row(msgspec.Struct, frozen=True):
+class MatrixRow(msgspec.Struct, frozen=True):
     """One cell and what its runs showed. `troubles`: why runs proved nothing, each reason once."""
 
     cell: Cell
@@ -95,7 +95,7 @@ class Row(msgspec.Struct, frozen=True):
     troubles: tuple[str, ...] = ()
 
 
-class Shown(msgspec.Struct, frozen=True):
+class CheckedStatement(msgspec.Struct, frozen=True):
     """A statement, whether its rows confirm it (None if one wasn't run), and a summary of their figures."""
 
     sentence: str
@@ -104,7 +104,7 @@ class Shown(msgspec.Struct, frozen=True):
     rows: tuple[str, ...] = ()
 
 
-class Table(msgspec.Struct, frozen=True, kw_only=True):
+class MatrixTable(msgspec.Struct, frozen=True, kw_only=True):
     """The whole table: the content of `matrix.json`.
 
     Attributes:
@@ -122,8 +122,8 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     command: str
     usual: dict[str, Setting] = {}
     guarantees: tuple[str, ...] = ()
-    rows: tuple[Row, ...]
-    statements: tuple[Shown, ...] = ()
+    rows: tuple[MatrixRow, ...]
+    statements: tuple[CheckedStatement, ...] = ()
     seconds: float = 0.0
     jobs: int = 1
     runs: int = 0
@@ -158,14 +158,14 @@ def state_of(promise: Promise, broken: int, decided: int) -> State:
     return "held" if promise.holds else "not-seen"
 
 
-def row_of(cell: Cell, runs: Sequence[RunReport]) -> Row:
+def row_of(cell: Cell, runs: Sequence[RunReport]) -> MatrixRow:
     """The row of a cell."""
     figures = [run.figures for run in runs if run.figures is not None]
     troubles = dict.fromkeys(f"{run.outcome}: {run.reason}" for run in runs if run.reason)
     observations = tuple(_observe(guarantee, promise, runs) for guarantee, promise in cell.promises.items())
     unexplained = sorted({checker for run in runs for checker in run.unexplained})
     observations += tuple(_observe_unexplained(checker, runs) for checker in unexplained)
-    return Row(cell, observations, together(figures) if figures else None, tuple(runs), tuple(troubles))
+    return MatrixRow(cell, observations, together(figures) if figures else None, tuple(runs), tuple(troubles))
 
 
 def _observe_unexplained(checker: str, runs: Sequence[RunReport]) -> Observation:

@@ -10,10 +10,10 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.harness.archive import index, marks
-from splitbrain.harness.archive.record import Configuration, Found, Record
+from splitbrain.harness.archive.record import Found, Record, TestedConfiguration
 from splitbrain.harness.base.errors import StoreError, UsageError
 
-STORE = Configuration("store", "register", "sim", {"read": "follower", "share": 0.5, "cas": True})
+STORE = TestedConfiguration("store", "register", "sim", {"read": "follower", "share": 0.5, "cas": True})
 
 
 def record(number: int, outcome: str = "valid") -> Record:
@@ -90,7 +90,7 @@ def test_settings_are_named_as_a_user_types_them() -> None:
 def test_marks_are_added_to_what_a_user_wrote_and_only_once(tmp_path: Path) -> None:
     path = tmp_path / marks.KNOWN
     path.write_text("# ours\n", encoding="utf-8")
-    mark = marks.Mark(configuration='a "b" \x7f', fault="kill", anomaly="lost-write", reason="line\nbreak")
+    mark = marks.KnownFinding(configuration='a "b" \x7f', fault="kill", anomaly="lost-write", reason="line\nbreak")
     marks.add_mark(path, mark)
     assert marks.read_marks(path) == (mark,) and path.read_text(encoding="utf-8").startswith("# ours\n")
     with pytest.raises(UsageError, match="marked as known already"):
@@ -102,7 +102,7 @@ def test_marks_are_added_to_what_a_user_wrote_and_only_once(tmp_path: Path) -> N
 
 def test_a_mark_never_breaks_a_file_that_has_a_list(tmp_path: Path) -> None:
     path = tmp_path / marks.KNOWN
-    mark = marks.Mark(configuration="a", fault="kill", anomaly="lost-write", reason="r")
+    mark = marks.KnownFinding(configuration="a", fault="kill", anomaly="lost-write", reason="r")
     path.write_text("known = []  # none yet\n", encoding="utf-8")
     marks.add_mark(path, mark)
     assert marks.read_marks(path) == (mark,)

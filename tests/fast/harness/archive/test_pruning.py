@@ -9,8 +9,8 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.marks import Mark
-from splitbrain.harness.archive.pruning import Limit, parse_limit, prune
+from splitbrain.harness.archive.marks import KnownFinding
+from splitbrain.harness.archive.pruning import Retention, parse_limit, prune
 from tests.support.archived_runs import STORE, make_run
 
 
@@ -48,7 +48,7 @@ def test_the_oldest_runs_beyond_the_limit_are_removed(limit: str, left: list[int
 def test_a_size_keeps_the_newest_runs_that_fit(store: Path) -> None:
     for day in (1, 2, 3):
         make_run(store, day, size=40_000)
-    assert len(list(prune(store, Limit(100_000, "bytes"), ()))) == 1
+    assert len(list(prune(store, Retention(100_000, "bytes"), ()))) == 1
     assert days_kept(store) == [2, 3]
 
 
@@ -64,8 +64,8 @@ def test_protected_runs_and_foreign_folders_are_kept(store: Path) -> None:
     notes = store / "store-register/notes"
     notes.mkdir()
     (notes / "plan.json").write_text("{}")
-    marks = [Mark(configuration=STORE.key, fault="none", anomaly="stale-read", reason="Until 2.0.")]
-    list(prune(store, Limit(1, "days"), marks, {spared.run}))
+    marks = [KnownFinding(configuration=STORE.key, fault="none", anomaly="stale-read", reason="Until 2.0.")]
+    list(prune(store, Retention(1, "days"), marks, {spared.run}))
     assert days_kept(store) == [2, 3, 5]
     assert (notes / "plan.json").exists()
 
@@ -79,7 +79,7 @@ def test_an_index_from_elsewhere_cannot_name_other_folders(store: Path) -> None:
     line = (store / index.INDEX).read_bytes()
     for name in (b"../20201001T020000-000001", b"store-register/../../20201001T020000-000001", b"../precious"):
         (store / index.INDEX).write_bytes(line.replace(b"store-register/20201001T020000-000001", name))
-        assert list(prune(store, Limit(1, "days"), ())) == []
+        assert list(prune(store, Retention(1, "days"), ())) == []
     assert (victim / "file").exists() and (store.parent / "precious/file").exists()
 
 
@@ -93,5 +93,5 @@ def test_a_batch_stays_if_any_of_its_rows_shows_a_marked_finding(store: Path) ->
     row = make_run(store, 1)
     index.add(store, [row, replace(row, faults=("pause",), findings=())])
     make_run(store, 2, "stale-read")
-    mark = Mark(configuration=STORE.key, fault="none", anomaly="lost-write", reason="until 2.0")
+    mark = KnownFinding(configuration=STORE.key, fault="none", anomaly="lost-write", reason="until 2.0")
     assert list(prune(store, parse_limit("1"), [mark])) == []

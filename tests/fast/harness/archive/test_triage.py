@@ -7,12 +7,12 @@ from datetime import date, timedelta
 
 from msgspec.structs import replace
 
-from splitbrain.harness.archive.marks import Mark
-from splitbrain.harness.archive.record import Configuration, Found, Record
+from splitbrain.harness.archive.marks import KnownFinding
+from splitbrain.harness.archive.record import Found, Record, TestedConfiguration
 from splitbrain.harness.archive.triage import RESOLVED_AFTER, Triage, likely_share, triage
 
 FIRST = date(2026, 11, 19)
-STORE = Configuration("store", "register", "sim")
+STORE = TestedConfiguration("store", "register", "sim")
 
 
 def night(number: int) -> str:
@@ -42,13 +42,13 @@ def states(triaged: Triage) -> dict[tuple[str, str], str]:
 def test_twenty_regressions_in_thirty_nights_are_each_new_once_then_open_then_resolved() -> None:
     rng = random.Random(20)
     kinds = ("partition", "kill", "pause", "clock")
-    configurations = [Configuration("store", "register", "sim", {"read": f"r{number}"}) for number in range(5)]
+    configurations = [TestedConfiguration("store", "register", "sim", {"read": f"r{number}"}) for number in range(5)]
     planted = []
     for configuration in configurations:
         for fault in kinds:
             begin = rng.randint(1, 12)
             planted.append((configuration, fault, range(begin, begin + rng.randint(2, 7))))
-    unpromised = Configuration("store", "register", "sim", {"replication": "async"})
+    unpromised = TestedConfiguration("store", "register", "sim", {"replication": "async"})
     records: list[Record] = []
     seen: dict[str, list[str]] = {}
     for tonight in range(30):
@@ -93,7 +93,7 @@ def test_a_failure_is_new_again_after_thirty_nights_without_it() -> None:
 
 
 def test_a_resolved_finding_that_returns_is_a_regression_for_one_night() -> None:
-    def words(clean: int, *more: Record, marks: tuple[Mark, ...] = ()) -> list[str]:
+    def words(clean: int, *more: Record, marks: tuple[KnownFinding, ...] = ()) -> list[str]:
         records = [run(0, "lost-write"), *(run(number + 1) for number in range(clean)), run(20, "lost-write"), *more]
         return [finding.word for finding in triage(records, marks).findings]
 
@@ -101,7 +101,7 @@ def test_a_resolved_finding_that_returns_is_a_regression_for_one_night() -> None
     assert words(RESOLVED_AFTER) == ["regression"]
     assert words(RESOLVED_AFTER, run(20, "lost-write", seed=2, night=f"{night(20)}T020200")) == ["regression"]
     assert words(RESOLVED_AFTER, run(21, "lost-write")) == ["open"]
-    mark = Mark(configuration=STORE.key, fault="kill", anomaly="lost-write", reason="rare")
+    mark = KnownFinding(configuration=STORE.key, fault="kill", anomaly="lost-write", reason="rare")
     assert words(RESOLVED_AFTER, marks=(mark,)) == ["known"]
 
 
@@ -121,7 +121,9 @@ def test_a_finding_stays_new_when_its_night_is_repeated_even_after_midnight() ->
 
 def test_a_marked_finding_is_known_with_its_reason_and_others_stay_new() -> None:
     records = [run(0), run(1, "lost-write", "stale-read")]
-    mark = Mark(configuration=STORE.key, fault="kill", anomaly="lost-write", reason="until 2.0", link="https://x.org")
+    mark = KnownFinding(
+        configuration=STORE.key, fault="kill", anomaly="lost-write", reason="until 2.0", link="https://x.org"
+    )
     triaged = triage(records, [mark])
     assert states(triaged) == {("kill", "lost-write"): "known", ("kill", "stale-read"): "new"}
     assert [(finding.why, finding.link) for finding in triaged.of("known")] == [("until 2.0", "https://x.org")]

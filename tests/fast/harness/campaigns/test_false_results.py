@@ -12,7 +12,7 @@ import pytest
 from msgspec import structs
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.evidence import Evidence, find_gaps
+from splitbrain.harness.archive.evidence import NightEvidence, find_gaps
 from splitbrain.harness.archive.jobs import Job
 from splitbrain.harness.archive.receipts import Receipt
 from splitbrain.harness.campaigns import matrix
@@ -194,15 +194,15 @@ def job_of(name, *receipts):
     ],
 )
 def test_what_the_receipts_beside_a_good_first_shard_come_to(receipts, excuses_findings, codes):
-    gaps = find_gaps(Evidence([job_of("jobs", receipt(1, 1), *receipts)], excuses_findings=excuses_findings))
+    gaps = find_gaps(NightEvidence([job_of("jobs", receipt(1, 1), *receipts)], excuses_findings=excuses_findings))
     assert [gap.exit_code for gap in gaps] == codes
 
 
 def test_a_night_with_other_seeds_replaces_a_killed_one_only_in_its_store():
     killed = receipt(1, 1, "a", series="night", count=1, is_complete=False)
     later = receipt(1, 2, "b", series="night", count=1)
-    assert not find_gaps(Evidence([job_of("one", killed, later)]))
-    gaps = find_gaps(Evidence([job_of("one", killed), job_of("two", later)]))
+    assert not find_gaps(NightEvidence([job_of("one", killed, later)]))
+    gaps = find_gaps(NightEvidence([job_of("one", killed), job_of("two", later)]))
     assert [gap.clause for gap in gaps] == ["job one is unfinished"]
 
 

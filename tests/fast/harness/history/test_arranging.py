@@ -8,7 +8,7 @@ from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history.normalize import apart, with_invocations
 from splitbrain.harness.history.op import NEMESIS
 from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.history.validate import Event
+from splitbrain.harness.history.validate import WrittenEvent
 
 
 def read(tmp_path, *events):
@@ -100,7 +100,9 @@ def test_an_event_that_names_its_key_has_its_value_as_it_is(tmp_path):
 
 
 def test_each_completion_of_a_file_without_invocations_gets_one():
-    events, unordered = with_invocations([Event(process=0, type="ok", f="txn", value=[["r", 1, 2]], version=(1, 2))])
+    events, unordered = with_invocations(
+        [WrittenEvent(process=0, type="ok", f="txn", value=[["r", 1, 2]], version=(1, 2))]
+    )
     assert [(op.type, op.value, op.version) for op in events] == [
         ("invoke", [["r", 1, None]], None),
         ("ok", [["r", 1, 2]], (1, 2)),
@@ -109,7 +111,9 @@ def test_each_completion_of_a_file_without_invocations_gets_one():
 
 
 def test_an_added_invocation_directly_follows_the_previous_operation_of_its_process():
-    completions = [Event(process=process, type="ok", f="write", value=value) for value, process in enumerate((0, 1, 0))]
+    completions = [
+        WrittenEvent(process=process, type="ok", f="write", value=value) for value, process in enumerate((0, 1, 0))
+    ]
     events, _ = with_invocations(completions)
     assert [(op.process, op.type) for op in events] == [
         (0, "invoke"), (1, "invoke"), (0, "ok"), (0, "invoke"), (1, "ok"), (0, "ok"),
@@ -130,26 +134,28 @@ def test_each_operation_gets_a_process_of_its_own(tmp_path):
 
 
 def test_values_tell_operations_of_one_function_apart():
-    events = [Event(process=0, type=kind, f="write", value=value) for kind, value in (("invoke", 1), ("invoke", 2))]
-    assert [op.process for op in apart([*events, Event(process=0, type="ok", f="write", value=2)])] == [0, 1, 1]
+    events = [
+        WrittenEvent(process=0, type=kind, f="write", value=value) for kind, value in (("invoke", 1), ("invoke", 2))
+    ]
+    assert [op.process for op in apart([*events, WrittenEvent(process=0, type="ok", f="write", value=2)])] == [0, 1, 1]
 
 
 def test_transactions_are_paired_regardless_of_their_read_results():
     invoked = ([["append", 1, 5]], [["r", 1, None]], [["r", 2, None]])
     returned = ([["r", 2, [7]]], [["append", 1, 5]], [["r", 1, [5]]])
-    events = [Event(process=0, f="txn", value=value) for value in invoked]
-    events += [Event(process=0, type="ok", f="txn", value=value) for value in returned]
+    events = [WrittenEvent(process=0, f="txn", value=value) for value in invoked]
+    events += [WrittenEvent(process=0, type="ok", f="txn", value=value) for value in returned]
     assert [op.process for op in apart(events)] == [0, 1, 2, 2, 0, 1]
 
 
-TWO_READS = [Event(process=0, f="read")] * 2
+TWO_READS = [WrittenEvent(process=0, f="read")] * 2
 
 
 @pytest.mark.parametrize(
     "events",
     [
-        [*TWO_READS, Event(process=0, type="ok", f="read", value=2)],
-        [Event(process=0, f="read"), Event(process=0, type="ok", f="write", value=1)],
+        [*TWO_READS, WrittenEvent(process=0, type="ok", f="read", value=2)],
+        [WrittenEvent(process=0, f="read"), WrittenEvent(process=0, type="ok", f="write", value=1)],
         TWO_READS,
     ],
     ids=["it may be either", "it fits neither", "both are open for ever"],
@@ -159,4 +165,4 @@ def test_an_ambiguous_completion_is_not_guessed(events):
 
 
 def test_faults_stay_as_they_are():
-    assert apart([Event(process=NEMESIS, type="info", f="kill")])[0].process == NEMESIS
+    assert apart([WrittenEvent(process=NEMESIS, type="info", f="kill")])[0].process == NEMESIS

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from splitbrain.harness.history.op import canonical
-from splitbrain.harness.history.values import ABSENT, FEW, NUMBER, OTHER, PAIR, Values
+from splitbrain.harness.history.values import ABSENT, FEW, NUMBER, OTHER, PAIR, ValueTable
 
 TAGS = np.array([NUMBER, PAIR, ABSENT, OTHER, NUMBER, PAIR, OTHER], np.uint8)
 FIRST = np.array([7, 3, 0, 1, -2, 7, 2])
@@ -12,8 +12,8 @@ SECOND = np.array([0, 7, 0, 0, 0, -2, 0])
 EXPECTED = [7, [3, 7], None, "word", -2, [7, -2], 1.5]
 
 
-def make_values() -> tuple[Values, np.ndarray]:
-    return Values.of(TAGS, FIRST, SECOND, [None, "word", 1.5])
+def make_values() -> tuple[ValueTable, np.ndarray]:
+    return ValueTable.of(TAGS, FIRST, SECOND, [None, "word", 1.5])
 
 
 def test_each_code_maps_to_its_value():

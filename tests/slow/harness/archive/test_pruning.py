@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.archive.marks import KNOWN, Mark, add_mark
+from splitbrain.harness.archive.marks import KNOWN, KnownFinding, add_mark
 from splitbrain.harness.cli import main
 from tests.support.archived_runs import STORE, make_run
 
@@ -32,7 +32,9 @@ def test_a_run_removes_older_ones_and_says_so(store: Path, capsys: pytest.Captur
 def test_a_run_spares_what_is_marked_beside_its_plan(store: Path) -> None:
     make_run(store, 1)
     make_run(store, 2, "stale-read")
-    add_mark(store.parent / KNOWN, Mark(configuration=STORE.key, fault="none", anomaly="lost-write", reason="old"))
+    add_mark(
+        store.parent / KNOWN, KnownFinding(configuration=STORE.key, fault="none", anomaly="lost-write", reason="old")
+    )
     plan = store.parent / "plan.toml"
     plan.write_text("time_limit_s = 0.3\nquiet_s = 0.1\nnemesis = []\nseed = 1\n")
     main(["run", str(plan), "--store", str(store), "--keep", "1"])

@@ -15,7 +15,7 @@ from splitbrain.harness.base.errors import PlanError, SetupError
 from splitbrain.harness.cli import main
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.products.client_program import Answer, complete, lacks_result
+from splitbrain.harness.products.client_program import ProgramAnswer, complete, lacks_result
 from splitbrain.harness.products.client_programs import ClientPrograms, ProgramClient
 from splitbrain.workloads.protocol import Workload
 from tests.support import idle_time
@@ -220,13 +220,13 @@ def test_a_program_learns_the_new_address_of_a_node(command: str) -> None:
 def test_arguments_and_results_are_not_mistaken_for_each_other() -> None:
     write = Op(process=0, f="write", value=3)
     increment = Op(process=0, f="increment", value=1)
-    assert [complete(write, Answer("ok", value), "n1").value for value in (None, "OK")] == [3, 3]
-    assert [complete(increment, Answer("ok", value), "n1").value for value in (None, 8)] == [None, 8]
-    assert complete(increment, Answer("info", None), "n1").value == 1
-    assert lacks_result(increment, Answer("ok"))
-    assert lacks_result(Op(process=0, f="txn", value=[["r", "k", None]]), Answer("ok"))
-    assert lacks_result(Op(process=0, f="contains", value=1), Answer("ok"))
-    assert not lacks_result(write, Answer("ok"))
+    assert [complete(write, ProgramAnswer("ok", value), "n1").value for value in (None, "OK")] == [3, 3]
+    assert [complete(increment, ProgramAnswer("ok", value), "n1").value for value in (None, 8)] == [None, 8]
+    assert complete(increment, ProgramAnswer("info", None), "n1").value == 1
+    assert lacks_result(increment, ProgramAnswer("ok"))
+    assert lacks_result(Op(process=0, f="txn", value=[["r", "k", None]]), ProgramAnswer("ok"))
+    assert lacks_result(Op(process=0, f="contains", value=1), ProgramAnswer("ok"))
+    assert not lacks_result(write, ProgramAnswer("ok"))
 
 
 def test_the_children_of_a_hung_program_die_with_a_killed_harness() -> None:

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from splitbrain.harness.interfaces.matrix import Promise, RunReport, Table, named_cells, row_of, state_of
+from splitbrain.harness.interfaces.matrix import MatrixTable, Promise, RunReport, named_cells, row_of, state_of
 from tests.support.made_promises import JUDGED, NOTHING, MadePromises
 
 HOLDS = Promise(True, "it holds")
@@ -35,7 +35,9 @@ def states(*runs):
 
 def table(*runs):
     guarantees = ("linearizability", "durability")
-    return Table(system="made", on="sim", command="", guarantees=guarantees, rows=(row_of(CELL, runs),), runs=len(runs))
+    return MatrixTable(
+        system="made", on="sim", command="", guarantees=guarantees, rows=(row_of(CELL, runs),), runs=len(runs)
+    )
 
 
 @pytest.mark.parametrize(
@@ -96,5 +98,5 @@ def test_the_exit_code(runs, code) -> None:
 
 def test_the_table_round_trips_through_json() -> None:
     original = table(run(), run("violation", durability="invalid"))
-    assert msgspec.json.decode(msgspec.json.encode(original), type=Table) == original
+    assert msgspec.json.decode(msgspec.json.encode(original), type=MatrixTable) == original
     assert original.counts() == {"held": 1, "broken": 0, "seen": 1, "not-seen": 0, "untested": 0}
