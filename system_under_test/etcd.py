@@ -2,7 +2,8 @@
 
     splitbrain run etcd@3.5
 
-The client uses etcd's JSON gateway, so it needs no driver. docs/writing-a-system.md explains this file part by part.
+The client uses etcd's JSON gateway, so it needs no driver. docs/how-to/writing-a-system.md explains this file part by
+part.
 """
 
 from __future__ import annotations

@@ -3,8 +3,8 @@
     splitbrain run etcd-watch --workload watch
 
 A stream is one request to the JSON gateway of the client's own node, which answers with one response per line. Members
-send a bookmark to an idle stream twice a second instead of every ten minutes. docs/logs-and-watches.md describes the
-operations.
+send a bookmark to an idle stream twice a second instead of every ten minutes. docs/reference/logs-and-watches.md
+describes the operations.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@
 
 Each node runs etcd, an API server that uses only that etcd, and a controller manager that uses only that API server.
 There is no kubelet, so no Pod runs. There are two leaders: `--target leader` is etcd's, and `--target lease-holder` is
-the node whose manager holds the Lease. docs/products.md has the rest.
+the node whose manager holds the Lease. docs/reference/products.md has the rest.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
     splitbrain run skeleton
 
 This file tests Redis, with one primary and its replicas. Replace the Redis parts with those of your product, from top
-to bottom; it runs after every step. docs/writing-a-system.md in the source of splitbrain explains each part.
+to bottom; it runs after every step. docs/how-to/writing-a-system.md in the source of splitbrain explains each part.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@
     python benchmarks/checkers/corpus.py FOLDER --jobs 1       the .jsonl files of a folder
     python benchmarks/checkers/corpus.py --verify all          include the re-check of certificates
 
-If the folder has a `manifest.csv`, the last line lists the verdicts that differ from it. docs/corpus-differences.md
-explains those of the histories from other projects.
+If the folder has a `manifest.csv`, the last line lists the verdicts that differ from it.
+docs/explanation/corpus-differences.md explains those of the histories from other projects.
 """
 
 from __future__ import annotations

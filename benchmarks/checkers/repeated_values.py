@@ -1,6 +1,6 @@
 """How quickly registers that are given few different values are judged strict serializable, by length.
 
-    python benchmarks/checkers/repeated_values.py            the table of docs/performance.md
+    python benchmarks/checkers/repeated_values.py            the table of docs/explanation/performance.md
     python benchmarks/checkers/repeated_values.py 10000      nothing longer than that
 
 The histories are those of a store that is right. Sessions take turns at random; a transaction of one to seven steps

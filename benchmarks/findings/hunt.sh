@@ -1,5 +1,5 @@
 #!/bin/sh
-# Build one of the published libraries of docs/findings.md, and hunt it. Start it at the top of the repository:
+# Build one of the published libraries of docs/explanation/findings.md, and hunt it. Start it at the top of the repository:
 #     benchmarks/findings/hunt.sh NAME [options of `splitbrain hunt`]
 set -eu
 

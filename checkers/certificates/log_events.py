@@ -1,6 +1,6 @@
 """Reads what the operations on logs sent, read and committed, for the verifiers `logs` and `offsets`.
 
-docs/logs-and-watches.md describes the events. A message is the JSON text of [key, value].
+docs/reference/logs-and-watches.md describes the events. A message is the JSON text of [key, value].
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,7 @@
 """Re-checks verdicts about Kafka-like logs.
 
-Definition (docs/logs-and-watches.md, after Jepsen's analysis of Redpanda 21.10.1, 2022). The history is valid if some
-execution of a correct broker explains it. In such an execution:
+Definition (docs/reference/logs-and-watches.md, after Jepsen's analysis of Redpanda 21.10.1, 2022). The history is valid
+if some execution of a correct broker explains it. In such an execution:
 
 1. each key is a log, to which a message is appended once, after its send began, at a higher offset than all before;
 2. a send is acknowledged only after its messages are committed; with isolation, a transaction commits all its messages
@@ -216,7 +216,7 @@ def _has_read(op: Operation, message: bytes) -> bool:
 
 
 class _LogClaim:
-    """An anomaly, with all operations. docs/logs-and-watches.md has a sentence for each rule."""
+    """An anomaly, with all operations. docs/reference/logs-and-watches.md has a sentence for each rule."""
 
     def __init__(self, ops: Ops, anomaly: Anomaly, *, is_isolated: bool) -> None:
         self.ops = ops

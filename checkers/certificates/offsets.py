@@ -1,7 +1,8 @@
 """Re-checks verdicts on the committed offsets of consumer groups.
 
-Definition (docs/logs-and-watches.md). For each group and log, the committed offset is a linearizable register: a commit
-writes it, and `committed` reads it. So the history is translated to one of registers, and `registers` checks that.
+Definition (docs/reference/logs-and-watches.md). For each group and log, the committed offset is a linearizable
+register: a commit writes it, and `committed` reads it. So the history is translated to one of registers, and
+`registers` checks that.
 
 Certificates number the events of these registers: an event about two logs counts as two, in the order of their keys.
 An anomaly's certificate holds the fields of the register's anomaly.

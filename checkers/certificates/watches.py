@@ -1,7 +1,7 @@
 """Re-checks verdicts about watch streams.
 
-Definition (docs/logs-and-watches.md, after etcd's "API guarantees"). The history is valid if some execution of a
-correct store explains it. In such an execution:
+Definition (docs/reference/logs-and-watches.md, after etcd's "API guarantees"). The history is valid if some execution
+of a correct store explains it. In such an execution:
 
 1. the acknowledged writes, and any of the indeterminate ones, happen one at a time in an order that respects real time;
 2. a write that changes something gets a higher revision than all before it, and than all that a client had seen;

@@ -1,4 +1,4 @@
 """Checks what a system delivers to its subscribers: messages of logs, and events of watch streams.
 
-docs/logs-and-watches.md defines the operations and every anomaly.
+docs/reference/logs-and-watches.md defines the operations and every anomaly.
 """

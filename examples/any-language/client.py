@@ -1,7 +1,7 @@
 """A client of the stores beside it, which keep JSON under /KEY over HTTP.
 
 splitbrain writes one operation per line to stdin, and reads one answer per line from stdout: see
-docs/client-protocol.md. To test your own system, change `ask`.
+docs/reference/client-protocol.md. To test your own system, change `ask`.
 """
 
 import json

@@ -171,6 +171,6 @@ def _read_tls(distributed: Any) -> Any:
     if not (security.tls_ca_file and security.tls_client_cert):
         raise UsageError(
             "--executor tls:// needs certificates: set DASK_DISTRIBUTED__COMM__TLS__CA_FILE, and likewise "
-            "CLIENT__CERT and CLIENT__KEY (docs/campaigns.md)."
+            "CLIENT__CERT and CLIENT__KEY (docs/how-to/campaigns.md)."
         )
     return security

@@ -23,7 +23,9 @@ from splitbrain.harness.runs.progress import progress
 def build_parser() -> Parser:
     """The parser of `splitbrain check`."""
     parser = Parser(prog="splitbrain check", description="Judge a history file or a stored run.", epilog=_EXAMPLES)
-    parser.add_argument("path", type=Path, nargs="?", help="a history file, or a run directory (docs/histories.md)")
+    parser.add_argument(
+        "path", type=Path, nargs="?", help="a history file, or a run directory (docs/reference/histories.md)"
+    )
     parser.add_argument("--list", action="store_true", help="list all checkers and models with cost and source")
 
     what = parser.add_argument_group("what the operations mean, if the file doesn't say, or is wrong").add_argument

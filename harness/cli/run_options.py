@@ -212,7 +212,7 @@ def _with_defaults(options: Sequence[Option], defaults: Plan) -> list[Option]:
 
 def _add_own_server(parser: Parser) -> None:
     """With any other system, the options of the user's own server appear in the help, and say how to use them."""
-    group = parser.add_argument_group("your own server, in any language (docs/test-your-system.md)")
+    group = parser.add_argument_group("your own server, in any language (docs/how-to/test-your-system.md)")
     for option in (CLIENT, *OwnServer.options):
         if parser.find_option(flag(option.name)) is None:
             metavar = type(option.default).__name__.upper()
@@ -327,6 +327,6 @@ def _format_option(parser: Parser, option: str, *, is_own: bool = False) -> list
 
 _COMMANDS: Final = {
     "--server": "starts a node of your own server; see `run own --help`. Fills in {node} {host} {port} {peers} {data}",
-    "--client": "your client, in any language (docs/test-your-system.md)",
+    "--client": "your client, in any language (docs/how-to/test-your-system.md)",
 }
 """What the short help says about the options for the user's own server."""

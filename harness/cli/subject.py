@@ -126,7 +126,9 @@ def _refuse_other_than_scenario(word: str) -> None:
         example = min(path.glob("*.py"), default=path / "FILE")
         raise UsageError(f"{word} is a folder: name a file in it, such as {example}.")
     if os.access(word, os.X_OK):
-        raise UsageError(f"{word} is a program: test it with --server CMD and --client CMD (docs/test-your-system.md).")
+        raise UsageError(
+            f"{word} is a program: test it with --server CMD and --client CMD (docs/how-to/test-your-system.md)."
+        )
     if os.path.lexists(word):
         return
     if os.sep in word or os.path.lexists(f"{word}.py"):

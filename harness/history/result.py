@@ -1,4 +1,4 @@
-"""The result of a run, as stored in `verdict.json`. Its schema is docs/verdict.schema.json.
+"""The result of a run, as stored in `verdict.json`. Its schema is docs/reference/verdict.schema.json.
 
 It depends only on the plan and on what the run recorded, so judging a stored run again gives the same bytes.
 Wall-clock times go to `log.jsonl` instead.

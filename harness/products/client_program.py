@@ -3,8 +3,8 @@
     → {"id": 2, "f": "write", "key": "k1", "value": 3, "timeout_ms": 1900}
     ← {"id": 2, "type": "ok"}
 
-Each worker has its own program, which runs one operation at a time; `docs/client-protocol.md` has the rules. If a
-program hangs, crashes or prints nonsense, that one operation is indeterminate, and its error quotes stderr.
+Each worker has its own program, which runs one operation at a time; `docs/reference/client-protocol.md` has the rules.
+If a program hangs, crashes or prints nonsense, that one operation is indeterminate, and its error quotes stderr.
 """
 
 from __future__ import annotations

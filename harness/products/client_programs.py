@@ -94,7 +94,7 @@ class ClientPrograms:
         if offered is not None and (missing := sorted(self._needed - offered)):
             raise UnsupportedWorkloadError(
                 f"The workload needs {', '.join(missing)}, which the client program does not offer: implement it, and"
-                ' list it under "operations" in the answer to `open` (docs/client-protocol.md).'
+                ' list it under "operations" in the answer to `open` (docs/reference/client-protocol.md).'
             )
         try:
             answer = await first.ask(OPEN_S, f="setup")

@@ -115,7 +115,7 @@ class OwnServer(System):
         """
         settings = {**self.settings, **plan.options}
         if not settings.get("client"):
-            raise PlanError("Say how clients talk to your server: --client CMD (docs/test-your-system.md).")
+            raise PlanError("Say how clients talk to your server: --client CMD (docs/how-to/test-your-system.md).")
         if not settings["server"] and not environment_traits(plan.on).attaches:
             raise PlanError("Say how a node starts: --server CMD; or name a product, as in `splitbrain run etcd`.")
         if settings["server"] and environment_traits(plan.on).attaches:

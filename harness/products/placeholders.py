@@ -40,7 +40,7 @@ def refuse_in_client(command: str) -> None:
         if word in NAMES:
             raise PlanError(
                 f"--client: {{{word}}} is not filled in here."
-                " A client gets the addresses in its `open` request (docs/client-protocol.md)."
+                " A client gets the addresses in its `open` request (docs/reference/client-protocol.md)."
             )
 
 

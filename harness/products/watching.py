@@ -1,4 +1,4 @@
-"""The client of a key-value store that has watch streams. docs/logs-and-watches.md describes the operations."""
+"""The client of a key-value store with watch streams. docs/reference/logs-and-watches.md describes the operations."""
 
 from __future__ import annotations
 

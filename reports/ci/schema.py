@@ -1,7 +1,7 @@
 """The JSON Schemas of verdict.json and story.json, derived from the types that write them, so that neither can drift.
 
-    python -m splitbrain.reports.ci.schema > docs/verdict.schema.json
-    python -m splitbrain.reports.ci.schema story > docs/story.schema.json
+    python -m splitbrain.reports.ci.schema > docs/reference/verdict.schema.json
+    python -m splitbrain.reports.ci.schema story > docs/reference/story.schema.json
 
 A unit test compares the files with what this makes, and real results with the files.
 """

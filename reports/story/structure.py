@@ -8,7 +8,7 @@ values as they are in the history.
 The story says only what history, verdicts and node logs show. Where they show nothing, a field has its default value,
 and is left out of the file.
 
-`docs/story.schema.json` is made from these types.
+`docs/reference/story.schema.json` is made from these types.
 """
 
 from __future__ import annotations

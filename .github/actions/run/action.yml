@@ -1,5 +1,5 @@
 name: splitbrain run
-description: Runs one splitbrain command, and keeps its runs for the summary action. See docs/ci.md.
+description: Runs one splitbrain command, and keeps its runs for the summary action. See docs/how-to/ci.md.
 
 inputs:
   arguments:

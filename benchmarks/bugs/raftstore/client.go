@@ -52,7 +52,7 @@ func call(address string, req request, deadline time.Time) reply {
 	return result
 }
 
-// An operation is one line from splitbrain: see docs/client-protocol.md.
+// An operation is one line from splitbrain: see docs/reference/client-protocol.md.
 type operation struct {
 	request
 	ID        int               `json:"id"`

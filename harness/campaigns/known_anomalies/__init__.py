@@ -3,5 +3,5 @@
 - `entries`   reads the anomalies from `system_under_test/anomalies/`
 - `results`   stores what their runs showed, and decides which run comes next
 - `campaign`  makes the runs
-- `document`  writes docs/known-anomalies.md
+- `document`  writes docs/reference/known-anomalies.md
 """

@@ -1,4 +1,4 @@
-"""Writes docs/known-anomalies.md from the entries and their stored results."""
+"""Writes docs/reference/known-anomalies.md from the entries and their stored results."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from splitbrain.harness.campaigns.known_anomalies.results import Results, summar
 INTRODUCTION: Final = """# Known anomalies
 
 What real [products](products.md) do not promise, or once failed to keep. Each anomaly has a command that shows it, and
-a control: the safe configuration, which stays valid under the same workload and [faults](faults.md).
+a control: the safe configuration, which stays valid under the same workload and [faults](../explanation/faults.md).
 Where no configuration is safe, the control has another kind of fault.
 
 `splitbrain demo anomalies` runs them all, or the anomalies and products that you name. It needs Docker, and commands

@@ -13,7 +13,7 @@ The loop has three steps:
 3. Sleep until the next completion, deadline or operation. Only a generator that is pending without a time is polled.
 
 Example: `benchmarks/runs/interpreter.py`. Limits: a client that blocks the thread blocks the run; operations per second
-are in docs/performance.md.
+are in docs/explanation/performance.md.
 """
 
 from __future__ import annotations

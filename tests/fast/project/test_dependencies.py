@@ -24,10 +24,10 @@ PACKAGES = ("harness", "system_under_test", "checkers", "workloads", "reports")
 
 
 def documented(heading: str) -> dict[str, str]:
-    """Name → reason, from the table below a heading of docs/dependencies.md."""
-    source = documents.text(Path("docs/dependencies.md"))
+    """Name → reason, from the table below a heading of docs/reference/dependencies.md."""
+    source = documents.text(Path("docs/reference/dependencies.md"))
     section = re.search(rf"^## {heading}\n(.*?)(?=^## |\Z)", source, re.MULTILINE | re.DOTALL)
-    assert section, f"docs/dependencies.md has no section {heading!r}"
+    assert section, f"docs/reference/dependencies.md has no section {heading!r}"
     rows = [[cell.strip() for cell in line.strip("|").split("|")] for line in section[1].splitlines() if "|" in line]
     return {name: reason for name, _, reason in rows[2:]}
 

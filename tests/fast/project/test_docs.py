@@ -38,7 +38,7 @@ def test_documented_commands_use_only_splitbrain_make_and_pytest() -> None:
     for page in documents.pages():
         for command in documents.typed_lines(str(page), documents.text(page)):
             programs = ["splitbrain", "make"]
-            if page == Path("docs/pytest.md"):  # test_pytest_plugin.py runs its command
+            if page == Path("docs/how-to/pytest.md"):  # test_pytest_plugin.py runs its command
                 programs.append("pytest")
             assert command.words[0] in programs, f"{command}: not one of {programs}"
             assert not set(command.words) & {"|", ">", ">>", "<", "&&", ";"}, f"{command}: needs a shell"
@@ -106,13 +106,13 @@ def table(source: str, heading: str) -> list[list[str]]:
 
 
 def test_the_exit_codes_are_those_of_the_code() -> None:
-    rows = table(documents.text(Path("docs/exit-codes.md")), "code")
+    rows = table(documents.text(Path("docs/reference/exit-codes.md")), "code")
     documented = {row[1].strip("`"): int(row[0]) for row in rows if row[1]}
     assert documented == EXIT_CODES
 
 
 def test_every_field_of_a_history_is_explained() -> None:
-    source = documents.text(Path("docs/histories.md"))
+    source = documents.text(Path("docs/reference/histories.md"))
     explained = set(documents.spans(source))
     assert set(Header.__struct_fields__) | set(Op.__struct_encode_fields__) <= explained
     assert set(models()) <= explained

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support import ROOT
 
-TOUR = (ROOT / "docs/tour.md").read_text(encoding="utf-8")
+TOUR = (ROOT / "docs/explanation/tour.md").read_text(encoding="utf-8")
 STOP = re.compile(r"^\d+\. \*\*`([^`]+)`\*\*(.*?)(?=^\d+\. |^## |\Z)", re.MULTILINE | re.DOTALL)
 STOPS = [(path, re.findall(r"\*Look at\*[^`]*`([\w.]+)`", text)) for path, text in STOP.findall(TOUR)]
 

@@ -1,4 +1,4 @@
-"""Keeps old words out of source and documents; docs/glossary.md has those to use."""
+"""Keeps old words out of source and documents; docs/reference/glossary.md has those to use."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ INSTEAD = {
 OLD = re.compile(r"(?<![\w-])(?:" + "|".join(f"({words})" for words in INSTEAD) + r")(?![\w-])", re.IGNORECASE)
 KEPT = {
     ("harness/cli/scenario.py", "as_told"),  # a field of `splitbrain run SCENARIO.txt --json`
-    ("docs/scenarios.md", "as_told"),
+    ("docs/how-to/scenarios.md", "as_told"),
 }
 
 

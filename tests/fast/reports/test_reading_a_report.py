@@ -1,4 +1,4 @@
-"""What docs/reading-a-report.md and the page's own help say of pictures, keys and filters is true and complete."""
+"""docs/how-to/reading-a-report.md and the page's own help describe all pictures, keys and filters correctly."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from splitbrain.reports.html.page import FILTERS
 from tests.support import ROOT
 
-PAGE = (ROOT / "docs" / "reading-a-report.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs" / "how-to" / "reading-a-report.md").read_text(encoding="utf-8")
 ASSETS = ROOT / "reports" / "html" / "assets"
 
 

@@ -1,7 +1,7 @@
 """Histories that others recorded for simple invariants, by the checkers that `splitbrain check` does not take first.
 
-What we say of each, and why, is in docs/corpus-differences.md. In elle-cli-comments process 0 runs two operations at a
-time, which the reader takes apart; here the read gets a process of its own by hand.
+What we say of each, and why, is in docs/explanation/corpus-differences.md. In elle-cli-comments process 0 runs two
+operations at a time, which the reader takes apart; here the read gets a process of its own by hand.
 """
 
 from __future__ import annotations

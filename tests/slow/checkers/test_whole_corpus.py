@@ -1,7 +1,7 @@
 """Every history that others recorded, judged as `splitbrain check FILE` does: verdict, exit code, certificates.
 
-Where we differ from what is known, or nobody knows, docs/corpus-differences.md says what we think and why; it names
-those files and no others.
+Where we differ from what is known, or nobody knows, docs/explanation/corpus-differences.md says what we think and why;
+it names those files and no others.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from splitbrain.harness.cli.check import main
 from tests.support import ROOT
 
 pytestmark = pytest.mark.corpus
-DIFFERENCES = ROOT / "docs" / "corpus-differences.md"
+DIFFERENCES = ROOT / "docs" / "explanation" / "corpus-differences.md"
 KNOWN = {"True": "valid", "False": "violation", "": "nobody knows"}
 EXIT_CODES = {"valid": 0, "violation": 1, "untested": 2}
 OUTCOMES = {"valid": "valid", "invalid": "violation", "untested": "untested"}

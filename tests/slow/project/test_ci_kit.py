@@ -22,7 +22,7 @@ ACTIONS = ROOT / ".github" / "actions"
 TEMPLATE = ROOT / ".gitlab" / "splitbrain.yml"
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 GITHUB_EXAMPLE, GITLAB_EXAMPLE = (
-    body for _, language, body in documents.blocks(documents.text(Path("docs/ci.md"))) if language == "yaml"
+    body for _, language, body in documents.blocks(documents.text(Path("docs/how-to/ci.md"))) if language == "yaml"
 )
 SMALL = "run --nodes 3 --time-limit 1 --quiet-period 0.5 --seed 1"
 GOOD = f"{SMALL} --nemesis 'none'"

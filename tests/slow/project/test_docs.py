@@ -77,9 +77,9 @@ def options(tickets: Path) -> set[str]:
 
 # Options that a page invents as an example, or quotes from another tool.
 MADE_UP = {
-    Path("docs/writing-a-workload.md"): {"--counters"},
-    Path("docs/test-your-system.md"): {"--password"},  # an option of the reader's own client
-    Path("docs/histories.md"): {"--consistency-models", "--expected-consistency-model"},  # Jepsen's
+    Path("docs/how-to/writing-a-workload.md"): {"--counters"},
+    Path("docs/how-to/test-your-system.md"): {"--password"},  # an option of the reader's own client
+    Path("docs/reference/histories.md"): {"--consistency-models", "--expected-consistency-model"},  # Jepsen's
 }
 
 

@@ -1,4 +1,4 @@
-"""The entries of the known anomalies can be run, have fair controls, and agree with docs/known-anomalies.md."""
+"""The known anomalies can be run, have fair controls, and agree with docs/reference/known-anomalies.md."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_every_product_has_one_entry_for_ci() -> None:
 
 def test_the_document_agrees_with_the_entries() -> None:
     results = re.compile(r"^\*\*Seen:\*\* .*$", re.MULTILINE)
-    page = (ROOT / "docs" / "known-anomalies.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "reference" / "known-anomalies.md").read_text(encoding="utf-8")
     expected = render_document([Results(entry) for entry in ENTRIES])
-    advice = "run the anomalies, then: splitbrain demo anomalies --markdown > docs/known-anomalies.md"
+    advice = "run the anomalies, then: splitbrain demo anomalies --markdown > docs/reference/known-anomalies.md"
     assert results.sub("", page) == results.sub("", expected), advice

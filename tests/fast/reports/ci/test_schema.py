@@ -1,4 +1,4 @@
-"""docs/verdict.schema.json says what `--json` prints and what verdict.json holds."""
+"""docs/reference/verdict.schema.json says what `--json` prints and what verdict.json holds."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from splitbrain.harness.history.result import FaultProof, Result
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 from tests.support import ROOT, json_schema
 
-SCHEMA = ROOT / "docs" / "verdict.schema.json"
+SCHEMA = ROOT / "docs" / "reference" / "verdict.schema.json"
 HISTORIES = ROOT / "examples" / "histories"
 
 

@@ -1,6 +1,6 @@
 """Transaction histories that others recorded get the known verdict at each level, with a verified certificate.
 
-Where we differ, and why, is said in docs/corpus-differences.md; those files are named here as well.
+Where we differ, and why, is said in docs/explanation/corpus-differences.md; those files are named here as well.
 """
 
 from __future__ import annotations

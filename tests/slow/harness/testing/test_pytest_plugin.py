@@ -18,7 +18,7 @@ def run_pytest(folder, *words):
 
 
 def test_the_example_finds_the_bug_shrinks_it_and_finds_nothing_in_the_honest_store():
-    (command,) = documents.commands(Path("docs/pytest.md"), "pytest")
+    (command,) = documents.commands(Path("docs/how-to/pytest.md"), "pytest")
     program = Path(sys.executable).with_name("pytest")  # `python -m pytest` would put the current folder on the path
     environment = {**os.environ, "PYTEST_ADDOPTS": "-p no:cacheprovider"}
     done = subprocess.run(

@@ -1,4 +1,4 @@
-"""docs/verdict.schema.json says what `--json` prints and what verdict.json holds.
+"""docs/reference/verdict.schema.json says what `--json` prints and what verdict.json holds.
 
 These tests start a process, open a socket or take long; the others are in tests/fast.
 """
@@ -13,8 +13,8 @@ import pytest
 
 from tests.support import ROOT, json_schema
 
-SCHEMA = ROOT / "docs" / "verdict.schema.json"
-STORY = ROOT / "docs" / "story.schema.json"
+SCHEMA = ROOT / "docs" / "reference" / "verdict.schema.json"
+STORY = ROOT / "docs" / "reference" / "story.schema.json"
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ import pytest
 from splitbrain.reports.ci.schema import schema_text, story_schema, verdict_schema
 from tests.support import ROOT
 
-DOCS = ROOT / "docs"
+DOCS = ROOT / "docs" / "reference"
 SCHEMAS = {"verdict": verdict_schema, "story": story_schema}
 
 
