@@ -24,7 +24,7 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.base.calls import call
+from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.base.clock import monotonic_ns
 from splitbrain.harness.history.infer_model import KAFKA_KEYS
 from splitbrain.harness.history.op import Op

@@ -21,7 +21,7 @@ from typing import Any
 from urllib3 import HTTPConnectionPool
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.base.calls import call
+from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.interfaces.protocols import Cluster

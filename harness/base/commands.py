@@ -20,7 +20,7 @@ SEARCH_PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
 """Users' search paths often lack the folders of system programs."""
 
 
-def found(program: str) -> str | None:
+def find_program(program: str) -> str | None:
     """Return the path of a program, or None if it is not installed."""
     return shutil.which(program) or shutil.which(program, path=SEARCH_PATH)
 
@@ -45,7 +45,7 @@ def run(
     Raises:
         InfrastructureError: there is no such program, or it did not end in time.
     """
-    program = found(arguments[0])
+    program = find_program(arguments[0])
     if program is None:
         raise InfrastructureError(f"the program {arguments[0]} is not on this machine; install it.")
     try:

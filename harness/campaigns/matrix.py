@@ -38,9 +38,9 @@ from splitbrain.harness.interfaces.options import named_apart
 from splitbrain.harness.interfaces.protocols import Simulated, Tunable
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Setting
-from splitbrain.harness.runs.command import repeat_command
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.promises import classify_anomalies
+from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.harness.runs.suites import judged_guarantees
 

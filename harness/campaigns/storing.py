@@ -24,8 +24,8 @@ from splitbrain.harness.campaigns.cases import Case, CaseResult
 from splitbrain.harness.history.verdict import FAILED
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import records
-from splitbrain.harness.runs.command import repeat_command
 from splitbrain.harness.runs.keep import write_result
+from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.stories import story_without_history
 
 RUN_ID: Final = re.compile(r"\d{8}T\d{6}-[0-9a-f]{6}", re.ASCII)

@@ -20,7 +20,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.runs.controller import DEADLINES_S
 from splitbrain.harness.runs.cost import cost_s
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.quiet import SILENCE_S
+from splitbrain.harness.runs.quiet_period import SILENCE_S
 from splitbrain.harness.runs.resolve import enter_namespace
 
 IDLE_S: Final = 300.0

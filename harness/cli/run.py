@@ -129,11 +129,11 @@ def _run_and_keep(test: Test, store: Path, *, quiet: bool, twice: bool) -> KeptR
     from dataclasses import replace
 
     from splitbrain.harness.base import shutdown
+    from splitbrain.harness.runs.determinism import run_again
     from splitbrain.harness.runs.execute import execute
     from splitbrain.harness.runs.finished import RunInterrupted
     from splitbrain.harness.runs.keep import begin_run, keep
     from splitbrain.harness.runs.terminal import observe_in_terminal
-    from splitbrain.harness.runs.twice import run_again
 
     folder = begin_run(test, store)
     with observe_in_terminal(test, folder, quiet=quiet) as observers:

@@ -24,8 +24,8 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.flags import THRESHOLDS
 from splitbrain.harness.products.client_programs import CLIENT
 from splitbrain.harness.products.own_server import OwnServer
-from splitbrain.harness.runs.command import format_value
 from splitbrain.harness.runs.default_faults import names_faults
+from splitbrain.harness.runs.repeat_command import format_value
 from splitbrain.harness.runs.resolve import Selection, find_environments_with
 
 if TYPE_CHECKING:

@@ -190,16 +190,16 @@ def _read_entries(path: Path) -> list[Entry]:
 
 
 def _remove_link(name: str) -> bool:
-    return commands.found("ip") is not None and commands.run(["ip", "link", "delete", name]).returncode == 0
+    return commands.find_program("ip") is not None and commands.run(["ip", "link", "delete", name]).returncode == 0
 
 
 def _remove_namespace(name: str) -> bool:
     """Kill the processes in a network namespace, such as the packet queue, and delete it."""
-    if commands.found("ip") is not None:
+    if commands.find_program("ip") is not None:
         for pid in commands.run(["ip", "netns", "pids", name]).stdout.split():
             with contextlib.suppress(ProcessLookupError):
                 os.kill(int(pid), signal.SIGKILL)
-    return commands.found("ip") is not None and commands.run(["ip", "netns", "delete", name]).returncode == 0
+    return commands.find_program("ip") is not None and commands.run(["ip", "netns", "delete", name]).returncode == 0
 
 
 def _remove_folder(name: str) -> bool:

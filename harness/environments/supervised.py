@@ -20,7 +20,7 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import Any, Final, Generic, Literal, Self, TypeVar
 
-from splitbrain.harness.base.calls import call
+from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.base.clock import wall_ns
 from splitbrain.harness.base.errors import InfrastructureError, SetupError
 from splitbrain.harness.base.passwords import make_password

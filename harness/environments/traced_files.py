@@ -37,7 +37,7 @@ class TracedFiles:
 @cache
 def why_no_tracing() -> str:
     """Why the processes of this machine cannot be traced, as "problem; remedy"; "" if they can."""
-    if commands.found("strace") is None:
+    if commands.find_program("strace") is None:
         return "there is no 'strace' on this machine; install strace"
     trial = commands.run(["strace", "-f", "--seccomp-bpf", "-qq", "-e", "trace=fsync", "true"])
     if trial.returncode != 0 or trial.stderr:

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, each, repeat_until_lifted
+from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, on_each_node, repeat_until_lifted
 from splitbrain.harness.interfaces.protocols import Clocks, DriftsClocks
 
 MILLISECOND_NS: Final = 1_000_000
@@ -53,7 +53,7 @@ class Jump:
     async def _set(self, offsets: Offsets, detail: str = "") -> Evidence:
         """Set the offsets, then read all clocks back."""
         before = await read_offsets(self._clocks, tuple(offsets))
-        await each(tuple(offsets), lambda node: self._clocks.set_offset_ns(node, offsets[node]))
+        await on_each_node(tuple(offsets), lambda node: self._clocks.set_offset_ns(node, offsets[node]))
         after = await read_offsets(self._clocks, self._nodes)
         changed = {node: after[node] for node in offsets}
         others = {node: offset for node, offset in after.items() if node not in offsets}
@@ -108,7 +108,7 @@ class WrongRate:
         await self._set(nodes, ppm)
         others = [node for node in self._nodes if node not in nodes]
         samples, other_samples = await asyncio.gather(
-            each(nodes, self._measure_drift), each(others, self._measure_drift)
+            on_each_node(nodes, self._measure_drift), on_each_node(others, self._measure_drift)
         )
         all_alike = bool(other_samples) and all(sample.fits(ppm) for sample in other_samples)
         text = ", ".join(
@@ -130,9 +130,9 @@ class WrongRate:
 
     async def _set(self, nodes: Nodes, ppm: int) -> None:
         if self._freezes:
-            await each(nodes, lambda node: self._clocks.freeze_clock(node, ppm == FROZEN_PPM))
+            await on_each_node(nodes, lambda node: self._clocks.freeze_clock(node, ppm == FROZEN_PPM))
         else:
-            await each(nodes, lambda node: self._clocks.set_rate_ppm(node, ppm))
+            await on_each_node(nodes, lambda node: self._clocks.set_rate_ppm(node, ppm))
 
     async def _measure_drift(self, node: str) -> DriftSample:
         """Read a clock twice, and time the readings with the harness's clock."""
@@ -186,7 +186,7 @@ class Strobe:
 
     async def _jump(self, nodes: Nodes, offset_ns: int) -> Offsets:
         """Set the clocks, and read them back."""
-        await each(nodes, lambda node: self._clocks.set_offset_ns(node, offset_ns))
+        await on_each_node(nodes, lambda node: self._clocks.set_offset_ns(node, offset_ns))
         self._jumps += 1
         return await read_offsets(self._clocks, nodes)
 
@@ -203,7 +203,7 @@ class Strobe:
 
 async def read_offsets(clocks: Clocks, nodes: Nodes) -> Offsets:
     """Read all these clocks at once."""
-    return dict(zip(nodes, await each(nodes, clocks.offset_ns), strict=True))
+    return dict(zip(nodes, await on_each_node(nodes, clocks.offset_ns), strict=True))
 
 
 async def reset_clocks(clocks: Clocks, nodes: Nodes, before: Offsets) -> Evidence:
@@ -214,7 +214,7 @@ async def reset_clocks(clocks: Clocks, nodes: Nodes, before: Offsets) -> Evidenc
         nodes: The nodes to reset.
         before: Their offsets during the fault, in nanoseconds, for the evidence.
     """
-    await each(nodes, lambda node: clocks.set_offset_ns(node, 0))
+    await on_each_node(nodes, lambda node: clocks.set_offset_ns(node, 0))
     first = await read_offsets(clocks, nodes)
     await asyncio.sleep(LOOK_S)
     last = await read_offsets(clocks, nodes)

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.faults.fault import each
+from splitbrain.harness.faults.fault import on_each_node
 from splitbrain.harness.faults.schedule.script import TRIGGERED, WITHDRAWN
 from splitbrain.harness.history.functions import is_write
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -195,12 +195,12 @@ async def counting_file_calls(cluster: Cluster, operations: list[FileOperation])
             counts[event, mask_numbers(path)] += 1
 
     if cluster.files is not None:
-        await each(cluster.nodes, cluster.files.count)  # forget the calls of the set-up
+        await on_each_node(cluster.nodes, cluster.files.count)  # forget the calls of the set-up
     elif isinstance(cluster, ObservesNodes):
         cluster.listen(count_simulated)
     yield
     if cluster.files is not None:
-        for of_node in await each(cluster.nodes, cluster.files.count):
+        for of_node in await on_each_node(cluster.nodes, cluster.files.count):
             counts.update({(operation.event, operation.file): operation.count for operation in of_node})
     for (event, file), count in sorted(counts.items(), key=lambda item: (item[1], item[0])):
         operations.append(FileOperation(event=event, file=file, count=count))

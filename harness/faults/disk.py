@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, describe_nodes, each
+from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, describe_nodes, on_each_node
 from splitbrain.harness.interfaces.protocols import BreaksDisks, Disks, FindsUsedFiles, Processes
 from splitbrain.harness.randomness.streams import Streams
 
@@ -27,7 +27,7 @@ UNUSED: Final = "no server uses a file in its data folder"
 
 async def is_unused(disks: Disks, nodes: Nodes) -> bool:
     """Whether it is known that none of these servers keeps anything on its disk."""
-    return isinstance(disks, FindsUsedFiles) and not any(await each(nodes, disks.used_files))
+    return isinstance(disks, FindsUsedFiles) and not any(await on_each_node(nodes, disks.used_files))
 
 
 class BrokenDisk:
@@ -40,14 +40,14 @@ class BrokenDisk:
     async def inject(self, nodes: Nodes) -> Evidence:
         if await is_unused(self._disks, nodes):
             return Evidence(UNUSED, proven=False)
-        results = await each(nodes, lambda node: self._disks.break_disk(node, self._breakage))
+        results = await on_each_node(nodes, lambda node: self._disks.break_disk(node, self._breakage))
         return Evidence(describe_nodes(nodes, results), proven=True)
 
     async def lift(self, nodes: Nodes) -> Evidence:
         """Repair the disks and restart the servers that crashed, as an operator would."""
-        results = await each(nodes, self._disks.mend_disk)
-        states = await each(nodes, self._processes.state)
-        await each(nodes, self._processes.start)
+        results = await on_each_node(nodes, self._disks.mend_disk)
+        states = await on_each_node(nodes, self._processes.state)
+        await on_each_node(nodes, self._processes.start)
         texts = [f"{text}; server was {state}" for text, state in zip(results, states, strict=True)]
         return Evidence(describe_nodes(nodes, texts), proven=True)
 
@@ -61,8 +61,8 @@ class Corruption:
         self.may_hit = frozenset(nodes_to_damage(context.cluster.nodes, context.plan.seed))
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        used = await each(nodes, self._find_used)  # before the kill, which closes the files
-        await each(nodes, self._processes.kill)
+        used = await on_each_node(nodes, self._find_used)  # before the kill, which closes the files
+        await on_each_node(nodes, self._processes.kill)
         damages = [await self._damage(node, files) for node, files in zip(nodes, used, strict=True)]
         damage = describe_nodes(nodes, damages)
         text = f"{damage}; the server had this file open, or had written it" if any(used) else damage
@@ -70,8 +70,8 @@ class Corruption:
 
     async def lift(self, nodes: Nodes) -> Evidence:
         """Start the servers. A server may legitimately refuse damaged files and stop."""
-        await each(nodes, self._processes.start)
-        states = await each(nodes, self._processes.state)
+        await on_each_node(nodes, self._processes.start)
+        states = await on_each_node(nodes, self._processes.state)
         text = f"started, now {describe_nodes(nodes, states)}; the damage stays"
         return Evidence(text, proven=set(states) <= {"running", "stopped"})
 

@@ -170,7 +170,7 @@ async def end_repeated() -> None:
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def each(nodes: Nodes, ask: Callable[[str], Awaitable[Answer]]) -> list[Answer]:
+async def on_each_node(nodes: Nodes, ask: Callable[[str], Awaitable[Answer]]) -> list[Answer]:
     """Call `ask` for all nodes concurrently, and return the results in node order."""
     return list(await asyncio.gather(*(ask(node) for node in nodes)))
 

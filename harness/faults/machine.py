@@ -6,7 +6,7 @@ import math
 from collections.abc import Mapping
 from typing import Final
 
-from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, describe_nodes, each
+from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, describe_nodes, on_each_node
 from splitbrain.harness.interfaces.protocols import FreezesMachines, LimitsProcesses, Processes, TellsLimits
 
 CPU_SHARES: Final = (0.02, 0.3)
@@ -31,7 +31,7 @@ class SlowCpu:
 
     async def inject(self, nodes: Nodes) -> Evidence:
         share = math.exp(self._random.uniform(*map(math.log, CPU_SHARES)))
-        await each(nodes, lambda node: self._processes.limit_cpu(node, share))
+        await on_each_node(nodes, lambda node: self._processes.limit_cpu(node, share))
         limits = await read_limits(self._processes, nodes)
         self._throttled_ms = _select_limit(limits, "throttled_ms")
         shares = _select_limit(limits, "cpu_share")
@@ -41,7 +41,7 @@ class SlowCpu:
 
     async def lift(self, nodes: Nodes) -> Evidence:
         throttled_ms = _select_limit(await read_limits(self._processes, nodes), "throttled_ms")
-        await each(nodes, lambda node: self._processes.limit_cpu(node, 0))
+        await on_each_node(nodes, lambda node: self._processes.limit_cpu(node, 0))
         times = ", ".join(
             f"{node} was throttled for {total_ms - self._throttled_ms.get(node, 0.0):.0f} ms"
             for node, total_ms in throttled_ms.items()
@@ -63,7 +63,7 @@ class LittleMemory:
             else MEMORY_MIB
             for node in nodes
         }
-        await each(nodes, lambda node: self._processes.limit_memory(node, wanted[node]))
+        await on_each_node(nodes, lambda node: self._processes.limit_memory(node, wanted[node]))
         limits = _select_limit(await read_limits(self._processes, nodes), "memory_mib")
         text = ", ".join(f"{node} has {limit:.0f} MiB" for node, limit in limits.items())
         proven = bool(limits) and all(abs(limit - wanted[node]) <= 1 for node, limit in limits.items())
@@ -72,12 +72,12 @@ class LittleMemory:
         )
 
     async def lift(self, nodes: Nodes) -> Evidence:
-        await each(nodes, lambda node: self._processes.limit_memory(node, 0))
-        before = await each(nodes, self._processes.state)
-        await each(nodes, self._processes.start)
+        await on_each_node(nodes, lambda node: self._processes.limit_memory(node, 0))
+        before = await on_each_node(nodes, self._processes.state)
+        await on_each_node(nodes, self._processes.start)
         states = describe_nodes(nodes, [f"was {state}" for state in before])
         evidence = _prove_lifted(states, await read_limits(self._processes, nodes), "memory_mib")
-        running = set(await each(nodes, self._processes.state)) == {"running"}
+        running = set(await on_each_node(nodes, self._processes.state)) == {"running"}
         return Evidence(evidence.text, evidence.proven and running)
 
 
@@ -88,11 +88,11 @@ class Freeze:
         self._processes = context.interface(FreezesMachines)
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        await each(nodes, self._processes.freeze)
+        await on_each_node(nodes, self._processes.freeze)
         return await self._read(nodes, frozen=True)
 
     async def lift(self, nodes: Nodes) -> Evidence:
-        await each(nodes, self._processes.thaw)
+        await on_each_node(nodes, self._processes.thaw)
         return await self._read(nodes, frozen=False)
 
     async def _read(self, nodes: Nodes, *, frozen: bool) -> Evidence:
@@ -105,7 +105,7 @@ async def read_limits(processes: Processes, nodes: Nodes) -> Limits:
     """The limits in force on each node; {} if the environment cannot measure them."""
     if not isinstance(processes, TellsLimits):
         return {}
-    return dict(zip(nodes, await each(nodes, processes.limits), strict=True))
+    return dict(zip(nodes, await on_each_node(nodes, processes.limits), strict=True))
 
 
 def _select_limit(limits: Limits, name: str) -> dict[str, float]:

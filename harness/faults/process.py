@@ -18,7 +18,7 @@ from splitbrain.harness.faults.fault import (
     FaultKind,
     Nodes,
     describe_nodes,
-    each,
+    on_each_node,
     repeat_until_lifted,
 )
 from splitbrain.harness.interfaces.protocols import Disks, Processes, ProcessState, StopsProcesses
@@ -48,12 +48,12 @@ class Silenced:
         self._state = state
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        results = await each(nodes, self._silence)
+        results = await on_each_node(nodes, self._silence)
         evidence = await prove_state(self._processes, nodes, self._state)
         return await self._describe_results(evidence, nodes, results)
 
     async def lift(self, nodes: Nodes) -> Evidence:
-        await each(nodes, self._resume)
+        await on_each_node(nodes, self._resume)
         return await prove_state(self._processes, nodes, "running")
 
     async def _describe_results(self, evidence: Evidence, nodes: Nodes, results: Sequence[Any]) -> Evidence:
@@ -97,11 +97,11 @@ class Restart:
         self._processes = context.interface(Processes)
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        results = await each(nodes, self._restart)
+        results = await on_each_node(nodes, self._restart)
         return Evidence(describe_nodes(nodes, results), proven=set(results) == {"stopped, then running"})
 
     async def lift(self, nodes: Nodes) -> Evidence:
-        await each(nodes, self._processes.start)
+        await on_each_node(nodes, self._processes.start)
         return await prove_state(self._processes, nodes, "running")
 
     async def _restart(self, node: str) -> str:
@@ -176,7 +176,7 @@ async def prove_state(processes: Processes, nodes: Nodes, wanted: ProcessState) 
         nodes: The nodes to check.
         wanted: The state that counts as evidence.
     """
-    actual = await each(nodes, processes.state)
+    actual = await on_each_node(nodes, processes.state)
     return Evidence(describe_nodes(nodes, actual), proven=set(actual) == {wanted})
 
 

@@ -26,7 +26,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 
 from splitbrain.harness.base import system_files
-from splitbrain.harness.base.calls import call
+from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.base.errors import PlanError, SetupError, nearest
 from splitbrain.harness.history.circumstances import Situation
 from splitbrain.harness.history.servers import SERVER

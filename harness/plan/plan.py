@@ -62,7 +62,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         combine: whether faults of different kinds may overlap.
         episodes: the episodes to draw faults from (`faults/schedule/episodes.py`), as far as `nemesis` has their kinds.
             They replace the five fields above. A plan that says nothing about faults gets the default ones.
-        quiet_s: pause after the final heal, before the final reads; `runs/quiet.py` adapts it to a real cluster.
+        quiet_s: pause after the final heal, before the final reads; `runs/quiet_period.py` adapts it to a real cluster.
         options: options of the system, the workload and the environment, by name.
         check_budget_s: deadline for all checkers together.
         checkers: names of the checkers that judge the run. Empty: the workload's checkers.

@@ -11,8 +11,8 @@ from collections.abc import Callable
 from typing import Any
 
 from splitbrain.harness.base import registry
-from splitbrain.harness.base.calls import call
-from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, each
+from splitbrain.harness.base.blocking_calls import call
+from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, on_each_node
 from splitbrain.harness.faults.links import links_of
 from splitbrain.harness.interfaces.protocols import Net
 from splitbrain.harness.interfaces.system import System
@@ -95,5 +95,5 @@ class Command:
                 return False, f"{node}: {type(error).__name__}: {error}"
             return True, f"{node}: {' '.join(answer.split()) or 'done'}"
 
-        results = await each(nodes, call_on)
+        results = await on_each_node(nodes, call_on)
         return Evidence("; ".join(text for _, text in results), proven=all(worked for worked, _ in results))

@@ -24,7 +24,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from splitbrain.harness.base.calls import call
+from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.scans import SCANS, WRITES, select_rows
 from splitbrain.harness.interfaces.product_protocol import Members

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from splitbrain.harness.base.calls import call
+from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.interfaces.product_protocol import Node
 from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.interfaces.system import System

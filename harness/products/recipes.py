@@ -164,7 +164,7 @@ def _create_conda_environment(package: str, prefix: Path, architecture: str) -> 
     Raises:
         InfrastructureError: micromamba is missing or failed, or conda-forge has nothing for the processor.
     """
-    if commands.found("micromamba") is None:
+    if commands.find_program("micromamba") is None:
         raise InfrastructureError(
             f"{package} comes from conda-forge, which needs the program micromamba on PATH: install it as"
             f" {MICROMAMBA_GUIDE} says."

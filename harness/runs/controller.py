@@ -45,7 +45,7 @@ from splitbrain.harness.faults.schedule.overtime import WithOvertime
 from splitbrain.harness.faults.schedule.pacing import EpisodeScript
 from splitbrain.harness.faults.schedule.recording import exact_plan
 from splitbrain.harness.faults.schedule.script import FaultScript, final_script, main_script
-from splitbrain.harness.faults.schedule.watch import ELECTED, POLL_S, TriggerWatch
+from splitbrain.harness.faults.schedule.triggers import ELECTED, POLL_S, TriggerWatch
 from splitbrain.harness.faults.targets import needs_leader
 from splitbrain.harness.generator import Generator, clients, nemesis, phases, sleep, time_limit
 from splitbrain.harness.generator import any_ as either
@@ -69,7 +69,7 @@ from splitbrain.harness.runs.default_faults import without_clock_faults
 from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.harness.runs.kept_files import copy_folders
 from splitbrain.harness.runs.observer import Observer, find_steering
-from splitbrain.harness.runs.quiet import ask_node, wait_until_caught_up
+from splitbrain.harness.runs.quiet_period import ask_node, wait_until_caught_up
 from splitbrain.harness.runs.scenario.language import Scenario
 from splitbrain.harness.runs.scenario.play import Playback, Player
 from splitbrain.harness.runs.server_watch import ServerWatch

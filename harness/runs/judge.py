@@ -20,8 +20,8 @@ from splitbrain.harness.history.servers import Servers, excuse_kills, parse_serv
 from splitbrain.harness.history.verdict import FAILED, Outcome, as_unknown
 from splitbrain.harness.interfaces.matrix.unpromised import describe_unpromised
 from splitbrain.harness.plan import Plan
-from splitbrain.harness.runs.command import repeat_command_of
 from splitbrain.harness.runs.promises import classify_anomalies, find_untested_promises, promises_of, settings_of
+from splitbrain.harness.runs.repeat_command import repeat_command_of
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Budget
@@ -203,7 +203,7 @@ def with_promises(history: History, result: Result, test: Test, budget: Budget) 
     promises = promises_of(plan, test.system) if result.outcome == "violation" else None
     if promises is None:
         return result
-    from splitbrain.harness.runs.updates import judge_updates
+    from splitbrain.harness.runs.without_reads import judge_updates
     from splitbrain.reports.levels import TRANSACTIONS, broken_promises
 
     if any(classify_anomalies(test, result).values()):

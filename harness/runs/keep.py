@@ -21,7 +21,7 @@ from splitbrain.harness.archive.store import Run, create_run
 from splitbrain.harness.base.deadline import TimeIsUp, deadline_after
 from splitbrain.harness.base.errors import StoreError
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.runs.command import repeat_command_of
+from splitbrain.harness.runs.repeat_command import repeat_command_of
 from splitbrain.harness.runs.stories import render_run, story_of, story_without_history
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import passwords, registry
 from splitbrain.harness.base.errors import InfrastructureError, PlanError, SplitbrainError, nearest
 from splitbrain.harness.faults.catalogue import find_fault, find_needs, system_faults, validate_faults, validate_names
-from splitbrain.harness.faults.schedule.checking import check_lists, check_programs, check_targets
+from splitbrain.harness.faults.schedule.validation import check_lists, check_programs, check_targets
 from splitbrain.harness.interfaces.arguments import flag
 from splitbrain.harness.interfaces.environment_kind import (
     Environment,

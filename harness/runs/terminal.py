@@ -11,12 +11,12 @@ from splitbrain.harness.generator.steering import Steering
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import Cluster
-from splitbrain.harness.runs.command import repeat_command_of
 from splitbrain.harness.runs.keys import HELP, keys_pressed
 from splitbrain.harness.runs.log_tails import following_logs
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.open_operations import answering
 from splitbrain.harness.runs.progress import PlainLines
+from splitbrain.harness.runs.repeat_command import repeat_command_of
 from splitbrain.harness.runs.resolve import Test
 from splitbrain.reports.terminal.live import LivePanel
 

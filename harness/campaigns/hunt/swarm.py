@@ -39,9 +39,9 @@ from splitbrain.harness.plan.plan import Fields
 from splitbrain.harness.plan.script import PlannedFault
 from splitbrain.harness.products.choices import ChoicePlaceholder, find_choices, reopen, with_values
 from splitbrain.harness.randomness.streams import Random, Streams
-from splitbrain.harness.runs.command import format_value
 from splitbrain.harness.runs.default_faults import FIRST_EPISODES, KINDS, drop_unasked_kills
 from splitbrain.harness.runs.promises import find_judged, find_promised, may_kill_all
+from splitbrain.harness.runs.repeat_command import format_value
 from splitbrain.harness.runs.resolve import Test, resolve, select
 from splitbrain.reports.hunt import Column
 from splitbrain.workloads.protocol import Streamed

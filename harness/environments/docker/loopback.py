@@ -149,7 +149,7 @@ def enter_namespace_with_loopback() -> None:
         _bring_loopback_up()
     except InfrastructureError:
         is_offline = [name for _, name in socket.if_nameindex() if _read_flags(name) & IS_UP] == []
-        if is_offline and commands.found("unshare") and commands.run([*UNSHARE, "true"]).returncode == 0:
+        if is_offline and commands.find_program("unshare") and commands.run([*UNSHARE, "true"]).returncode == 0:
             os.execvp(UNSHARE[0], [*UNSHARE, sys.executable, *sys.orig_argv[1:]])  # noqa: S606 (this program)
 
 

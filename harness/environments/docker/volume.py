@@ -55,7 +55,7 @@ OPTIONS: Final = "loop,errors=remount-ro,noauto_da_alloc,nobarrier"
 def why_no_loop_device() -> str:
     """Why root cannot make a volume on this machine, as "problem; remedy"; "" if it can."""
     for program in ("losetup", "mkfs.ext4"):
-        if commands.found(program) is None:
+        if commands.find_program(program) is None:
             return f"{program} is not on this machine; install util-linux and e2fsprogs"
     if not Path("/dev/loop-control").exists():
         return "this machine has no loop devices; load the kernel's module loop"

@@ -32,7 +32,7 @@ LIBFAKETIME_FOLDERS: Final = ("usr/lib*/faketime", "usr/lib/*/faketime", "usr/lo
 def find_lacking(options: Mapping[str, Any], system: System | None) -> dict[str, str]:
     """By kind, the clock faults that don't work on this machine, each with "problem; remedy"."""
     reasons = {}
-    if commands.found("gcc") is None:
+    if commands.find_program("gcc") is None:
         reasons = dict.fromkeys(CLOCKS, "there is no 'gcc' on this machine; install gcc")
     elif uses_faketime(options, platform.machine()) and find_libfaketime() is None:
         reasons = dict.fromkeys(CLOCKS, "libfaketime is not on this machine; install libfaketime")

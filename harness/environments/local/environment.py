@@ -80,7 +80,7 @@ class LocalEnvironment(Environment):
             return dict.fromkeys(
                 (kind for kind, fault in general_faults().items() if "net" in fault.needs), self.no_net
             )
-        no_ping = "" if commands.found("ping") else "there is no 'ping' on this machine; install iputils-ping"
+        no_ping = "" if commands.find_program("ping") else "there is no 'ping' on this machine; install iputils-ping"
         reason = no_queue() or no_ping
         return dict.fromkeys(ON_QUEUE, reason) if reason else {}
 

@@ -52,7 +52,7 @@ def missing() -> str:
         return f"AppArmor restricts user namespaces; allow them with `sudo sysctl -w {APPARMOR_SETTING}=0`"
     if os.geteuid() != 0:
         return "only root can make network namespaces; run as root"
-    absent = [program for program in PROGRAMS if commands.found(program) is None]
+    absent = [program for program in PROGRAMS if commands.find_program(program) is None]
     return f"there is no {absent[0]!r} on this machine; install iproute2 and iptables" if absent else ""
 
 
@@ -66,7 +66,7 @@ def _is_restricted_by_apparmor() -> bool:
 def can_enter_user_namespace() -> bool:
     """Whether an unprivileged user can create a user namespace with its own network."""
     trial = [*UNSHARE, "sh", "-c", PREPARE, "trial", "true"]
-    return commands.found("unshare") is not None and commands.run(trial).returncode == 0
+    return commands.find_program("unshare") is not None and commands.run(trial).returncode == 0
 
 
 def enter_user_namespace() -> None:
@@ -138,7 +138,7 @@ class Hosts:
 
     def inside(self, node: str, command: Sequence[str]) -> list[str]:
         """The command line that runs a command on a node."""
-        return [commands.found("ip") or "ip", "netns", "exec", self.namespace(node), *command]
+        return [commands.find_program("ip") or "ip", "netns", "exec", self.namespace(node), *command]
 
     def heard(self, node: str) -> Path:
         """The folder in which the node's listener records received probes."""

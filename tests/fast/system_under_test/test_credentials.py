@@ -8,7 +8,7 @@ from collections.abc import Mapping
 import pytest
 
 from splitbrain.harness.base import passwords
-from splitbrain.harness.base.calls import call
+from splitbrain.harness.base.blocking_calls import call
 from splitbrain.harness.interfaces.product_protocol import Members, Start, members_at
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.products import make_certificate

@@ -13,7 +13,7 @@ from splitbrain.harness.cli import planning
 from splitbrain.harness.generator import clients, limit
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.product_protocol import members_at
-from splitbrain.harness.runs.command import repeat_command
+from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.system_under_test import kafka_client
 from splitbrain.system_under_test.kafka_metadata import Partition, parse_metadata
 from splitbrain.workloads.kafka import WORKLOAD, LogOps

@@ -15,7 +15,7 @@ from splitbrain.harness.interfaces.matrix import Cell
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.products import Option
 from splitbrain.harness.runs import resolve
-from splitbrain.harness.runs.command import repeat_command
+from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.system_under_test.etcd import Etcd
 from splitbrain.workloads.register import WORKLOAD
 

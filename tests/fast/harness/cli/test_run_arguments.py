@@ -15,7 +15,7 @@ from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.cli import main, planning, run, subject
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.local.environment import LocalEnvironment
-from splitbrain.harness.runs.command import format_value, repeat_command
+from splitbrain.harness.runs.repeat_command import format_value, repeat_command
 from tests.support.any_machine import pretend_docker_works
 
 Output = pytest.CaptureFixture[str]

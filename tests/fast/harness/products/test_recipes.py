@@ -41,7 +41,7 @@ def micromamba(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         (library / "libx.so").symlink_to("libx.so.1")
         (library / "libx.a").touch()
 
-    monkeypatch.setattr(programs, "found", lambda program: program)
+    monkeypatch.setattr(programs, "find_program", lambda program: program)
     monkeypatch.setattr(recipes, "_run", create)
     return heard
 
@@ -74,7 +74,7 @@ def test_conda_says_what_it_lacks(tmp_path: Path, pattern: str, architecture: st
 
 
 def test_without_micromamba_one_sentence_says_how_to_get_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(programs, "found", lambda _program: None)
+    monkeypatch.setattr(programs, "find_program", lambda _program: None)
     with pytest.raises(InfrastructureError, match="needs the program micromamba on PATH: install it as https://"):
         fetch_from_conda(tmp_path / "context", "lib")
 

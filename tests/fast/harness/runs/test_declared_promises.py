@@ -13,9 +13,9 @@ from splitbrain.harness.archive.store import create_run
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.cli import planning
 from splitbrain.harness.runs import judge, stories
-from splitbrain.harness.runs.command import repeat_command
 from splitbrain.harness.runs.promises import classify_anomalies, find_promised, find_untested_promises, may_kill_all
 from splitbrain.harness.runs.records import is_promised
+from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import Test
 
 OWN = "--on running --addresses 127.0.0.1:1 --client ask --nemesis none"

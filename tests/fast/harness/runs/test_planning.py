@@ -8,7 +8,7 @@ from splitbrain.harness.base.errors import PlanError, SplitbrainError, UsageErro
 from splitbrain.harness.cli import planning
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Thresholds
-from splitbrain.harness.runs.command import repeat_command
+from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import require_available, resolve
 
 

@@ -19,8 +19,8 @@ from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.interfaces.upgrades import Upgrades
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.own_server import OwnServer
-from splitbrain.harness.runs.command import repeat_command
 from splitbrain.harness.runs.controller import Controller
+from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.runs.upgrade import RollingUpgrade
 from splitbrain.reports.story import Known, tell

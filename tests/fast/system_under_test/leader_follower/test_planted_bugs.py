@@ -8,7 +8,7 @@ import pytest
 import splitbrain.system_under_test.leader_follower as store
 from splitbrain.harness.base import registry
 from splitbrain.harness.campaigns import planted_bugs
-from splitbrain.harness.runs.command import repeat_command
+from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
 from splitbrain.system_under_test.leader_follower.configuration import Configuration
 from splitbrain.system_under_test.leader_follower.system import SYSTEM

@@ -152,7 +152,7 @@ class RecordingObserver(Observer):
 
 @pytest.fixture
 def make_controller(tmp_path, monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.runs.quiet.SILENCE_S", 0.1)
+    monkeypatch.setattr("splitbrain.harness.runs.quiet_period.SILENCE_S", 0.1)
 
     def build(**changes):
         settings = {"nemesis": (), "nodes": 3, "rate": 300.0, "time_limit_s": 0.5, "quiet_s": 0.05, "seed": 1} | changes

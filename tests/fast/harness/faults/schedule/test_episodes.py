@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.faults.schedule.checking import check_lists
 from splitbrain.harness.faults.schedule.episodes import EPISODES, draw_episodes, list_feasible
 from splitbrain.harness.faults.schedule.pacing import EpisodeScript
 from splitbrain.harness.faults.schedule.recording import exact_plan
+from splitbrain.harness.faults.schedule.validation import check_lists
 from splitbrain.harness.generator.context import ThreadContext
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op

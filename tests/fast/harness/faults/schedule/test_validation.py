@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.faults.schedule.checking import check_programs, check_targets
+from splitbrain.harness.faults.schedule.validation import check_programs, check_targets
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.script import PlannedFault

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.faults.catalogue import find_fault, general_faults
 from splitbrain.harness.faults.schedule.episodes import find_episode
-from splitbrain.harness.faults.schedule.watch import check_triggers
+from splitbrain.harness.faults.schedule.triggers import check_triggers
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import NAMED, validate, validate_end
 from splitbrain.harness.history.circumstances import LEASE_HOLDER

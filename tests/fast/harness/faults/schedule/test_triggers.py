@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.faults.schedule.watch import TriggerWatch, check_triggers
+from splitbrain.harness.faults.schedule.triggers import TriggerWatch, check_triggers
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.plan.script import PlannedFault, Trigger
 
