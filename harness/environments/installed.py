@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from splitbrain.harness.environments.server import Command
+from splitbrain.harness.environments.server import ServerCommand
 from splitbrain.harness.interfaces.product_protocol import Node, Start
 from splitbrain.harness.interfaces.system import System
 
@@ -14,9 +14,9 @@ def search_path_of(system: System) -> list[str]:
     return [folder.replace("{version}", system.version) for folder in system.search_path]
 
 
-def build_command(system: System, node: Node, start: Start, words: Sequence[str]) -> Command:
+def build_command(system: System, node: Node, start: Start, words: Sequence[str]) -> ServerCommand:
     """Describe a command that runs on `node` in the surroundings of `start`, for a keeper."""
-    return Command(
+    return ServerCommand(
         words=list(words),
         environment=dict(start.environment),
         user=start.user,

@@ -44,7 +44,7 @@ RETRIES_S: Final = (0.0, 0.05, 0.2, 0.5)
 """Pauses before each attempt to remove a folder: a process that is being killed may still write to it."""
 
 
-class Entry(msgspec.Struct, frozen=True):
+class LedgerEntry(msgspec.Struct, frozen=True):
     """One line of a ledger: a resource that is about to be created."""
 
     kind: Kind
@@ -83,7 +83,7 @@ class Ledger:
 
     def add(self, kind: Kind, name: str) -> None:
         """Record a resource before creating it."""
-        line = msgspec.json.encode(Entry(kind, name)) + b"\n"
+        line = msgspec.json.encode(LedgerEntry(kind, name)) + b"\n"
         try:
             written = self._file.write(line)
         except OSError as error:
@@ -177,12 +177,12 @@ def _remove_all(path: Path) -> list[str]:
     return removed
 
 
-def _read_entries(path: Path) -> list[Entry]:
+def _read_entries(path: Path) -> list[LedgerEntry]:
     """Skip torn lines, whose resource was never created. The file may be gone after `cleanup --everything`."""
     entries = []
     for line in path.read_bytes().splitlines() if path.exists() else ():
         with contextlib.suppress(msgspec.MsgspecError, UnicodeDecodeError):
-            entries.append(msgspec.json.decode(line, type=Entry))
+            entries.append(msgspec.json.decode(line, type=LedgerEntry))
     return entries
 
 

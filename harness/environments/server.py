@@ -13,7 +13,7 @@
     python3 server.py missing           print the first executable that is not installed
     python3 server.py own FOLDER USER   give a folder to a user
 
-`start`, `run` and `attend` read a `Command` as JSON from stdin, and `missing` the arguments of `find_missing`.
+`start`, `run` and `attend` read a `ServerCommand` as JSON from stdin, and `missing` the arguments of `find_missing`.
 
 A keeper process starts the program and stays the ancestor of all that the program starts: Linux gives it every
 descendant that loses its parent. So a database that puts each connection into a process, session or user of its own is
@@ -65,7 +65,7 @@ ENDED = "ZXx"
 """State letters of /proc/PID/stat."""
 
 
-class Command(NamedTuple):
+class ServerCommand(NamedTuple):
     """What a keeper runs.
 
     Attributes:
@@ -274,7 +274,7 @@ def act(keeper: int, action: str) -> None:
     strike(keeper, signal.SIGKILL)
 
 
-def keep(command: Command, started: Callable[[], object]) -> int:
+def keep(command: ServerCommand, started: Callable[[], object]) -> int:
     """Start the command, call `started`, and return its exit status when none of its processes is left."""
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     environment = {**os.environ, **command.environment}
@@ -315,7 +315,7 @@ def _signal_group(leader: int, number: signal.Signals) -> None:
         os.killpg(leader, number)
 
 
-def keep_with(parent: int, command: Command) -> int:
+def keep_with(parent: int, command: ServerCommand) -> int:
     """As `keep`, for a command that must not outlive the process that started its keeper."""
     signal.signal(signal.SIGHUP, lambda *_: strike(os.getpid(), signal.SIGKILL))
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGHUP, 0, 0, 0)
@@ -324,7 +324,7 @@ def keep_with(parent: int, command: Command) -> int:
     return keep(command, lambda: None)
 
 
-def keep_for(seconds: float, command: Command) -> int:
+def keep_for(seconds: float, command: ServerCommand) -> int:
     """As `keep`, for a command that is killed after a time, or by the verb `kill`."""
     name = f"command-{os.getpid()}"
     signal.signal(signal.SIGALRM, lambda *_: strike(os.getpid(), signal.SIGKILL))
@@ -348,7 +348,7 @@ def read_tail(log: Path) -> str:
 # ── programs in the background ───────────────────────────────────────────────────────────────────────────────────────
 
 
-def start(name: str, command: Command) -> None:
+def start(name: str, command: ServerCommand) -> None:
     """Start a keeper in the background. Returns when the program runs, or has ended already."""
     pid_file = RUN_FOLDER / f"{name}.pid"
     exit_file = RUN_FOLDER / f"{name}.exit"
@@ -422,8 +422,8 @@ def control(verb: str, name: str) -> None:
         act(keeper, verb)
 
 
-def _read_command() -> Command:
-    return Command(**json.load(sys.stdin.buffer))
+def _read_command() -> ServerCommand:
+    return ServerCommand(**json.load(sys.stdin.buffer))
 
 
 def main(verb: str, arguments: Sequence[str]) -> int:

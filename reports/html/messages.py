@@ -20,7 +20,7 @@ from splitbrain.reports.html.packing import Blobs
 from splitbrain.reports.text import inert
 
 if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.recording import Event
+    from splitbrain.harness.environments.simulation.recording import RecordedEvent
 
 FILE: Final = "messages.json.gz"
 SHOWN_MAX: Final = 20_000
@@ -39,7 +39,7 @@ class Message(NamedTuple):
     text: str = ""
 
 
-def pair_messages(events: Iterable[Event]) -> Iterator[Message]:
+def pair_messages(events: Iterable[RecordedEvent]) -> Iterator[Message]:
     """Pair each delivery that has content with its send. Dropped messages are included."""
     sent: dict[int, int] = {}
     for event in events:

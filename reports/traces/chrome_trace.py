@@ -17,7 +17,7 @@ from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.reports.traces import full_trace
 
 if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.recording import Event
+    from splitbrain.harness.environments.simulation.recording import RecordedEvent
 
 CLIENTS: Final = 1
 NODES: Final = 2
@@ -28,7 +28,7 @@ def chrome_trace(
     events: Sequence[Op],
     logs: Mapping[str, Sequence[str]],
     started_ns: int,
-    happened: Sequence[Event] = (),
+    happened: Sequence[RecordedEvent] = (),
 ) -> dict[str, Any]:
     """The trace as JSON data.
 

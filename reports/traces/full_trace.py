@@ -18,7 +18,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
-    from splitbrain.harness.environments.simulation.recording import Event
+    from splitbrain.harness.environments.simulation.recording import RecordedEvent
 
 FIRST_PID: Final = 10
 THREADS: Final = {"send": 1, "drop": 1, "deliver": 2, "disk": 3, "timer": 4, "task": 4, "process": 5, "log": 5,
@@ -27,7 +27,7 @@ NAMES: Final = {1: "sent", 2: "received", 3: "disk", 4: "timers and tasks", 5: "
 SLICE_US: Final = 1.0
 
 
-def lines(events: Sequence[Event], left_out: int = 0) -> Iterator[str]:
+def lines(events: Sequence[RecordedEvent], left_out: int = 0) -> Iterator[str]:
     """Yield a line for each event, and a last one if events were left out."""
     for event in events:
         number = f"  #{event.message}" if event.message else ""
@@ -37,7 +37,7 @@ def lines(events: Sequence[Event], left_out: int = 0) -> Iterator[str]:
         yield f"{left_out} more events were left out."
 
 
-def chrome_events(events: Sequence[Event]) -> Iterator[dict[str, Any]]:
+def chrome_events(events: Sequence[RecordedEvent]) -> Iterator[dict[str, Any]]:
     """Yield Chrome trace events, timed in microseconds on the loop's clock."""
     pids = {node: pid for pid, node in enumerate(sorted({event.node for event in events}), FIRST_PID)}
     for node, pid in pids.items():
@@ -55,13 +55,13 @@ def chrome_events(events: Sequence[Event]) -> Iterator[dict[str, Any]]:
             yield {**flow, "ph": "s"} if event.kind == "send" else {**flow, "ph": "f", "bp": "e"}
 
 
-def _describe(event: Event) -> str:
+def _describe(event: RecordedEvent) -> str:
     size = f", {event.size} bytes" if event.size else ""
     way = {"send": " to ", "drop": " to ", "deliver": " from "}.get(event.kind, "  ")
     return f"{event.what}{way + event.peer if event.peer else ''}{size}"
 
 
-def _lengths_us(events: Sequence[Event]) -> list[float]:
+def _lengths_us(events: Sequence[RecordedEvent]) -> list[float]:
     """Return each slice's length: SLICE_US, or less if the next slice on its thread starts sooner."""
     lengths: list[float] = [SLICE_US] * len(events)
     later: dict[tuple[str, int], tuple[int, float]] = {}

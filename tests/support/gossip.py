@@ -14,7 +14,7 @@ import time
 import uuid
 
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.environments.simulation.world import Delay, World
+from splitbrain.harness.environments.simulation.world import DelayDistribution, World
 
 NODES = ("n1", "n2", "n3", "n4")
 
@@ -105,7 +105,8 @@ async def inject_faults(cluster, rng, seen):
 
 
 HARD = World(
-    scheduler="random", delay=Delay("heavy-tail"), loss=0.05, survivors="subset", names="subset", torn="sector",
+    scheduler="random", delay=DelayDistribution("heavy-tail"), loss=0.05,
+    survivors="subset", names="subset", torn="sector",
     lying_syncs=0.1, flipped_reads=0.02, failed_writes=0.02, bad_disks=0.5, offset_ms=1000, recovery_crashes=0.3,
     entropy="seeded", state_steps=100,
 )  # fmt: skip

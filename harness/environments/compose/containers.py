@@ -31,7 +31,7 @@ from splitbrain.harness.environments.docker.loopback import SHARED_HOST, choose_
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.node_image import CHAIN, HEARD_FOLDER, PROBE_PORT
 from splitbrain.harness.environments.docker.paths import ThreadedRemote, enter, execute
-from splitbrain.harness.environments.docker.rules import Faults
+from splitbrain.harness.environments.docker.rules import LinkFaults
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.tunnel import Forwarding, Tunnel, open_tunnel
 from splitbrain.harness.history.servers import KILLED, ServerExit
@@ -202,7 +202,7 @@ class HelperNet(IptablesNet):
         await self._queue(self._shapes, self._clogged)
         return True
 
-    async def _enforce(self, faults: Faults) -> None:
+    async def _enforce(self, faults: LinkFaults) -> None:
         self._faults = faults
         if not await self.refresh():
             await super()._enforce(faults)

@@ -66,7 +66,7 @@ class NodeContainer:
 
 
 @dataclass(frozen=True)
-class Server:
+class ProductContainerSpec:
     """The settings of a product's container.
 
     Attributes:
@@ -159,7 +159,11 @@ def make_node(
 
 
 def make_server(
-    client: DockerClient, run_id: str, server: Server, files: Mapping[str, str | bytes | Path], folder: str
+    client: DockerClient,
+    run_id: str,
+    server: ProductContainerSpec,
+    files: Mapping[str, str | bytes | Path],
+    folder: str,
 ) -> str:
     """Create a product's container without starting it, and return its id.
 

@@ -32,7 +32,7 @@ from splitbrain.harness.environments.docker.node_image import CONNECT, HEARD_FOL
 from splitbrain.harness.environments.docker.rules import (
     SAVE,
     CountsPackets,
-    Faults,
+    LinkFaults,
     connection_packets,
     find_blocked,
     find_traffic,
@@ -71,7 +71,7 @@ class IptablesNet(CountsPackets):
         self._control, self._ports, self._by_netem = control, tuple(ports), by_netem
         self.renumbered: dict[tuple[str, int], int] = {}
         self._addresses: dict[str, tuple[str, ...]] = {}
-        self._faults = Faults()
+        self._faults = LinkFaults()
         self._shapes: dict[Cut, LinkShape] = {}
         self._clogged: frozenset[Cut] = frozenset()
         self._shaped: frozenset[Cut] = frozenset()
@@ -233,7 +233,7 @@ class IptablesNet(CountsPackets):
         self._clogged = clogged
         await self._enforce(faults)
 
-    async def _enforce(self, faults: Faults) -> None:
+    async def _enforce(self, faults: LinkFaults) -> None:
         self._check(faults)
         self._faults = faults
         await self._control.everywhere(self._control.nodes, self._filter)
@@ -249,7 +249,7 @@ class IptablesNet(CountsPackets):
             restore[0] = "ip6tables-restore"
             await self._control.check(node, restore, stdin=rules_ipv6(self._faults, node, ipv6), repeatable=True)
 
-    def _check(self, faults: Faults) -> None:
+    def _check(self, faults: LinkFaults) -> None:
         known = set(self._control.nodes)
         for source, destination in sorted(faults.links()):
             if not {source, destination} <= known:

@@ -19,7 +19,12 @@ import docker.errors
 from docker import DockerClient
 
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError, SetupError
-from splitbrain.harness.environments.docker.containers import NodeContainer, Server, make_server, read_file
+from splitbrain.harness.environments.docker.containers import (
+    NodeContainer,
+    ProductContainerSpec,
+    make_server,
+    read_file,
+)
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.engine import FAILURES, plain
 from splitbrain.harness.environments.docker.host import Host
@@ -282,7 +287,7 @@ class DockerNode(SupervisedNode):
         self, program: str, start: Start, command: Sequence[str], *, is_lasting: bool = False, image: str = ""
     ) -> str:
         """Make a container for a program, or for one command in its surroundings. `image` replaces the node's."""
-        server = Server(
+        server = ProductContainerSpec(
             node=self._made,
             image=image or self._context.image,
             mounts={self.data: self._volume},

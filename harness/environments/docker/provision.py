@@ -197,7 +197,7 @@ class Provision:
     def _by_ssh(self, node: NodeContainer) -> Remote:
         endpoint = self._endpoints[node.node]
         login = ssh.RunKey((endpoint.host, endpoint.ssh_port), "root", self._key, node.host_key)
-        return ssh.Connection(node.node, login, threads=self._threads.pool)
+        return ssh.SshConnection(node.node, login, threads=self._threads.pool)
 
     def _by_exec(self, node: NodeContainer) -> Remote:
         return ThreadedRemote(node.node, partial(execute, self._client, node.node, node.container), self._threads.pool)

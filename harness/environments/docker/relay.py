@@ -40,7 +40,7 @@ DIAG_ANSWER: Final = struct.Struct("!4xH2x16s")
 """The port and the address of one socket."""
 
 
-class Kind(IntEnum):
+class FrameKind(IntEnum):
     """What a frame says."""
 
     HELLO = 0  # to the node, first: what the node sent earlier could be lost in the buffer of an HTTP library
@@ -66,21 +66,21 @@ class Relay:
     def __init__(self, write: Callable[[bytes], object]) -> None:
         self._write = write
         self._connecting: set[asyncio.Task[None]] = set()
-        self.halves: dict[int, Half] = {}
+        self.halves: dict[int, ConnectionHalf] = {}
 
-    def send(self, kind: Kind, number: int = 0, payload: bytes = b"") -> None:
+    def send(self, kind: FrameKind, number: int = 0, payload: bytes = b"") -> None:
         """Send a frame about the connection with this number."""
         self._write(HEADER.pack(kind, number, len(payload)) + payload)
 
     def add(self, number: int, **target: Any) -> None:
         """Begin to relay a connection. `target` has arguments of `create_connection`: `sock`, or `host` and `port`."""
-        half = Half(self, number)
+        half = ConnectionHalf(self, number)
         self.halves[number] = half
         task = asyncio.create_task(half.connect(target))
         self._connecting.add(task)
         task.add_done_callback(self._connecting.discard)
 
-    async def receive(self, frames: asyncio.StreamReader) -> tuple[Kind, int, bytes]:
+    async def receive(self, frames: asyncio.StreamReader) -> tuple[FrameKind, int, bytes]:
         """Hand frames to their connections until one is for the caller; return its kind, number and payload.
 
         Raises:
@@ -89,27 +89,27 @@ class Relay:
         while True:
             kind, number, length = HEADER.unpack(await frames.readexactly(HEADER.size))
             payload = await frames.readexactly(length)
-            if kind in (Kind.HELLO, Kind.PORTS, Kind.OPEN):
-                return Kind(kind), number, payload
+            if kind in (FrameKind.HELLO, FrameKind.PORTS, FrameKind.OPEN):
+                return FrameKind(kind), number, payload
             if number in self.halves:  # else both ends have closed it at once
-                self.halves[number].apply(Kind(kind), payload)
+                self.halves[number].apply(FrameKind(kind), payload)
 
     async def reset_all(self) -> None:
         """Reset every connection at this end."""
         await asyncio.gather(*self._connecting)
         for half in list(self.halves.values()):
-            half.apply(Kind.RESET, b"")
+            half.apply(FrameKind.RESET, b"")
         await asyncio.sleep(0)  # a transport closes its socket in the next round
 
 
-class Half(asyncio.Protocol):
+class ConnectionHalf(asyncio.Protocol):
     """The half of a connection that is at this end: to a client, or to a server."""
 
     def __init__(self, relay: Relay, number: int) -> None:
         self._relay = relay
         self._number = number
         self._transport: asyncio.Transport | None = None
-        self._early: list[tuple[Kind, bytes]] = []
+        self._early: list[tuple[FrameKind, bytes]] = []
         self._open_directions = 2
         self._has_read_all = False
 
@@ -122,55 +122,55 @@ class Half(asyncio.Protocol):
             return
         self._transport = transport
         if self._early:
-            self._relay.send(Kind.RESUME, self._number)
+            self._relay.send(FrameKind.RESUME, self._number)
         for kind, payload in self._early:
             self.apply(kind, payload)
         self._early = []
 
-    def apply(self, kind: Kind, payload: bytes) -> None:
+    def apply(self, kind: FrameKind, payload: bytes) -> None:
         """Do to this half what has happened to the other."""
         if self._transport is None:
             if not self._early:
-                self._relay.send(Kind.PAUSE, self._number)  # a paused server may not accept for a long time
+                self._relay.send(FrameKind.PAUSE, self._number)  # a paused server may not accept for a long time
             self._early.append((kind, payload))
-        elif kind is Kind.RESET:
+        elif kind is FrameKind.RESET:
             self._relay.halves.pop(self._number, None)
             with contextlib.suppress(OSError):  # it is closed already
                 self._transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
             self._transport.abort()
         elif self._transport.is_closing():
             return
-        elif kind is Kind.DATA:
+        elif kind is FrameKind.DATA:
             self._transport.write(payload)
-        elif kind is Kind.END:
+        elif kind is FrameKind.END:
             with contextlib.suppress(OSError):  # it has been reset, which reading will show
                 self._transport.write_eof()
             self._end_direction()
-        elif kind is Kind.PAUSE:
+        elif kind is FrameKind.PAUSE:
             self._transport.pause_reading()
-        elif kind is Kind.RESUME:
+        elif kind is FrameKind.RESUME:
             self._transport.resume_reading()
 
     def data_received(self, data: bytes) -> None:
-        self._relay.send(Kind.DATA, self._number, data)
+        self._relay.send(FrameKind.DATA, self._number, data)
 
     def eof_received(self) -> bool:
         # A transport that is paused and resumed after the end of its input reports that end again.
         if not self._has_read_all:
             self._has_read_all = True
-            self._relay.send(Kind.END, self._number)
+            self._relay.send(FrameKind.END, self._number)
             self._end_direction()
         return True  # the other direction stays open
 
     def pause_writing(self) -> None:
-        self._relay.send(Kind.PAUSE, self._number)
+        self._relay.send(FrameKind.PAUSE, self._number)
 
     def resume_writing(self) -> None:
-        self._relay.send(Kind.RESUME, self._number)
+        self._relay.send(FrameKind.RESUME, self._number)
 
     def connection_lost(self, exc: Exception | None) -> None:
         if self._relay.halves.pop(self._number, None) is not None and exc is not None:
-            self._relay.send(Kind.RESET, self._number)
+            self._relay.send(FrameKind.RESET, self._number)
 
     def _end_direction(self) -> None:
         self._open_directions -= 1
@@ -216,7 +216,7 @@ async def _report_ports(relay: Relay, host: str) -> None:
     while True:
         ports = find_open_ports(host)
         if ports != reported:
-            relay.send(Kind.PORTS, payload=json.dumps(ports).encode())
+            relay.send(FrameKind.PORTS, payload=json.dumps(ports).encode())
             reported = ports
         await asyncio.sleep(POLL_S)
 

@@ -27,7 +27,7 @@ SAVE: Final = ("iptables-save", "--counters")
 
 
 @dataclass(frozen=True)
-class Faults:
+class LinkFaults:
     """The active link faults.
 
     Attributes:
@@ -95,7 +95,7 @@ def connection_packets(saved: str) -> int:
     return sum(map(int, re.findall(rf"^\[(\d+):\d+\] -A {CHAIN} .* ! --tcp-flags ", saved, re.MULTILINE)))
 
 
-def rules(faults: Faults, node: str, addresses: Mapping[str, Sequence[str]]) -> bytes:
+def rules(faults: LinkFaults, node: str, addresses: Mapping[str, Sequence[str]]) -> bytes:
     """Input of iptables-restore for one node: both of its chains as a whole.
 
     Args:
@@ -116,7 +116,7 @@ def rules(faults: Faults, node: str, addresses: Mapping[str, Sequence[str]]) -> 
     return _format_table("filter", chain) + _format_table("raw", queued)
 
 
-def rules_ipv6(faults: Faults, node: str, addresses: Mapping[str, Sequence[str]]) -> bytes:
+def rules_ipv6(faults: LinkFaults, node: str, addresses: Mapping[str, Sequence[str]]) -> bytes:
     """Like `rules` for these `faults` and this `node`, but with IPv6 `addresses` and without queue rules."""
     return _format_table("filter", _blocking_rules(faults, node, addresses))
 
@@ -126,7 +126,7 @@ def _format_table(name: str, chain: Iterable[str]) -> bytes:
     return "\n".join([f"*{name}", f":{CHAIN} - [0:0]", *lines, "COMMIT", ""]).encode()
 
 
-def _blocking_rules(faults: Faults, node: str, addresses: Mapping[str, Sequence[str]]) -> Iterator[str]:
+def _blocking_rules(faults: LinkFaults, node: str, addresses: Mapping[str, Sequence[str]]) -> Iterator[str]:
     for source, destination in sorted(faults.cut):
         for address in addresses[source] if destination == node else ():
             yield f"-s {address} -p tcp ! --syn -j DROP"  # only for its counter: no probe matches it

@@ -34,7 +34,7 @@ from splitbrain.harness.environments.docker import relay
 from splitbrain.harness.environments.docker.engine import FAILURES, TIMEOUT_S, plain
 from splitbrain.harness.environments.docker.node_image import PYTHON
 from splitbrain.harness.environments.docker.paths import start_exec
-from splitbrain.harness.environments.docker.relay import Kind, Relay
+from splitbrain.harness.environments.docker.relay import FrameKind, Relay
 
 ENGINE_HEADER: Final = struct.Struct("!BxxxI")
 """The engine puts this before each piece of an exec's output: 1 for stdout or 2 for stderr, and the length."""
@@ -134,7 +134,7 @@ class Tunnel:
     async def _serve(self) -> None:
         descriptor = self._connection.fileno()
         self._loop.add_reader(descriptor, self._read)
-        self._relay.send(Kind.HELLO)
+        self._relay.send(FrameKind.HELLO)
         try:
             while True:
                 _, _, ports = await self._relay.receive(self._frames)
@@ -217,5 +217,5 @@ class Tunnel:
         with suppress(OSError):
             accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         number = next(self._numbers)
-        self._relay.send(Kind.OPEN, number, str(port).encode())
+        self._relay.send(FrameKind.OPEN, number, str(port).encode())
         self._relay.add(number, sock=accepted)

@@ -13,7 +13,7 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Final
 
-from splitbrain.harness.environments.simulation.recording import Event, Recording
+from splitbrain.harness.environments.simulation.recording import RecordedEvent, Recording
 
 COMMON_SHOWN: Final = 5
 
@@ -29,9 +29,9 @@ class Difference:
     """
 
     place: int
-    first: Event | None
-    second: Event | None
-    before: tuple[Event, ...]
+    first: RecordedEvent | None
+    second: RecordedEvent | None
+    before: tuple[RecordedEvent, ...]
 
     def __str__(self) -> str:
         lines = [f"At event {self.place} the two runs part:"]
@@ -56,7 +56,7 @@ def same_bytes(first: Path, second: Path) -> bool:
     return first.read_bytes() == second.read_bytes()
 
 
-def _describe(event: Event | None) -> str:
+def _describe(event: RecordedEvent | None) -> str:
     if event is None:
         return "the end"
     peer = f"  {event.peer}" if event.peer else ""

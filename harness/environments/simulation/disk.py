@@ -26,12 +26,12 @@ from fnmatch import fnmatchcase
 from typing import Final
 
 from splitbrain.harness.environments.disk import checked_path
-from splitbrain.harness.environments.simulation.file import PIECE_SURVIVES, File, lost_of
+from splitbrain.harness.environments.simulation.file import PIECE_SURVIVES, SimFile, lost_of
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.harness.randomness.streams import Random
 
 CAPACITY_BYTES: Final = 1 << 30
-NameChange = tuple[tuple[str, File | None], ...]
+NameChange = tuple[tuple[str, SimFile | None], ...]
 
 
 class SimDisk:
@@ -42,8 +42,8 @@ class SimDisk:
         self._capacity_bytes = capacity_bytes
         self._world = World() if world is None else world
         self._used_bytes = 0
-        self._names: dict[str, File] = {}
-        self._synced_names: dict[str, File] = {}
+        self._names: dict[str, SimFile] = {}
+        self._synced_names: dict[str, SimFile] = {}
         self._pending_names: list[NameChange] = []
 
     def read(self, path: str) -> bytes:
@@ -95,7 +95,7 @@ class SimDisk:
         self._commit_names(self._pending_names)
 
     def fail_sync(self, path: str) -> None:
-        """Simulate a failed fsync (see `File.fail_sync`)."""
+        """Simulate a failed fsync (see `SimFile.fail_sync`)."""
         self._file(path).fail_sync()
 
     def list(self) -> list[str]:
@@ -171,14 +171,14 @@ class SimDisk:
                     self._synced_names[path] = file
         self._pending_names = []
 
-    def _file(self, path: str) -> File:
+    def _file(self, path: str) -> SimFile:
         file = self._names.get(checked_path(path))
         if file is None:
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
         return file
 
-    def _find_or_create(self, path: str) -> File:
+    def _find_or_create(self, path: str) -> SimFile:
         if checked_path(path) not in self._names:
-            self._names[path] = file = File()
+            self._names[path] = file = SimFile()
             self._pending_names.append(((path, file),))
         return self._names[path]

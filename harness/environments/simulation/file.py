@@ -34,7 +34,7 @@ Torn = Literal["byte", "sector"]
 Change = tuple[int, bytes]
 
 
-class File:
+class SimFile:
     """A file's current `content`, its last `synced` content, and the `pending` changes between the two."""
 
     __slots__ = ("content", "pending", "synced")

@@ -19,7 +19,7 @@ from collections.abc import Callable
 from statistics import NormalDist
 from typing import Final, Literal
 
-from splitbrain.harness.environments.simulation.world import Delay, World
+from splitbrain.harness.environments.simulation.world import DelayDistribution, World
 from splitbrain.harness.interfaces.protocols import LinkShape
 from splitbrain.harness.randomness.streams import Random, Streams
 
@@ -166,14 +166,14 @@ def _any_happens(stream: Random, *shares: float) -> bool:
     return none_happens < 1 and stream.random() < 1 - none_happens
 
 
-def _delay_of(world: World, source: str, destination: str) -> Delay | None:
+def _delay_of(world: World, source: str, destination: str) -> DelayDistribution | None:
     """The link's delay settings; None for loopback."""
     if source == destination:
         return None
     return world.links.get(f"{source}>{destination}", world.delay)
 
 
-def delays(delay: Delay | None, random: Random) -> Callable[[], int]:
+def delays(delay: DelayDistribution | None, random: Random) -> Callable[[], int]:
     """A function that draws delays in nanoseconds."""
     extra_ns: Callable[[Random], int]
     if delay is None:

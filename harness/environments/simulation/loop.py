@@ -350,7 +350,7 @@ class SimLoop(RefusingLoop):
         """Run until the future is done, and return its result or raise its error.
 
         Raises:
-            SimulationError: See `run_forever`. It is a RefusedError if a server made a refused call.
+            SimulationError: See `run_forever`. It is a RefusedCallError if a server made a refused call.
         """
         fresh = not asyncio.isfuture(future)
         waited: asyncio.Future[Any] = asyncio.ensure_future(future, loop=self)  # type: ignore[arg-type]  # narrow stub

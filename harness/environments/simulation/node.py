@@ -21,7 +21,7 @@ from splitbrain.harness.environments.simulation.clock import MonotonicClock, Wal
 from splitbrain.harness.environments.simulation.disk import SimDisk
 from splitbrain.harness.environments.simulation.handles import SimTask
 from splitbrain.harness.environments.simulation.process import CURRENT, Process, When
-from splitbrain.harness.environments.simulation.trouble import MachineDisk, Trouble
+from splitbrain.harness.environments.simulation.trouble import DiskFailures, MachineDisk
 from splitbrain.harness.history.servers import LAST_LINES, ServerExit, quote_log
 from splitbrain.harness.interfaces.protocols import Disk, Machine, ProcessState
 from splitbrain.harness.randomness.streams import Random
@@ -87,7 +87,7 @@ class SimNode:
         self.clock = WallClock(loop, drift_ppm, offset_ns)
         self.monotonic = MonotonicClock(loop, drift_ppm)
         self.disk = SimDisk(loop.streams.stream(f"disk/{name}"), world=world)
-        self.trouble = Trouble(loop.streams.stream(f"trouble/{name}"), world)
+        self.trouble = DiskFailures(loop.streams.stream(f"trouble/{name}"), world)
         self.cpu_share = 0.0
         self.throttled_ns = 0
         self.frozen = False

@@ -2,7 +2,7 @@
 
     environment = SimEnvironment(7, record=True)
     ...
-    environment.recording().events[0]     # Event(time_ns=0, node="n1", kind="task", what="n1-1", peer="", size=0)
+    environment.recording().events[0]  # RecordedEvent(time_ns=0, node="n1", kind="task", what="n1-1", peer="", size=0)
 
 | kind      | what                                     | peer                | size  |
 |-----------|------------------------------------------|---------------------|-------|
@@ -37,7 +37,7 @@ MESSAGES_MAX: Final = 400_000
 MESSAGES: Final = frozenset({"send", "deliver", "drop"})
 
 
-class Event(NamedTuple):
+class RecordedEvent(NamedTuple):
     """One row of the table in the module docstring."""
 
     time_ns: int
@@ -62,12 +62,12 @@ class Recording:
     def __init__(self, kinds: Container[str] | None = None, limit: int = EVENTS_MAX) -> None:
         self.kinds = kinds
         self.limit = limit
-        self._events: list[Event] = []
+        self._events: list[RecordedEvent] = []
         self.left_out = 0
         self._messages = 0
 
     @property
-    def events(self) -> tuple[Event, ...]:
+    def events(self) -> tuple[RecordedEvent, ...]:
         return tuple(self._events)
 
     def next_message(self) -> int:
@@ -95,7 +95,7 @@ class Recording:
         if self.kinds is not None and kind not in self.kinds:
             return
         if len(self._events) < self.limit:
-            self._events.append(Event(time_ns, node, kind, what, peer, size, message, _format_content(content)))
+            self._events.append(RecordedEvent(time_ns, node, kind, what, peer, size, message, _format_content(content)))
         else:
             self.left_out += 1
 

@@ -24,7 +24,7 @@ class SimulationError(SplitbrainError):
     """The simulated run cannot go on: a bug in the harness, a client or a server, not an outcome."""
 
 
-class RefusedError(SimulationError, NotImplementedError):
+class RefusedCallError(SimulationError, NotImplementedError):
     """The code asked for something that would let the real world into the simulation."""
 
     def __init__(self, call: str, instead: str = "") -> None:
@@ -40,13 +40,13 @@ class DeadlockError(SimulationError):
 
 
 def refuse(call: str, instead: str = "") -> NoReturn:
-    """Raise RefusedError. In a server, end the run as well: the server may swallow the error and never become ready.
+    """Raise RefusedCallError. In a server, also end the run: the server may swallow the error and never become ready.
 
     Args:
         call: The function's name, as the program wrote it.
         instead: What the program can do instead.
     """
-    error = RefusedError(call, instead)
+    error = RefusedCallError(call, instead)
     process = CURRENT.get()
     if process is not None and process.state != "dead":
         loop = asyncio.get_running_loop()

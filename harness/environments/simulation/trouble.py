@@ -38,7 +38,7 @@ _T = TypeVar("_T")
 _Ts = TypeVarTuple("_Ts")
 
 
-class Trouble:
+class DiskFailures:
     """The current failures of one host's disk.
 
     Attributes:
@@ -93,7 +93,7 @@ class Trouble:
 class MachineDisk:
     """Implements `interfaces.protocols.Disk` for one process: applies failures, and reports each call as an effect."""
 
-    def __init__(self, loop: SimLoop, disk: SimDisk, process: Process, trouble: Trouble) -> None:
+    def __init__(self, loop: SimLoop, disk: SimDisk, process: Process, trouble: DiskFailures) -> None:
         self._loop = loop
         self._disk = disk
         self._process = process

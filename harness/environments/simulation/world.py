@@ -4,7 +4,7 @@ The world defines what can happen, and the seed decides what does. Temporary fau
 disks, belong to the nemesis. The default is an ordinary cluster: short delays with rare outliers, first-in-first-out
 scheduling, disks that keep a prefix of unsynced writes, and slightly drifting clocks.
 
-    SimEnvironment(7, world=World(scheduler="pct", delay=Delay("heavy-tail"), survivors="subset"))
+    SimEnvironment(7, world=World(scheduler="pct", delay=DelayDistribution("heavy-tail"), survivors="subset"))
 
 Probabilities range from 0 to 1. `read_world` builds a world from the fields in a plan or on the command line.
 
@@ -22,7 +22,7 @@ from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.randomness.moments import parse_skips
 
 
-class Delay(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class DelayDistribution(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """How long a message takes.
 
     Attributes:
@@ -68,8 +68,8 @@ class World(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
     scheduler: Literal["fifo", "random", "pct"] = "fifo"
     pct_depth: int = 3
     pct_steps: int = 20_000
-    delay: Delay = Delay()
-    links: dict[str, Delay] = msgspec.field(default_factory=dict)
+    delay: DelayDistribution = DelayDistribution()
+    links: dict[str, DelayDistribution] = msgspec.field(default_factory=dict)
     loss: float = 0.0
     duplicate: float = 0.0
     reorder: float = 0.0

@@ -1,7 +1,7 @@
 """Commands on a node over SSH: one long-lived connection per node, used for containers and machines alike.
 
     login = RunKey(("10.0.0.2", 22), "root", key, host_key="ssh-ed25519 AAAA...")
-    connection = Connection("n1", login, threads=pool)
+    connection = SshConnection("n1", login, threads=pool)
     completed = await connection.run(["cat", "/proc/7/stat"], timeout_s=5.0)
 
 Design:
@@ -121,7 +121,7 @@ class RunKey:
         transport.auth_publickey(self.user, self.key)
 
 
-class Connection:
+class SshConnection:
     """Implements `control.Remote` over SSH. Safe for concurrent tasks; connects on first use.
 
     Args:

@@ -22,8 +22,8 @@ from typing import Any, Final
 from splitbrain.harness.base.errors import PlanError, UsageError
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.ssh.fleet import Fleet
-from splitbrain.harness.environments.ssh.login import Access
-from splitbrain.harness.environments.ssh.machines import Machine, parse_machine, read_machines
+from splitbrain.harness.environments.ssh.login import SshSettings
+from splitbrain.harness.environments.ssh.machines import SshMachine, parse_machine, read_machines
 from splitbrain.harness.environments.supervised import NodeProcesses
 from splitbrain.harness.interfaces.environment_kind import Environment
 from splitbrain.harness.interfaces.protocols import Cluster, Option, capabilities
@@ -88,8 +88,8 @@ class SshEnvironment(Environment):
     async def _cluster(
         self,
         system: System,
-        machines: Mapping[str, Machine],
-        access: Access,
+        machines: Mapping[str, SshMachine],
+        access: SshSettings,
         options: Mapping[str, Any],
         run_id: str,
     ) -> AsyncIterator[Cluster]:
@@ -102,15 +102,15 @@ class SshEnvironment(Environment):
                 await asyncio.shield(fleet.down())
 
 
-def machines_of(options: Mapping[str, Any]) -> tuple[Machine, ...]:
+def machines_of(options: Mapping[str, Any]) -> tuple[SshMachine, ...]:
     """Parse --machines and --machines-file; raises UsageError if either is invalid."""
     named = tuple(parse_machine(text.strip()) for text in _split_list(options, "machines"))
     return named + (read_machines(Path(options["machines_file"])) if options.get("machines_file") else ())
 
 
-def access_of(options: Mapping[str, Any]) -> Access:
+def access_of(options: Mapping[str, Any]) -> SshSettings:
     """Collect the login options; raises UsageError if the jump host is invalid."""
-    return Access(
+    return SshSettings(
         keys=tuple(Path(name).expanduser() for name in _split_list(options, "ssh_key")),
         known_hosts=tuple(Path(name).expanduser() for name in _split_list(options, "known_hosts")),
         strict=bool(options.get("strict_host_keys", True)),

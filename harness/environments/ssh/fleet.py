@@ -17,10 +17,10 @@ from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.network import IptablesNet
 from splitbrain.harness.environments.docker.node_image import CHAIN, PROBE_PORT
-from splitbrain.harness.environments.ssh.connection import Connection
+from splitbrain.harness.environments.ssh.connection import SshConnection
 from splitbrain.harness.environments.ssh.installation import MACHINE_SCRIPT, pack_helpers
-from splitbrain.harness.environments.ssh.login import Access
-from splitbrain.harness.environments.ssh.machines import Machine, named
+from splitbrain.harness.environments.ssh.login import SshSettings
+from splitbrain.harness.environments.ssh.machines import SshMachine, named
 from splitbrain.harness.environments.ssh.node import SshNode
 from splitbrain.harness.environments.supervised import SupervisedCluster, start_nodes
 from splitbrain.harness.interfaces.system import System
@@ -32,11 +32,11 @@ CLEAN_S: Final = 20.0
 class Fleet:
     """The machines of one run, or of a clean-up."""
 
-    def __init__(self, machines: Mapping[str, Machine], access: Access, threads: ThreadPoolExecutor) -> None:
+    def __init__(self, machines: Mapping[str, SshMachine], access: SshSettings, threads: ThreadPoolExecutor) -> None:
         logins = {node: access.login(machine) for node, machine in machines.items()}
         self.nodes = tuple(machines)
         self.remotes = {
-            node: Connection(node, login, threads=threads, sudo=access.sudo) for node, login in logins.items()
+            node: SshConnection(node, login, threads=threads, sudo=access.sudo) for node, login in logins.items()
         }
         self._logins = logins
         self._prepared: set[str] = set()
@@ -136,7 +136,7 @@ class SshCluster(SupervisedCluster[SshNode]):
             (folder / MISSING_LOG).write_text(f"The logs of {node} could not be read: {error}\n", encoding="utf-8")
 
 
-def clean_machines(machines: Sequence[Machine], access: Access) -> list[str]:
+def clean_machines(machines: Sequence[SshMachine], access: SshSettings) -> list[str]:
     """Remove from machines what a killed harness left there; one sentence for each machine that answers.
 
     Raises:

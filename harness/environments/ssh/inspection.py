@@ -10,8 +10,8 @@ from typing import Final
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments.ssh.fleet import Fleet
-from splitbrain.harness.environments.ssh.login import Access
-from splitbrain.harness.environments.ssh.machines import Machine, named
+from splitbrain.harness.environments.ssh.login import SshSettings
+from splitbrain.harness.environments.ssh.machines import SshMachine, named
 
 LOOK_S: Final = 15.0
 PROGRAMS: Final = ("python3", "iptables", "iptables-restore", "tar", "setsid", "bash", "pkill", "ping")
@@ -40,7 +40,7 @@ class MachineStatus:
     lacks: str
 
 
-def inspect_machines(machines: Sequence[Machine], access: Access) -> list[MachineStatus]:
+def inspect_machines(machines: Sequence[SshMachine], access: SshSettings) -> list[MachineStatus]:
     """Check all machines in parallel."""
 
     async def look() -> list[MachineStatus]:

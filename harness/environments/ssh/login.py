@@ -20,14 +20,14 @@ import paramiko
 
 from splitbrain.harness.base.errors import InfrastructureError, UsageError
 from splitbrain.harness.environments.ssh.connection import open_socket
-from splitbrain.harness.environments.ssh.machines import Machine
+from splitbrain.harness.environments.ssh.machines import SshMachine
 
 USUAL_KEYS: Final = ("id_ed25519", "id_ecdsa", "id_rsa")
 SSH_PORT: Final = 22
 
 
 @dataclass(frozen=True)
-class Access:
+class SshSettings:
     """The user's SSH settings.
 
     Attributes:
@@ -44,7 +44,7 @@ class Access:
     agent: bool = True
     known_hosts: tuple[Path, ...] = ()
     strict: bool = True
-    jump: Machine | None = None
+    jump: SshMachine | None = None
     sudo: bool = False
     config: Path | None = None
 
@@ -72,7 +72,7 @@ class Access:
         except (OSError, paramiko.SSHException) as error:
             raise UsageError(f"{path}: this SSH configuration cannot be read: {error}.") from error
 
-    def login(self, machine: Machine) -> MachineLogin:
+    def login(self, machine: SshMachine) -> MachineLogin:
         """Apply these settings to one machine."""
         return MachineLogin(self, machine)
 
@@ -81,8 +81,8 @@ class Access:
 class MachineLogin:
     """Implements `harness.environments.ssh.connection.Login`."""
 
-    access: Access
-    machine: Machine
+    access: SshSettings
+    machine: SshMachine
     _hops: list[paramiko.Transport] = field(default_factory=list, repr=False)
 
     @cached_property

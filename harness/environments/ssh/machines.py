@@ -1,7 +1,7 @@
 """Which machines a cluster runs on, from the command line or a file.
 
     >>> parse_machine("admin@db1.example:2222")
-    Machine(host='db1.example', port=2222, user='admin')
+    SshMachine(host='db1.example', port=2222, user='admin')
 
 A file has one machine per line; empty lines and `#` comments are ignored. IPv6 addresses are written in brackets.
 """
@@ -22,7 +22,7 @@ _MACHINE: Final = re.compile(
 
 
 @dataclass(frozen=True)
-class Machine:
+class SshMachine:
     """A machine as the user gave it. Port 0 and user "" defer to ~/.ssh/config, then to 22 and the local user."""
 
     host: str
@@ -30,21 +30,21 @@ class Machine:
     user: str = ""
 
 
-def parse_machine(text: str) -> Machine:
+def parse_machine(text: str) -> SshMachine:
     """Parse `[USER@]HOST[:PORT]`; raises UsageError for anything else."""
     match = _MACHINE.fullmatch(text)
     port = int(match["port"] or 0) if match else 0
     if match is None or port > 65535 or (match["host"] or "").startswith("-"):
         raise UsageError(f"{text!r} is not a valid machine; use [USER@]HOST[:PORT].")
-    return Machine(match["six"] or match["host"], port, match["user"] or "")
+    return SshMachine(match["six"] or match["host"], port, match["user"] or "")
 
 
-def named(machines: Sequence[Machine]) -> dict[str, Machine]:
+def named(machines: Sequence[SshMachine]) -> dict[str, SshMachine]:
     """Key the machines by "host", or by "host:port" if a port was given."""
     return {f"{machine.host}:{machine.port}" if machine.port else machine.host: machine for machine in machines}
 
 
-def read_machines(path: Path) -> tuple[Machine, ...]:
+def read_machines(path: Path) -> tuple[SshMachine, ...]:
     """Read a list of machines; raises UsageError if the file is unreadable, empty or has an invalid line."""
     try:
         lines = path.read_text(encoding="utf-8").splitlines()

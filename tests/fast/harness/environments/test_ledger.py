@@ -12,7 +12,7 @@ import pytest
 
 from splitbrain.harness.base.errors import InfrastructureError
 from splitbrain.harness.environments import ledger
-from splitbrain.harness.environments.ledger import Entry, Ledger, remove_leftovers, temporary_folder
+from splitbrain.harness.environments.ledger import Ledger, LedgerEntry, remove_leftovers, temporary_folder
 
 
 @pytest.fixture(autouse=True)
@@ -24,7 +24,7 @@ def ledgers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "state" / "splitbrain"
 
 
-def plant_ledger(folder: Path, *entries: Entry, name: str = "run-00.jsonl", mode: int = 0o700) -> Path:
+def plant_ledger(folder: Path, *entries: LedgerEntry, name: str = "run-00.jsonl", mode: int = 0o700) -> Path:
     """A ledger that nobody holds, as a killed harness would have left it."""
     folder.mkdir(parents=True, exist_ok=True)
     folder.chmod(mode)
@@ -38,13 +38,13 @@ def test_a_folder_is_written_down_before_it_is_made(monkeypatch: pytest.MonkeyPa
     def mkdir(folder: Path, *_arguments: object, **_settings: object) -> None:
         if folder.name.startswith("splitbrain-run-1-"):
             (file,) = ledgers.iterdir()
-            made.append((folder, msgspec.json.decode(file.read_bytes(), type=Entry)))
+            made.append((folder, msgspec.json.decode(file.read_bytes(), type=LedgerEntry)))
 
     with Ledger("run-1") as entries:
         monkeypatch.setattr(Path, "mkdir", mkdir)
         folder = entries.make_folder()
         monkeypatch.undo()
-    assert made == [(folder, Entry("folder", str(folder)))]
+    assert made == [(folder, LedgerEntry("folder", str(folder)))]
 
 
 def test_nothing_is_left_of_a_run_that_is_over(tmp_path: Path, ledgers: Path) -> None:
@@ -59,8 +59,8 @@ def test_nothing_is_left_of_a_run_that_is_over(tmp_path: Path, ledgers: Path) ->
 def test_a_ledger_in_a_folder_that_others_can_open_is_not_trusted(tmp_path: Path, ledgers: Path, mode: int) -> None:
     victim = tmp_path / "splitbrain-victim"
     victim.mkdir()
-    plant_ledger(ledgers, Entry("folder", str(victim)), mode=mode)
-    plant_ledger(tmp_path / "tmp" / f"splitbrain-{os.geteuid()}", Entry("folder", str(victim)), mode=mode)
+    plant_ledger(ledgers, LedgerEntry("folder", str(victim)), mode=mode)
+    plant_ledger(tmp_path / "tmp" / f"splitbrain-{os.geteuid()}", LedgerEntry("folder", str(victim)), mode=mode)
     assert list(remove_leftovers(everything=True)) == []
     assert victim.exists()
 
@@ -70,7 +70,7 @@ def test_a_ledger_behind_a_link_or_of_another_user_is_not_trusted(
 ) -> None:
     victim = tmp_path / "splitbrain-victim"
     victim.mkdir()
-    plant_ledger(tmp_path / "elsewhere", Entry("folder", str(victim)))
+    plant_ledger(tmp_path / "elsewhere", LedgerEntry("folder", str(victim)))
     ledgers.parent.mkdir()
     ledgers.symlink_to(tmp_path / "elsewhere")
     assert list(remove_leftovers(everything=True)) == []
@@ -105,7 +105,7 @@ def test_only_resources_with_our_prefix_are_removed(
     (tmp_path / "precious").mkdir()
     (tmp_path / "splitbrain-link").symlink_to(tmp_path / "precious")
     (tmp_path / "splitbrain-file").touch()
-    plant_ledger(ledgers, Entry(kind, name.format(tmp_path)))
+    plant_ledger(ledgers, LedgerEntry(kind, name.format(tmp_path)))
     assert list(remove_leftovers(everything=True)) == []
     assert (tmp_path / "precious").is_dir() and (tmp_path / "splitbrain-file").exists()
 
@@ -203,8 +203,10 @@ def test_a_folder_that_stays_does_not_stop_the_cleanup(
     stuck, second, third = folders = [tmp_path / f"splitbrain-{name}" for name in ("stuck", "second", "third")]
     for folder in folders:
         folder.mkdir()
-    kept = plant_ledger(ledgers, Entry("folder", str(stuck)), Entry("folder", str(second)), name="a-00.jsonl")
-    plant_ledger(ledgers, Entry("folder", str(third)), name="b-00.jsonl")
+    kept = plant_ledger(
+        ledgers, LedgerEntry("folder", str(stuck)), LedgerEntry("folder", str(second)), name="a-00.jsonl"
+    )
+    plant_ledger(ledgers, LedgerEntry("folder", str(third)), name="b-00.jsonl")
     monkeypatch.setattr("splitbrain.harness.environments.ledger.RETRIES_S", (0.0,))
     with monkeypatch.context() as patch, pytest.raises(InfrastructureError, match="stuck could not be removed"):
         patch.setattr("shutil.rmtree", lambda folder, **_settings: folder == stuck or folder.rmdir())

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.environments.simulation.recording import Event
+from splitbrain.harness.environments.simulation.recording import RecordedEvent
 from splitbrain.reports.html.messages import Message, decode_messages, encode_messages, pair_messages
 
 EVENTS = (
-    Event(100, "n1", "send", "data", "n2", 20, 1),
-    Event(110, "n1", "send", "data", "n3", 20, 2),
-    Event(120, "n1", "drop", "data", "n4", 20),
-    Event(150, "n2", "deliver", "data", "n1", 20, 1, '..{"vote":1}'),
-    Event(160, "n3", "deliver", "end", "n1", 0, 2),
+    RecordedEvent(100, "n1", "send", "data", "n2", 20, 1),
+    RecordedEvent(110, "n1", "send", "data", "n3", 20, 2),
+    RecordedEvent(120, "n1", "drop", "data", "n4", 20),
+    RecordedEvent(150, "n2", "deliver", "data", "n1", 20, 1, '..{"vote":1}'),
+    RecordedEvent(160, "n3", "deliver", "end", "n1", 0, 2),
 )
 
 

@@ -1,16 +1,16 @@
 from itertools import pairwise
 
-from splitbrain.harness.environments.simulation.recording import Event
+from splitbrain.harness.environments.simulation.recording import RecordedEvent
 from splitbrain.reports.traces.full_trace import chrome_events, lines
 
 EVENTS = [
-    Event(1_000, "n1", "send", "data", "n2", 7, 1),
-    Event(1_000, "n1", "send", "data", "n3", 7, 2),
-    Event(1_300, "n1", "send", "data", "n2", 7, 3),
-    Event(1_300, "n1", "drop", "data", "n3", 7),
-    Event(2_000, "n2", "deliver", "data", "n1", 7, 1, "·7,hello"),
-    Event(2_100, "n2", "disk", "append log", "", 12),
-    Event(9_000, "n2", "deliver", "data", "n1", 7, 3, "x"),
+    RecordedEvent(1_000, "n1", "send", "data", "n2", 7, 1),
+    RecordedEvent(1_000, "n1", "send", "data", "n3", 7, 2),
+    RecordedEvent(1_300, "n1", "send", "data", "n2", 7, 3),
+    RecordedEvent(1_300, "n1", "drop", "data", "n3", 7),
+    RecordedEvent(2_000, "n2", "deliver", "data", "n1", 7, 1, "·7,hello"),
+    RecordedEvent(2_100, "n2", "disk", "append log", "", 12),
+    RecordedEvent(9_000, "n2", "deliver", "data", "n1", 7, 3, "x"),
 ]
 
 

@@ -59,7 +59,9 @@ def attend(*command: str) -> subprocess.Popen[bytes]:
     process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert process.stdin is not None
     with process.stdin:
-        process.stdin.write(server.Command(command, environment={}, user="", folder="/", search_path=[]).to_json())
+        process.stdin.write(
+            server.ServerCommand(command, environment={}, user="", folder="/", search_path=[]).to_json()
+        )
     return process
 
 

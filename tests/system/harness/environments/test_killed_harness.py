@@ -20,7 +20,7 @@ import msgspec
 import pytest
 
 from splitbrain.harness.archive.store import Run
-from splitbrain.harness.environments.ledger import Entry
+from splitbrain.harness.environments.ledger import LedgerEntry
 from splitbrain.harness.history.reader import read_history
 from tests.support.containers import made_by
 
@@ -113,10 +113,10 @@ def traces(run_id: str) -> list[str]:
     return leftovers
 
 
-def ledger_entries(run_id: str = "") -> list[Entry]:
+def ledger_entries(run_id: str = "") -> list[LedgerEntry]:
     """The entries of one run's ledgers, or of all. Those of a concurrent run could vanish while they are read."""
     ledgers = Path(os.environ["XDG_STATE_HOME"], "splitbrain").glob(f"{run_id}*.jsonl")
-    return [msgspec.json.decode(line, type=Entry) for path in ledgers for line in path.read_bytes().splitlines()]
+    return [msgspec.json.decode(line, type=LedgerEntry) for path in ledgers for line in path.read_bytes().splitlines()]
 
 
 def kill_at(store: Path, after_s: float, environment: str, *words: str) -> int:

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.docker.control import Control
 from splitbrain.harness.environments.docker.network import IptablesNet, answered, parse_round_trips
-from splitbrain.harness.environments.docker.rules import Faults, rules
+from splitbrain.harness.environments.docker.rules import LinkFaults, rules
 from splitbrain.harness.environments.ssh.node import SshNode
 from splitbrain.harness.environments.supervised import NodeProcesses
 from splitbrain.harness.interfaces.protocols import LinkShape
@@ -36,8 +36,8 @@ def run(work: Coroutine[Any, Any, Any]) -> Any:
 def test_rules_replace_the_chain_as_a_whole() -> None:
     addresses = {"n1": ["10.0.0.1"], "n2": ["10.0.0.2"], "n3": ["10.0.0.3"]}
     none = b"*filter\n:SPLITBRAIN - [0:0]\nCOMMIT\n*raw\n:SPLITBRAIN - [0:0]\nCOMMIT\n"
-    assert rules(Faults(), "n1", addresses) == none
-    faults = Faults(
+    assert rules(LinkFaults(), "n1", addresses) == none
+    faults = LinkFaults(
         cut=frozenset({("n3", "n1"), ("n2", "n1"), ("n1", "n2")}),
         reset=frozenset({("n2", "n1")}),
         ports=frozenset({(("n3", "n1"), 7000, False), (("n2", "n1"), 7000, True)}),

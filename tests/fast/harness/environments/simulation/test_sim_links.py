@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.link import delays
-from splitbrain.harness.environments.simulation.world import Delay, World
+from splitbrain.harness.environments.simulation.world import DelayDistribution, World
 from splitbrain.harness.interfaces.protocols import ClogsLinks, CutsPorts, LinkShape, ProbesPorts, ShapesLinks
 from splitbrain.harness.randomness.streams import Streams
 from tests.support.little import ProgramSystem, ask, echo, simulate
@@ -82,7 +82,7 @@ def test_the_fault_interface_has_these_capabilities():
     ("kind", "median", "high"), [("uniform", 10, 19), ("lognormal", 10, 107), ("heavy-tail", 8.1, 450)]
 )
 def test_delays_are_distributed_as_the_world_says(kind, median, high):
-    draw = delays(Delay(kind, min_ms=1, span_ms=18), Streams(5).stream("link"))
+    draw = delays(DelayDistribution(kind, min_ms=1, span_ms=18), Streams(5).stream("link"))
     drawn = sorted(draw() / 1e6 for _ in range(20_000))
     assert drawn[0] >= 1
     assert drawn[-1] <= 10_001
@@ -92,7 +92,7 @@ def test_delays_are_distributed_as_the_world_says(kind, median, high):
 
 def test_single_links_can_be_of_another_kind():
     received = []
-    world = World(links={"n1>n2": Delay("uniform", min_ms=300, span_ms=10)})
+    world = World(links={"n1>n2": DelayDistribution("uniform", min_ms=300, span_ms=10)})
 
     async def test(cluster, loop):
         await asyncio.sleep(5)

@@ -14,7 +14,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from splitbrain.harness.environments.simulation.loop import SimLoop
-from splitbrain.harness.environments.simulation.refusals import DeadlockError, RefusedError, SimulationError
+from splitbrain.harness.environments.simulation.refusals import DeadlockError, RefusedCallError, SimulationError
 from splitbrain.harness.randomness.streams import Streams
 from tests.support.little import run
 
@@ -238,7 +238,7 @@ def test_another_thread_cannot_schedule():
         def schedule():
             try:
                 loop.call_soon_threadsafe(print)
-            except RefusedError as error:
+            except RefusedCallError as error:
                 caught.append(str(error))
 
         thread = threading.Thread(target=schedule)
@@ -261,7 +261,7 @@ def test_another_thread_cannot_schedule():
 )
 def test_real_io_is_refused_by_name(call, arguments):
     async def main(loop):
-        with pytest.raises(RefusedError, match=rf"loop.{call} is refused in a simulated run \(test_sim_loop.py:"):
+        with pytest.raises(RefusedCallError, match=rf"loop.{call} is refused in a simulated run \(test_sim_loop.py:"):
             getattr(loop, call)(*arguments)
 
     run(main)
@@ -269,7 +269,7 @@ def test_real_io_is_refused_by_name(call, arguments):
 
 def test_tls_is_refused():
     async def main(loop):
-        with pytest.raises(RefusedError, match="create_connection with ssl"):
+        with pytest.raises(RefusedCallError, match="create_connection with ssl"):
             await asyncio.open_connection("n1", 1, ssl=True)
 
     run(main)

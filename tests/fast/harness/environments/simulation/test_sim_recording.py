@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.environments.simulation.recording import Event, Recording
+from splitbrain.harness.environments.simulation.recording import RecordedEvent, Recording
 from splitbrain.harness.history.op import Op
 from tests.support.little import ProgramSystem, ask, echo
 
@@ -192,5 +192,9 @@ def test_a_run_that_ends_early_differs_where_it_ends():
         short.add(number, "n1", "log", f"line {number}")
     difference = compare(long, short)
     assert difference is not None
-    assert (difference.place, difference.first, difference.second) == (3, Event(3, "n1", "log", "line 3", "", 0), None)
+    assert (difference.place, difference.first, difference.second) == (
+        3,
+        RecordedEvent(3, "n1", "log", "line 3", "", 0),
+        None,
+    )
     assert "second run  the end" in str(difference)

@@ -8,7 +8,7 @@ import pytest
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.environments.simulation.loop import SimLoop
-from splitbrain.harness.environments.simulation.world import Delay, World, read_world
+from splitbrain.harness.environments.simulation.world import DelayDistribution, World, read_world
 from splitbrain.harness.randomness.streams import Streams
 from tests.support.little import ProgramSystem, ask, echo
 
@@ -136,7 +136,7 @@ def test_an_order_that_fifo_never_takes_is_taken_by_the_others():
 def test_a_world_is_parsed_from_strings():
     assert read_world({}) == World()
     world = read_world({"scheduler": "pct", "pct_depth": "4", "loss": "0.1", "delay": "lognormal"})
-    assert world == World(scheduler="pct", pct_depth=4, loss=0.1, delay=Delay("lognormal"))
+    assert world == World(scheduler="pct", pct_depth=4, loss=0.1, delay=DelayDistribution("lognormal"))
 
 
 @pytest.mark.parametrize(

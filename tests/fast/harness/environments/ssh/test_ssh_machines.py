@@ -6,16 +6,16 @@ import pytest
 
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.environments.ssh.environment import SshEnvironment, access_of, machines_of
-from splitbrain.harness.environments.ssh.machines import Machine, named, parse_machine, read_machines
+from splitbrain.harness.environments.ssh.machines import SshMachine, named, parse_machine, read_machines
 
 
 @pytest.mark.parametrize(
     ("text", "machine"),
     [
-        ("db1", Machine("db1")),
-        ("admin@db1.example:2222", Machine("db1.example", 2222, "admin")),
-        ("root@[fe80::1]:22", Machine("fe80::1", 22, "root")),
-        ("10.0.0.1", Machine("10.0.0.1")),
+        ("db1", SshMachine("db1")),
+        ("admin@db1.example:2222", SshMachine("db1.example", 2222, "admin")),
+        ("root@[fe80::1]:22", SshMachine("fe80::1", 22, "root")),
+        ("10.0.0.1", SshMachine("10.0.0.1")),
     ],
 )
 def test_a_machine_has_a_host_and_perhaps_user_and_port(text, machine):
@@ -30,7 +30,7 @@ def test_an_invalid_machine_is_refused(text):
 
 def test_a_file_has_one_machine_a_line(tmp_path):
     (tmp_path / "machines").write_text("# ours\ndb1\n\nadmin@db2:23  # the slow one\n")
-    assert read_machines(tmp_path / "machines") == (Machine("db1"), Machine("db2", 23, "admin"))
+    assert read_machines(tmp_path / "machines") == (SshMachine("db1"), SshMachine("db2", 23, "admin"))
 
 
 def test_a_broken_line_of_a_file_is_named(tmp_path):
@@ -57,7 +57,7 @@ def test_options_set_the_machines_and_the_login(tmp_path):
     }
     assert [machine.host for machine in machines_of(options)] == ["db1", "db2", "db3"]
     access = access_of(options | {"ssh_key": "/k1,/k2"})
-    assert (access.jump, access.sudo, access.strict) == (Machine("bastion", 2222), True, True)
+    assert (access.jump, access.sudo, access.strict) == (SshMachine("bastion", 2222), True, True)
     assert access.keys == (Path("/k1"), Path("/k2"))
 
 

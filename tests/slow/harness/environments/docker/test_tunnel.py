@@ -111,10 +111,10 @@ def test_each_direction_ends_by_itself(way: Tunnelled) -> None:
 
 def test_an_end_that_is_reported_twice_is_passed_on_once() -> None:
     frames = []
-    half = relay.Half(relay.Relay(frames.append), 1)
+    half = relay.ConnectionHalf(relay.Relay(frames.append), 1)
     half.eof_received()
     half.eof_received()
-    assert frames == [relay.HEADER.pack(relay.Kind.END, 1, 0)]
+    assert frames == [relay.HEADER.pack(relay.FrameKind.END, 1, 0)]
 
 
 def test_a_reset_arrives_as_a_reset(way: Tunnelled) -> None:

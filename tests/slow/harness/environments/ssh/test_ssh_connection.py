@@ -24,17 +24,17 @@ def server() -> Iterator[Server]:
 
 
 @pytest.fixture
-def connected(server: Server) -> Iterator[Callable[..., ssh.Connection]]:
-    connections: list[ssh.Connection] = []
+def connected(server: Server) -> Iterator[Callable[..., ssh.SshConnection]]:
+    connections: list[ssh.SshConnection] = []
     with ThreadPoolExecutor(16) as threads:
 
-        def connect(**overrides: Any) -> ssh.Connection:
+        def connect(**overrides: Any) -> ssh.SshConnection:
             settings: dict[str, Any] = {
                 "key": server.authorized_key,
                 "host_key": server.host_key_line,
                 "user": "root",
             } | overrides
-            connections.append(ssh.Connection("n1", ssh.RunKey(server.address, **settings), threads=threads))
+            connections.append(ssh.SshConnection("n1", ssh.RunKey(server.address, **settings), threads=threads))
             return connections[-1]
 
         yield connect

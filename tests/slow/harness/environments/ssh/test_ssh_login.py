@@ -12,8 +12,8 @@ import pytest
 from splitbrain.harness.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.ssh import connection as ssh
 from splitbrain.harness.environments.ssh.fleet import Fleet
-from splitbrain.harness.environments.ssh.login import Access
-from splitbrain.harness.environments.ssh.machines import Machine
+from splitbrain.harness.environments.ssh.login import SshSettings
+from splitbrain.harness.environments.ssh.machines import SshMachine
 from tests.support.ssh_server import Server, serving
 
 pytestmark = pytest.mark.real_time
@@ -47,10 +47,10 @@ def trust_host(home: Path, server: Server) -> Path:
     return path
 
 
-def echo(server: Server, access: Access, user: str = "root") -> str:
+def echo(server: Server, access: SshSettings, user: str = "root") -> str:
     host, port = server.address
     with ThreadPoolExecutor(2) as threads:
-        connection = ssh.Connection("n1", access.login(Machine(host, port, user)), threads=threads)
+        connection = ssh.SshConnection("n1", access.login(SshMachine(host, port, user)), threads=threads)
         try:
             return asyncio.run(connection.check(["echo", "in"]))
         finally:
@@ -61,40 +61,40 @@ def echo(server: Server, access: Access, user: str = "root") -> str:
 def test_an_explicit_key_logs_in(server, home):
     trust_host(home, server)
     key = write_key(home / "mine", server.authorized_key)
-    assert echo(server, Access(keys=(key,), agent=False)) == "in"
+    assert echo(server, SshSettings(keys=(key,), agent=False)) == "in"
 
 
 def test_the_usual_key_is_found(server, home):
     trust_host(home, server)
     write_key(home / ".ssh" / "id_ecdsa", server.authorized_key)
-    assert echo(server, Access()) == "in"
+    assert echo(server, SshSettings()) == "in"
 
 
 def test_keys_are_tried_one_after_another(server, home):
     trust_host(home, server)
     wrong = write_key(home / "wrong", paramiko.ECDSAKey.generate())
     right = write_key(home / "right", server.authorized_key)
-    assert echo(server, Access(keys=(wrong, right), agent=False)) == "in"
+    assert echo(server, SshSettings(keys=(wrong, right), agent=False)) == "in"
 
 
 def test_a_failed_login_reports_how_many_keys_were_tried(server, home):
     trust_host(home, server)
     wrong = write_key(home / "wrong", paramiko.ECDSAKey.generate())
     with pytest.raises(RemoteError, match="none of 1 keys is accepted for root"):
-        echo(server, Access(keys=(wrong,), agent=False))
+        echo(server, SshSettings(keys=(wrong,), agent=False))
 
 
 def test_a_key_with_a_passphrase_must_be_loaded_into_the_agent(server, home):
     trust_host(home, server)
     locked = write_key(home / "locked", server.authorized_key, password="secret")
     with pytest.raises(InfrastructureError, match="needs a passphrase; load it into your agent"):
-        echo(server, Access(keys=(locked,), agent=False))
+        echo(server, SshSettings(keys=(locked,), agent=False))
 
 
 def test_a_host_that_is_not_known_is_refused_with_the_command_that_makes_it_known(server, home):
     key = write_key(home / "mine", server.authorized_key)
     with pytest.raises(InfrastructureError, match=r"not known .*ssh-keyscan -p \d+ 127\.0\.0\.1"):
-        echo(server, Access(keys=(key,), agent=False))
+        echo(server, SshSettings(keys=(key,), agent=False))
     assert server.received == []
 
 
@@ -103,12 +103,12 @@ def test_a_host_with_another_key_than_the_known_one_is_refused(server, home):
     server.host_key = paramiko.ECDSAKey.generate()
     key = write_key(home / "mine", server.authorized_key)
     with pytest.raises(InfrastructureError, match="another SSH host key than the known one"):
-        echo(server, Access(keys=(key,), agent=False))
+        echo(server, SshSettings(keys=(key,), agent=False))
 
 
 def test_an_unknown_host_is_accepted_without_strict_checking(server, home):
     key = write_key(home / "mine", server.authorized_key)
-    assert echo(server, Access(keys=(key,), agent=False, strict=False)) == "in"
+    assert echo(server, SshSettings(keys=(key,), agent=False, strict=False)) == "in"
 
 
 def test_the_configuration_names_host_port_user_and_key(server, home):
@@ -117,7 +117,7 @@ def test_the_configuration_names_host_port_user_and_key(server, home):
     key = write_key(home / "mine", server.authorized_key)
     config = home / ".ssh" / "config"
     config.write_text(f"Host db\n  HostName {host}\n  Port {port}\n  User root\n  IdentityFile {key}\n")
-    login = Access(agent=False).login(Machine("db"))
+    login = SshSettings(agent=False).login(SshMachine("db"))
     assert (login.address, login.user) == ((host, port), "root")
 
 
@@ -126,12 +126,12 @@ def test_identity_files_of_the_configuration_are_skipped_if_they_are_missing_or_
     locked = write_key(home / "locked", server.authorized_key, password="secret")
     (home / ".ssh" / "config").write_text(f"Host *\n  IdentityFile {home / 'missing'}\n  IdentityFile {locked}\n")
     write_key(home / ".ssh" / "id_ecdsa", server.authorized_key)
-    assert echo(server, Access()) == "in"
+    assert echo(server, SshSettings()) == "in"
 
 
 def test_a_machine_that_cannot_be_cleaned_is_reported(caplog):
     with ThreadPoolExecutor(1) as threads:
-        fleet = Fleet({"n1": Machine("127.0.0.1")}, Access(), threads)
+        fleet = Fleet({"n1": SshMachine("127.0.0.1")}, SshSettings(), threads)
         fleet._prepared.add("n1")
         fleet.remotes["n1"].close()  # so that no command is sent
         asyncio.run(fleet.down())

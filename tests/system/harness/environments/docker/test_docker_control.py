@@ -77,8 +77,8 @@ def test_wrong_client_keys_and_host_keys_are_rejected(up: Up, monkeypatch: pytes
     """Only the run's key can log in, and only the node's host key is trusted."""
     honest = up.control._connections["n1"]
 
-    def connection(**changed: object) -> ssh.Connection:
-        return ssh.Connection("n1", replace(honest.login, **changed), threads=honest._threads)
+    def connection(**changed: object) -> ssh.SshConnection:
+        return ssh.SshConnection("n1", replace(honest.login, **changed), threads=honest._threads)
 
     monkeypatch.setattr(ssh, "BACKOFF_S", (0.0, 0.01))
     stranger = connection(key=ssh.generate_key())
