@@ -31,7 +31,7 @@ from splitbrain.checkers.statistics import OUTAGE_S
 from splitbrain.checkers.wording import format_count, format_times
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.answers import MALFORMED
-from splitbrain.harness.history.effects import faults_of
+from splitbrain.harness.history.effects import assess_faults
 from splitbrain.harness.history.fault_families import NETWORK
 from splitbrain.harness.history.faults import FaultWindow, name_fault
 from splitbrain.harness.history.functions import CONSUMING
@@ -95,7 +95,7 @@ class RecordedRun:
 
     @cached_property
     def faults(self) -> list[FaultWindow]:
-        return faults_of(self.history, self.exits)
+        return assess_faults(self.history, self.exits)
 
     @cached_property
     def upgrades(self) -> dict[str, NodeUpgrade]:

@@ -28,8 +28,8 @@ from splitbrain.harness.base.output import encodable
 from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.base.words import join_words
 from splitbrain.harness.history import History
-from splitbrain.harness.history.circumstances import possible, struck
-from splitbrain.harness.history.effects import faults_of
+from splitbrain.harness.history.circumstances import count_hits, list_circumstances
+from splitbrain.harness.history.effects import assess_faults
 from splitbrain.harness.history.faults import FaultWindow, fault_windows, name_fault
 from splitbrain.harness.history.op import INTERRUPTED, NOT_WELL, READS_CUT, STOPPED, Op
 from splitbrain.harness.history.operations import FAIL, INFO, OK, Operations
@@ -59,7 +59,7 @@ def judge_history(history: History, checkers: Sequence[Checker], budget: Budget,
     """
     verdicts = check_all(history, [*checkers, Statistics()], budget)
     verdicts = [without_explained(history, verdict) for verdict in verdicts]
-    return _result(history, verdicts, title, faults_of(history))
+    return _result(history, verdicts, title, assess_faults(history))
 
 
 def judge_run(
@@ -238,9 +238,9 @@ def _coverage(windows: Sequence[FaultWindow], planned: Sequence[str]) -> tuple[F
     """Count how often each planned or injected kind of fault hit in each possible circumstance."""
     if not any(window.phase for window in windows):
         return ()
-    hits = struck(windows)
+    hits = count_hits(windows)
     kinds = {window.kind for window in windows} | set(planned)
-    return tuple(FaultHits(*circumstance, hits[circumstance]) for circumstance in possible(kinds))
+    return tuple(FaultHits(*circumstance, hits[circumstance]) for circumstance in list_circumstances(kinds))
 
 
 def _proofs(windows: Sequence[FaultWindow], measures: Sequence[dict[str, Any]] = ()) -> tuple[FaultProof, ...]:

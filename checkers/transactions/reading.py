@@ -39,13 +39,13 @@ from splitbrain.checkers.transactions.table import (
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.base.memory import gc_paused, keep_pages
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.columnar import completions
+from splitbrain.harness.history.columnar import find_completions
 from splitbrain.harness.history.events import Events
 from splitbrain.harness.history.files import open_for_jumps
-from splitbrain.harness.history.normalize import in_order
+from splitbrain.harness.history.normalize import is_in_order
 from splitbrain.harness.history.op import NEMESIS, Op, Version
 from splitbrain.harness.history.operations import FAIL, INFO, NEVER, OK, Operations
-from splitbrain.harness.history.reader import changed, cut_off, top_of, without_cut_line
+from splitbrain.harness.history.reader import describe_truncation, drop_cut_line, override_header, read_header
 from splitbrain.harness.history.repeated_names import may_repeat_names
 from splitbrain.harness.history.validate import MODELS, MalformedError
 
@@ -124,10 +124,10 @@ def read_transactions(path: Path, changes: Mapping[str, Any] | None = None) -> L
         changes: Header fields to override.
     """
     try:
-        top = top_of(path)
+        top = read_header(path)
         if top is None:
             return None
-        header = changed(path, top[0] or Header(), changes or {})
+        header = override_header(path, top[0] or Header(), changes or {})
         header = msgspec.structs.replace(header, model=header.model or "transactions")
         if MODELS.get(header.model) is not MODELS["transactions"]:
             return None
@@ -169,7 +169,7 @@ class _TransactionReader:
         kinds = np.concatenate(self.kinds)
         processes = np.concatenate(self.processes)
         times = np.concatenate(self.times)
-        if not in_order(np.concatenate(self.indices), times, kinds == INVOKE):
+        if not is_in_order(np.concatenate(self.indices), times, kinds == INVOKE):
             raise NotPlainError
         self.kinds = []
         self.processes = []
@@ -203,7 +203,7 @@ class _TransactionReader:
         return build_table(heads, replace(steps, key=numbers), [names[code] for code in by_appearance.tolist()])
 
     def _describe_truncation(self) -> str:
-        return cut_off(self.path, self.line, self.firsts[-1]) if self.cut else ""
+        return describe_truncation(self.path, self.line, self.firsts[-1]) if self.cut else ""
 
     def _open_events(self) -> Events:
         """Return all events as a lazy sequence."""
@@ -219,7 +219,7 @@ class _TransactionReader:
             checkpoint()
             block += self.file.readline()
             if not block.endswith(b"\n"):
-                block, self.cut = without_cut_line(block)
+                block, self.cut = drop_cut_line(block)
             offset += len(block)
             self.line += block.count(b"\n")
             if block.strip():
@@ -289,7 +289,7 @@ def _decode_event(line: bytes) -> Any:
 
 def _pair_events(kinds: NDArray[np.uint8], processes: Ints) -> tuple[Heads, Ints]:
     """Return the transactions in order of invocation, and the event that completes each, or -1."""
-    ends = completions(processes, kinds == INVOKE, kinds == SKIPPED, 1)
+    ends = find_completions(processes, kinds == INVOKE, kinds == SKIPPED, 1)
     if ends is None:
         raise NotPlainError
     invoke = np.flatnonzero(kinds == INVOKE)

@@ -51,10 +51,10 @@ def convert(source: Path, target: Path, form: str | None) -> int:
 def _read(source: Path) -> History:
     """Read a history. What its folder asks for goes into the header."""
     from splitbrain.harness.history.foreign.jepsen_folder import read_folder
-    from splitbrain.harness.history.reader import folder_of, read_history
+    from splitbrain.harness.history.reader import find_run_folder, read_history
     from splitbrain.harness.runs.foreign_runs import apply_folder
 
-    path = folder_of(source)
+    path = find_run_folder(source)
     if path is None:
         return read_history(source)
     folder = read_folder(path)

@@ -17,7 +17,7 @@ import msgspec
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import Op, Version, canonical
 from splitbrain.harness.history.shapes import fits
-from splitbrain.harness.history.validate import MODELS, EventCheck, is_pair, shown
+from splitbrain.harness.history.validate import MODELS, EventCheck, is_pair, quote_value
 
 MALFORMED: Final = "malformed-answer: "
 WITH_STEPS: Final = ("txn", "send", "poll")
@@ -51,9 +51,9 @@ class AnswerCheck:
         f = invocation.f
         asked = invocation.value
         if op.key != invocation.key:
-            return f"{f} was asked for the key {shown(invocation.key)}, and answered for {shown(op.key)}"
+            return f"{f} was asked for the key {quote_value(invocation.key)}, and answered for {quote_value(op.key)}"
         if op.version is not None and not fits(Version, op.version):
-            return f"the version of an answer must be two whole numbers, [generation, index], not {shown(op.version)}"
+            return f"the version of an answer must be two whole numbers, [generation, index], not {quote_value(op.version)}"
         if f == "cas" and op.type != "info" and self._model in MODELS:
             return _describe_other_cas(asked, op)
         if op.type != "ok":
@@ -63,15 +63,15 @@ class AnswerCheck:
         if self._model not in MODELS:  # the functions of a plug-in's model may mean anything
             return ""
         if f == "increment" and not fits(COUNT, op.value):
-            return f"the value of an increment that succeeded must be a number, not {shown(op.value)}"
+            return f"the value of an increment that succeeded must be a number, not {quote_value(op.value)}"
         if f in WITH_STEPS and _list_requests(op.value, is_answer=True) != _list_requests(asked, is_answer=False):
-            return f"the answer to {f} must have the steps of its request, {shown(asked)}, not {shown(op.value)}"
+            return f"the answer to {f} must have the steps of its request, {quote_value(asked)}, not {quote_value(op.value)}"
         if f == "txn" and any(step[0] == "r" and len(step) < 3 for step in op.value):
-            return f"every read of a txn that succeeded needs its result, even if that is null: {shown(op.value)}"
+            return f"every read of a txn that succeeded needs its result, even if that is null: {quote_value(op.value)}"
         if f in REPEATING and op.value != asked:
-            return f"the answer to {f} must repeat its request, {shown(asked)}, not {shown(op.value)}"
+            return f"the answer to {f} must repeat its request, {quote_value(asked)}, not {quote_value(op.value)}"
         if f in BY_KEY and self._model == "kafka" and not set(op.value) <= set(asked):
-            return f"the answer to {f} must have only the keys {shown(asked)}, not {shown(list(op.value))}"
+            return f"the answer to {f} must have only the keys {quote_value(asked)}, not {quote_value(list(op.value))}"
         if f == "watch" and not asked.get("from") and op.version is None:
             return 'the answer to a watch without "from" needs a version: the revision at which the stream begins'
         return ""
@@ -87,7 +87,7 @@ def _describe_other_cas(asked: Any, op: Op) -> str:
     answered = op.value
     repeats = isinstance(answered, list) and (is_pair(answered) or len(answered) == 3)
     if repeats and answered[:2] != asked:
-        return f"the answer to cas must begin with the values of its request, {shown(asked)}, not {shown(answered)}"
+        return f"the answer to cas must begin with the values of its request, {quote_value(asked)}, not {quote_value(answered)}"
     return ""
 
 

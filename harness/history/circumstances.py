@@ -79,12 +79,12 @@ class Situation:
         return RECOVERING if lifted_s_ago is not None and lifted_s_ago < RECOVERING_S else STEADY
 
 
-def possible(kinds: Collection[str]) -> list[Circumstance]:
+def list_circumstances(kinds: Collection[str]) -> list[Circumstance]:
     """List every possible circumstance. During an election there is no leader to hit."""
     return [case for case in product(sorted(kinds), ROLES, PHASES) if case[1:] != (LEADER, ELECTING)]
 
 
-def struck(windows: Iterable[FaultWindow]) -> Counter[Circumstance]:
+def count_hits(windows: Iterable[FaultWindow]) -> Counter[Circumstance]:
     """Count the effective faults in each circumstance. Faults without a recorded phase are left out."""
     counts: Counter[Circumstance] = Counter()
     for window in windows:
@@ -93,7 +93,7 @@ def struck(windows: Iterable[FaultWindow]) -> Counter[Circumstance]:
     return counts
 
 
-def never_exercised(kinds: Collection[str], covered: Iterable[Circumstance]) -> list[Circumstance]:
+def list_untested(kinds: Collection[str], covered: Iterable[Circumstance]) -> list[Circumstance]:
     """List the circumstances in which no fault was injected."""
     seen = set(covered)
-    return [case for case in possible(kinds) if case not in seen]
+    return [case for case in list_circumstances(kinds) if case not in seen]

@@ -39,7 +39,7 @@ from splitbrain.harness.history.files import open_for_jumps
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.infer_model import EVENTUAL_MODELS, guess_model
-from splitbrain.harness.history.normalize import in_order
+from splitbrain.harness.history.normalize import is_in_order
 from splitbrain.harness.history.op import NEMESIS, Op, OpType
 from splitbrain.harness.history.operations import INFO, NEVER, Interner, Operations
 from splitbrain.harness.history.repeated_names import find_repeated_name, may_repeat_names
@@ -508,7 +508,7 @@ def _is_certain(columns: _BlockColumns, examples: Sequence[WrittenEvent], header
     if "index" in columns.columns:
         index = columns.columns.pop("index")
         index = np.where(index == _ROW, np.arange(len(index)), index)
-        if not in_order(index, columns["time"], columns["kind"] == _KINDS["invoke"]):
+        if not is_in_order(index, columns["time"], columns["kind"] == _KINDS["invoke"]):
             return False
     check = EventCheck(header, str)
     return all(check.certain(event.type, event.f, event.value) for event in examples)
@@ -542,7 +542,7 @@ def _pair_events(
 ) -> Operations | None:
     """Pair invocations with completions. Returns None unless they alternate within each process."""
     is_invoke = columns["kind"] == _KINDS["invoke"]
-    completion_of = completions(columns["process"], is_invoke, faults, len(reader.words.values))
+    completion_of = find_completions(columns["process"], is_invoke, faults, len(reader.words.values))
     if completion_of is None:
         return None
     invoke = np.flatnonzero(is_invoke & ~faults) if faults.any() else np.flatnonzero(is_invoke)
@@ -585,7 +585,7 @@ def _pair_events(
     )
 
 
-def completions(
+def find_completions(
     process: Numbers, is_invoke: NDArray[np.bool_], faults: NDArray[np.bool_], words: int
 ) -> NDArray[np.int64] | None:
     """Find the completion of every invocation.

@@ -9,7 +9,7 @@ order: that 7 came before 9 is lost. An indeterminate drain may have taken any m
 indeterminate dequeues; one that failed took nothing.
 
     >>> drain = [Op(process=3, f="drain"), Op(process=3, type="ok", f="drain", value=[7])]
-    >>> [(op.process, op.type, op.value) for op in drained(drain)]
+    >>> [(op.process, op.type, op.value) for op in expand_drains(drain)]
     [(3, 'invoke', None), (4, 'invoke', None), (3, 'ok', 7), (4, 'ok', None)]
 
 Limits: only for checkers of delivery (`total-queue`); those that judge the order must refuse drains.
@@ -29,7 +29,7 @@ from splitbrain.harness.history.infer_model import DRAIN
 from splitbrain.harness.history.op import Op, canonical
 
 
-def drained(events: Sequence[Op]) -> list[Op]:
+def expand_drains(events: Sequence[Op]) -> list[Op]:
     """The events with dequeues instead of drains, numbered again from 0.
 
     Raises:

@@ -28,7 +28,7 @@ NEED_A_SERVER: Final = KILLING | PAUSING | {"restart"}
 """Kinds of faults that need a living server."""
 
 
-def faults_of(history: History, exits: Sequence[ServerExit] = ()) -> list[FaultWindow]:
+def assess_faults(history: History, exits: Sequence[ServerExit] = ()) -> list[FaultWindow]:
     """The faults of a history in order of injection, each with what speaks against its evidence."""
     faults = []
     for fault in fault_windows(history.fault_events):

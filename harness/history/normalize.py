@@ -47,7 +47,7 @@ class ArrangementError(MalformedError):
 # ── order ────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def in_order(index: NDArray[np.int64], time: NDArray[np.int64], invokes: NDArray[np.bool_]) -> bool:
+def is_in_order(index: NDArray[np.int64], time: NDArray[np.int64], invokes: NDArray[np.bool_]) -> bool:
     """Whether events are already sorted.
 
     Args:
@@ -65,7 +65,7 @@ def _is_ascending(numbers: NDArray[np.int64]) -> bool:
     return bool((np.diff(numbers) >= 0).all())
 
 
-def order(events: Sequence[WrittenEvent]) -> tuple[list[WrittenEvent], bool]:
+def sort_events(events: Sequence[WrittenEvent]) -> tuple[list[WrittenEvent], bool]:
     """Sort the events, and set each `index` to the event's position in the file, for error messages.
 
     Returns:
@@ -77,7 +77,7 @@ def order(events: Sequence[WrittenEvent]) -> tuple[list[WrittenEvent], bool]:
     numbered = [e if e.index == row else msgspec.structs.replace(e, index=row) for row, e in enumerate(events)]
     index = np.array([event.index for event in events], np.int64)
     time = np.array([ABSENT if event.time is None else event.time for event in events], np.int64)
-    if in_order(index, time, np.array([event.type == "invoke" for event in events], np.bool_)):
+    if is_in_order(index, time, np.array([event.type == "invoke" for event in events], np.bool_)):
         return numbered, False
     unindexed = np.flatnonzero(index < 0)
     if not len(unindexed):
@@ -94,7 +94,7 @@ def order(events: Sequence[WrittenEvent]) -> tuple[list[WrittenEvent], bool]:
 # ── names and keys ───────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def with_names(events: list[WrittenEvent]) -> list[WrittenEvent]:
+def name_transactions(events: list[WrittenEvent]) -> list[WrittenEvent]:
     """Set `f` to "txn" if no client event has an `f` and some values are clearly transactions.
 
     Raises:
@@ -109,7 +109,7 @@ def with_names(events: list[WrittenEvent]) -> list[WrittenEvent]:
     return [event if event.process == NEMESIS else msgspec.structs.replace(event, f="txn") for event in events]
 
 
-def with_keys(events: list[WrittenEvent]) -> list[WrittenEvent]:
+def split_keys(events: list[WrittenEvent]) -> list[WrittenEvent]:
     """Split `[key, value]` into `key` and `value` if the history uses independent keys.
 
     Events that already have a `key` stay as they are.
@@ -144,7 +144,7 @@ def is_ordered_by_time(events: Sequence[WrittenEvent]) -> bool:
     return all(event.index < 0 and event.time is not None and event.time >= 0 for event in events)
 
 
-def with_invocations(events: list[WrittenEvent]) -> tuple[list[WrittenEvent], bool]:
+def add_invocations(events: list[WrittenEvent]) -> tuple[list[WrittenEvent], bool]:
     """Add invocations to a history that has only completions. Any other history is returned unchanged.
 
     Returns:
@@ -180,7 +180,7 @@ def _without_results(value: Any) -> Any:
     return [[*step[:2], None] if step[0] in _READS else step for step in value] if has_steps(value) else value
 
 
-def apart(events: list[WrittenEvent]) -> list[WrittenEvent] | None:
+def separate_overlaps(events: list[WrittenEvent]) -> list[WrittenEvent] | None:
     """Move overlapping operations of one process to processes of their own.
 
     A completion belongs to the running operation with the same function. If there are several, the value decides.

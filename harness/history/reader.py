@@ -45,15 +45,15 @@ from splitbrain.harness.history.validate import (
     OverlapError,
     WrittenEvent,
     check_header,
-    decoded,
-    event_of,
-    events_in,
-    events_of,
-    header_of,
+    decode_event_lines,
+    decode_events,
+    decode_json,
+    describe_json_error,
     is_header,
-    json_problem,
-    op_of,
-    shown,
+    make_op,
+    parse_event,
+    parse_header,
+    quote_value,
 )
 
 _STRING_KEYS: Final = re.compile(rb'[\[(]?\s*\{\s*"(?:[^"\\]|\\.)*"(?:\s*:(?!true|false|null)[a-zA-Z]|\s+[^\s:])')
@@ -112,8 +112,8 @@ def read_history(path: Path, changes: Mapping[str, Any] | None = None, preferred
     Raises:
         HistoryError: one sentence that names the file, the line, what was found and what was wanted.
     """
-    is_folder = folder_of(path) is not None
-    path = file_of(path)
+    is_folder = find_run_folder(path) is not None
+    path = find_history_file(path)
     changes = changes or {}
     try:
         history = _read_long(path, changes) if size_of(path) >= LONG else None
@@ -126,7 +126,7 @@ def read_history(path: Path, changes: Mapping[str, Any] | None = None, preferred
         raise HistoryError(f"{path}: the history cannot be read: {error.strerror}.") from error
     try:
         file = _parse(path, raw.removeprefix(_BOM), _OWN_FIELDS if is_folder else ())
-        return _build_history(file, changed(path, file.header, changes), preferred)
+        return _build_history(file, override_header(path, file.header, changes), preferred)
     except _LineError as error:
         if is_folder and path.is_symlink():  # a stranger's link may point to a secret, which must not be quoted
             raise HistoryError(f"{path} is a link to a file that is no history from line {error.line} on.") from error
@@ -135,7 +135,7 @@ def read_history(path: Path, changes: Mapping[str, Any] | None = None, preferred
         raise HistoryError(f"{path}: {error}.") from error
 
 
-def changed(path: Path, header: Header, changes: Mapping[str, Any]) -> Header:
+def override_header(path: Path, header: Header, changes: Mapping[str, Any]) -> Header:
     """Override fields of a header, and validate the result.
 
     Args:
@@ -177,7 +177,7 @@ def _is_json_lines(start: bytes) -> bool:
     return re.match(rb'\s*\{\s*(["}]|$)', start) is not None and not _STRING_KEYS.match(start.lstrip())
 
 
-def top_of(path: Path) -> tuple[Header | None, int] | None:
+def read_header(path: Path) -> tuple[Header | None, int] | None:
     """Return the header of a JSON lines file and the byte offset of its events; None for other formats.
 
     Raises:
@@ -188,8 +188,8 @@ def top_of(path: Path) -> tuple[Header | None, int] | None:
     text = first.removeprefix(_BOM)
     if not _is_json_lines(text):
         return None
-    fields = decoded(text)
-    return (header_of(fields), len(first)) if is_header(fields) else (None, len(first) - len(text))
+    fields = decode_json(text)
+    return (parse_header(fields), len(first)) if is_header(fields) else (None, len(first) - len(text))
 
 
 def _read_long(path: Path, changes: Mapping[str, Any]) -> History | None:
@@ -197,13 +197,13 @@ def _read_long(path: Path, changes: Mapping[str, Any]) -> History | None:
     from splitbrain.harness.history.columnar import read_columns
 
     try:
-        top = top_of(path)
+        top = read_header(path)
     except MalformedError:
         return None
-    return read_columns(path, top[1], changed(path, top[0] or Header(), changes)) if top else None
+    return read_columns(path, top[1], override_header(path, top[0] or Header(), changes)) if top else None
 
 
-def folder_of(path: Path) -> Path | None:
+def find_run_folder(path: Path) -> Path | None:
     """The run directory that a path is, or the run folder of Jepsen whose history it is; None for any other file."""
     if path.is_dir():
         return path
@@ -213,7 +213,7 @@ def folder_of(path: Path) -> Path | None:
     return None
 
 
-def file_of(path: Path) -> Path:
+def find_history_file(path: Path) -> Path:
     """Find the history file in a splitbrain or Jepsen run directory. Any other path is returned unchanged."""
     if not path.is_dir():
         return path
@@ -258,18 +258,22 @@ def _describe_folder(path: Path) -> str:
 
 def _read_lines(path: Path, raw: bytes) -> _ParsedFile:
     """One JSON object per line; the first may be a header."""
-    whole, cut = without_cut_line(raw)
+    whole, cut = drop_cut_line(raw)
     start = len(whole) - len(whole.lstrip())
     first = whole.count(b"\n", 0, start) + 1
     text, _, rest = whole[start:].partition(b"\n")
     header = _parse_header(first, text) if text else None
     body, line = (whole[start:], first) if header is None else (rest, first + 1)
-    events, broken = events_in(body, line)
+    events, broken = decode_event_lines(body, line)
     if cut and not events and header is None:
         raise _LineError(1, "there is not one whole operation in the file; wanted a history")
-    truncated = cut_off(path, whole.count(b"\n") + 1, len(events)) if cut else ""
+    truncated = describe_truncation(path, whole.count(b"\n") + 1, len(events)) if cut else ""
     return _ParsedFile(
-        events, lambda position: line_of(body.split(b"\n"), line, position), header or Header(), broken, truncated
+        events,
+        lambda position: find_event_line(body.split(b"\n"), line, position),
+        header or Header(),
+        broken,
+        truncated,
     )
 
 
@@ -280,7 +284,7 @@ def _read_array(raw: bytes) -> _ParsedFile:
     except UNREADABLE as error:
         byte = re.search(r"\(byte (\d+)\)", str(error))
         line = raw.count(b"\n", 0, int(byte[1]) if byte else len(raw)) + 1
-        raise _LineError(line, f"this is not a whole JSON array: {json_problem(error)}") from error
+        raise _LineError(line, f"this is not a whole JSON array: {describe_json_error(error)}") from error
     elements: list[tuple[int, bytes]] = []
     end = 0
     line = 1
@@ -293,11 +297,11 @@ def _read_array(raw: bytes) -> _ParsedFile:
         line += text.count(b"\n")
     header = _parse_header(*elements[0]) if elements else None
     body = elements[header is not None :]
-    events, broken = events_of(body)
+    events, broken = decode_events(body)
     return _ParsedFile(events, lambda position: body[position][0], header or Header(), broken)
 
 
-def without_cut_line(raw: bytes) -> tuple[bytes, bool]:
+def drop_cut_line(raw: bytes) -> tuple[bytes, bool]:
     """The text up to its last whole line, and whether something was left out."""
     end = raw.rfind(b"\n") + 1
     if not raw[end:].strip():
@@ -311,7 +315,7 @@ def without_cut_line(raw: bytes) -> tuple[bytes, bool]:
     return raw, False
 
 
-def line_of(lines: Iterable[bytes], first: int, position: int) -> int:
+def find_event_line(lines: Iterable[bytes], first: int, position: int) -> int:
     """Return the line number of an event, skipping blank lines.
 
     Args:
@@ -323,7 +327,7 @@ def line_of(lines: Iterable[bytes], first: int, position: int) -> int:
     return next(islice(filled, position, None))
 
 
-def cut_off(path: Path, line: int, count: int) -> str:
+def describe_truncation(path: Path, line: int, count: int) -> str:
     """Format `History.truncated` for the file `path` that ends inside `line`, after `count` complete events."""
     return f"{encodable(path.name)} was cut off inside line {line}; events kept: the {count} before it."
 
@@ -331,8 +335,8 @@ def cut_off(path: Path, line: int, count: int) -> str:
 def _parse_header(line: int, text: bytes) -> Header | None:
     """The header in the first line, or None when that is an operation."""
     try:
-        fields = decoded(text)
-        return header_of(fields) if is_header(fields) else None
+        fields = decode_json(text)
+        return parse_header(fields) if is_header(fields) else None
     except MalformedError as error:
         raise _LineError(line, error) from error
 
@@ -356,7 +360,7 @@ def _read_edn(path: Path, raw: bytes, ignored: Sequence[str]) -> _ParsedFile:
         header = _parse_header(1, raw.partition(b"\n")[0].removeprefix(EDN_HEADER))
     elif operations and is_header(operations[0]):
         try:
-            header = header_of(operations[0])
+            header = parse_header(operations[0])
         except MalformedError as error:
             raise _LineError(line(edn.start(operations[0])), error) from error
         operations = operations[1:]
@@ -367,12 +371,12 @@ def _read_edn(path: Path, raw: bytes, ignored: Sequence[str]) -> _ParsedFile:
             for name in ignored:
                 fields.pop(name, None)
         try:
-            events.append(event_of(fields))
+            events.append(parse_event(fields))
         except MalformedError as error:
             file.broken = (line(edn.start(fields)), error)
             break
     file.lines = _find_lines(text, map(edn.start, operations[: len(events)]))
-    file.truncated = "" if edn.cut_at is None else cut_off(path, line(edn.cut_at), len(events))
+    file.truncated = "" if edn.cut_at is None else describe_truncation(path, line(edn.cut_at), len(events))
     return file
 
 
@@ -397,7 +401,7 @@ def _read_text(path: Path, raw: bytes) -> _ParsedFile:
         start = raw.lstrip()
         raise _LineError(
             raw.count(b"\n", 0, len(raw) - len(start)) + 1,
-            f"found {shown(start[:4096])}; wanted a history: one JSON operation per line, a JSON array of operations,"
+            f"found {quote_value(start[:4096])}; wanted a history: one JSON operation per line, a JSON array of operations,"
             " or Jepsen's history.edn, history.txt or jepsen.log",
         )
     try:
@@ -408,7 +412,7 @@ def _read_text(path: Path, raw: bytes) -> _ParsedFile:
         last = text.rstrip().count("\n") + 1
         raise _LineError(last, "this log of Jepsen ends before any operation, so there is nothing to judge")
     header = Header(fail_cas="mismatch") if parsed.is_porcupines else Header()
-    truncated = "" if parsed.cut_line is None else cut_off(path, parsed.cut_line, len(parsed.events))
+    truncated = "" if parsed.cut_line is None else describe_truncation(path, parsed.cut_line, len(parsed.events))
     return _ParsedFile(parsed.events, parsed.lines.__getitem__, header, truncated=truncated, lines=parsed.lines)
 
 
@@ -422,11 +426,11 @@ def _build_history(file: _ParsedFile, header: Header, preferred: Sequence[str]) 
         _LineError: The history is malformed.
     """
     try:
-        events, has_ties = normalize.order(file.events)
+        events, has_ties = normalize.sort_events(file.events)
         is_reordered = bool(file.broken) and any(event.index != position for position, event in enumerate(events))
-        events, header = _interpret(normalize.with_names(events), header, preferred)
+        events, header = _interpret(normalize.name_transactions(events), header, preferred)
         recorded = len(events)
-        events, unordered = normalize.with_invocations(events)
+        events, unordered = normalize.add_invocations(events)
         if len(events) > recorded and not unordered and normalize.is_ordered_by_time(file.events):
             events, has_ties = order_by_time(events)
     except normalize.ArrangementError as error:
@@ -450,7 +454,7 @@ def _interpret(
 ) -> tuple[list[WrittenEvent], Header]:
     """Return the events in our form and with their keys, and the header with their model, unless that stays open."""
     if header.splitbrain:
-        events = normalize.with_keys(events)
+        events = normalize.split_keys(events)
         return events, msgspec.structs.replace(header, model=header.model or guess_model(events).model)
     from splitbrain.harness.history.foreign.adapt import adapt
 
@@ -467,7 +471,7 @@ def _validate(file: _ParsedFile, events: list[WrittenEvent], header: Header) -> 
         try:
             valid = check.take(event)
         except MalformedError as error:
-            separated = normalize.apart(events) if isinstance(error, OverlapError) else None
+            separated = normalize.separate_overlaps(events) if isinstance(error, OverlapError) else None
             if separated is None:
                 raise _LineError(file.line(event.index), error) from error
             return _validate(file, separated, header)
@@ -480,5 +484,5 @@ def _validate(file: _ParsedFile, events: list[WrittenEvent], header: Header) -> 
                 unknown += [call] * (valid.type != "fail")
             else:
                 ops[call] = msgspec.structs.replace(ops[call], value=valid.value)
-        ops.append(op_of(valid, position))
+        ops.append(make_op(valid, position))
     return ops, tuple(sorted([*unknown, *valueless.values()]))

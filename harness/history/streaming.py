@@ -24,15 +24,22 @@ from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history.files import open_history
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import Op
-from splitbrain.harness.history.reader import changed, cut_off, file_of, line_of, top_of, without_cut_line
+from splitbrain.harness.history.reader import (
+    describe_truncation,
+    drop_cut_line,
+    find_event_line,
+    find_history_file,
+    override_header,
+    read_header,
+)
 from splitbrain.harness.history.validate import (
     EventCheck,
     MalformedError,
     SequenceError,
     WrittenEvent,
-    events_in,
+    decode_event_lines,
     is_pair,
-    op_of,
+    make_op,
     shows_keys,
 )
 
@@ -53,7 +60,7 @@ class EventStream:
     """
 
     def __init__(self, path: Path, changes: Mapping[str, Any] | None = None, block_bytes: int = BLOCK_BYTES) -> None:
-        self.path = path = file_of(path)
+        self.path = path = find_history_file(path)
         self.count = 0
         self.truncated = ""
         self._block_bytes = block_bytes
@@ -61,14 +68,14 @@ class EventStream:
             raise StreamError("it is a pipe, which can be read only once")
         try:
             with self._open():
-                top = top_of(path)
+                top = read_header(path)
         except MalformedError as error:
             raise self._error(1, error) from error
         if top is None:
             raise StreamError("it does not begin with one JSON operation per line")
         header, self._skip = top
         self._line = self._first = 1 + (header is not None)
-        self.header = changed(path, header or Header(), changes or {})
+        self.header = override_header(path, header or Header(), changes or {})
         self._check = EventCheck(self.header, lambda index: f"line {self._line_of(index)}")
         self._index = 0
         self._time: int | None = -1  # None once an event has none
@@ -93,9 +100,9 @@ class EventStream:
                 rest = rest_of_block
                 yield self._decode(text)
                 self._line += text.count(b"\n") + 1
-            whole, cut = without_cut_line(rest)
+            whole, cut = drop_cut_line(rest)
             if cut:
-                self.truncated = cut_off(self.path, self._line, self.count)
+                self.truncated = describe_truncation(self.path, self._line, self.count)
             elif whole.strip():
                 yield self._decode(whole)
 
@@ -109,7 +116,7 @@ class EventStream:
 
     def _decode(self, text: bytes) -> list[Op]:
         """Decode and validate whole lines."""
-        events, broken = events_in(text, self._line)
+        events, broken = decode_event_lines(text, self._line)
         take = self._check.take
         ops = list[Op]()
         for event in events:
@@ -126,7 +133,7 @@ class EventStream:
             if event.value is msgspec.UNSET:
                 if event.f == "write" and event.type == "invoke":
                     raise StreamError("the value of a write is not known")
-                ops.append(op_of(event, self.count))
+                ops.append(make_op(event, self.count))
             elif type(event.value) is list and event.key is None and shows_keys(event.f, event.type, event.value):
                 raise StreamError("its values may be [key, value]")
             else:
@@ -162,7 +169,7 @@ class EventStream:
     def _line_of(self, position: int) -> int:
         with self._open() as file:
             file.seek(self._skip)
-            return line_of(file, self._first, position)
+            return find_event_line(file, self._first, position)
 
     def _error(self, line: int, problem: object) -> HistoryError:
         return HistoryError(f"{self.path}, line {line}: {problem}.")

@@ -1,6 +1,6 @@
 """Defines a well-formed history. Every reader applies this definition.
 
-    event = event_of({"process": 0, "type": "ok", "f": "read", "value": 3})     # checks the types of the fields
+    event = parse_event({"process": 0, "type": "ok", "f": "read", "value": 3})     # checks the types of the fields
     EventCheck(header, place).take(event)                                       # checks sequence and value
 
 The rules, in the order in which they are applied:
@@ -98,7 +98,7 @@ _EVENT_FIELDS: Final = frozenset({"process", "type", "f"})
 _HEADER_FIELDS: Final = frozenset(Header.__struct_fields__)
 
 
-def header_of(fields: dict[str, Any]) -> Header:
+def parse_header(fields: dict[str, Any]) -> Header:
     """Build a header from decoded JSON.
 
     Raises:
@@ -118,7 +118,7 @@ def check_header(header: Header) -> None:
     initial = _INITIAL.get(header.model, ANYTHING)
     if header.initial is not None and not initial.allows(header.initial):
         raise MalformedError(
-            f"the initial state of a {header.model} must be {initial.text}, not {shown(header.initial)}"
+            f"the initial state of a {header.model} must be {initial.text}, not {quote_value(header.initial)}"
         )
     if header.level not in ("", (), "none"):
         from splitbrain.harness.history.levels import describe_unknown, level_of
@@ -127,14 +127,16 @@ def check_header(header: Header) -> None:
             raise MalformedError(describe_unknown(header.level if isinstance(header.level, str) else header.level[0]))
 
 
-def event_of(fields: Any) -> WrittenEvent:
+def parse_event(fields: Any) -> WrittenEvent:
     """Build an event from decoded JSON.
 
     Raises:
         MalformedError: A field has an invalid value.
     """
     if not isinstance(fields, dict):
-        raise MalformedError(f"an event is an object with fields such as process, type and f, not {shown(fields)}")
+        raise MalformedError(
+            f"an event is an object with fields such as process, type and f, not {quote_value(fields)}"
+        )
     fields = dict(fields)
     for name in ("error", "node"):  # other tools put any JSON value here
         if not isinstance(fields.get(name), str | None):
@@ -145,7 +147,7 @@ def event_of(fields: Any) -> WrittenEvent:
     return _convert(fields, WrittenEvent)
 
 
-def op_of(event: WrittenEvent, index: int) -> Op:
+def make_op(event: WrittenEvent, index: int) -> Op:
     """Convert an event to an `Op` with the given index. A missing value becomes None."""
     return Op(
         index,
@@ -175,10 +177,12 @@ def _convert(fields: dict[str, Any], kind: type[_Kind]) -> _Kind:
         match = re.search(r"`\$\.(\w+\??)", str(error))
         assert match is not None, error
         name = match[1]
-        raise MalformedError(f"the {name} must be {_WANTED.get(name, 'a name')}, not {shown(fields[name])}") from error
+        raise MalformedError(
+            f"the {name} must be {_WANTED.get(name, 'a name')}, not {quote_value(fields[name])}"
+        ) from error
 
 
-def decoded(text: bytes) -> Any:
+def decode_json(text: bytes) -> Any:
     """Decode a JSON text.
 
     Raises:
@@ -187,32 +191,34 @@ def decoded(text: bytes) -> Any:
     try:
         value = msgspec.json.decode(text)
     except UNREADABLE as error:
-        raise MalformedError(f"this is not JSON ({json_problem(error)}): {shown(text)}") from error
+        raise MalformedError(f"this is not JSON ({describe_json_error(error)}): {quote_value(text)}") from error
     if (name := find_repeated_name(text)) is not None:
-        raise MalformedError(f"an object has the field {shown(name)} twice, so it is ambiguous: {shown(text)}")
+        raise MalformedError(
+            f"an object has the field {quote_value(name)} twice, so it is ambiguous: {quote_value(text)}"
+        )
     return value
 
 
-def events_in(text: bytes, line: int) -> tuple[list[WrittenEvent], Broken | None]:
+def decode_event_lines(text: bytes, line: int) -> tuple[list[WrittenEvent], Broken | None]:
     """Decode whole lines, stopping at the first malformed one. `line` is the number of the first line."""
     if not may_repeat_names(text):
         with suppress(*UNREADABLE):
             return _EVENTS.decode_lines(text), None
-    return events_of((number, row) for number, row in enumerate(text.split(b"\n"), line) if row.strip())
+    return decode_events((number, row) for number, row in enumerate(text.split(b"\n"), line) if row.strip())
 
 
-def events_of(texts: Iterable[tuple[int, bytes]]) -> tuple[list[WrittenEvent], Broken | None]:
+def decode_events(texts: Iterable[tuple[int, bytes]]) -> tuple[list[WrittenEvent], Broken | None]:
     """Decode (line number, JSON text) pairs, stopping at the first malformed one."""
     events: list[WrittenEvent] = []
     for line, text in with_checkpoints(texts):
         try:
-            events.append(event_of(decoded(text)))
+            events.append(parse_event(decode_json(text)))
         except MalformedError as error:
             return events, (line, error)
     return events, None
 
 
-def json_problem(error: Exception) -> str:
+def describe_json_error(error: Exception) -> str:
     """Describe a JSON decoding error in a few words."""
     if isinstance(error, UnicodeDecodeError):
         return "a byte that is not UTF-8"
@@ -221,7 +227,7 @@ def json_problem(error: Exception) -> str:
     return str(error).removeprefix("JSON is malformed: ").lower()
 
 
-def shown(value: Any) -> str:
+def quote_value(value: Any) -> str:
     """Format a value for an error message: one short line without control characters."""
     text = value if isinstance(value, bytes) else msgspec.json.encode(value)
     line = " ".join(text.decode("utf-8", errors="replace").split())
@@ -381,7 +387,7 @@ _INITIAL: Final[Mapping[str, Need]] = {
 """The requirement on each model's initial state. Null is always allowed, and means empty."""
 
 
-def functions_of(model: str) -> Functions:
+def find_functions(model: str) -> Functions:
     """Return the functions of a built-in or plug-in model. An empty result allows any function."""
     if model in MODELS or not model:
         return MODELS.get(model, {})
@@ -448,7 +454,7 @@ class EventCheck:
     """
 
     def __init__(self, header: Header, place: Callable[[int], str]) -> None:
-        self.model, self.functions = header.model, functions_of(header.model)
+        self.model, self.functions = header.model, find_functions(header.model)
         self._nil_reads = header.nil_reads
         self._place = place
         self._running: dict[int | str, WrittenEvent] = {}
@@ -511,14 +517,14 @@ class EventCheck:
         what = f"{'an' if f[0] in 'aeiou' else 'a'} {f}{' that succeeded' if kind == 'ok' else ''}"
         if value is msgspec.UNSET:
             return f"{what} needs {need.text} as its value, and this one has none"
-        return f"the value of {what} must be {need.text}, not {shown(value)}"
+        return f"the value of {what} must be {need.text}, not {quote_value(value)}"
 
     def describe_other_scans(self, f: str, asked: Any, answered: Any) -> str:
         """Say how the scans that a well-formed operation `f` `answered` differ from those `asked`; "" if they don't."""
         if not self._may_scan(f) or list_queries(asked) == list_queries(answered):
             return ""
-        wanted = shown(list_queries(asked))
-        found = shown(list_queries(answered))
+        wanted = quote_value(list_queries(asked))
+        found = quote_value(list_queries(answered))
         return f"a txn must read the ranges and predicates of its invocation, {wanted}, not {found}"
 
     def _may_scan(self, f: str) -> bool:
@@ -542,4 +548,4 @@ class EventCheck:
         others = [model for model in others if MODELS[model].keys() >= self.functions.keys()] or others
         hint = f"; --model {' or '.join(others)} has it" if others else ""
         known = ", ".join(self.functions)
-        return f"the operation is called {shown(f.encode())}, but a {self.model} has only {known}{hint}"
+        return f"the operation is called {quote_value(f.encode())}, but a {self.model} has only {known}{hint}"

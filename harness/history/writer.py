@@ -93,20 +93,20 @@ def _format_fields(op: Op, pair: str | None) -> Iterator[tuple[str, str]]:
     if op.time is not None:
         yield "time", str(op.time)
     yield "type", f":{op.type}"
-    yield "process", f":{op.process}" if op.process == NEMESIS else edn(op.process)
-    yield "f", f":{op.f}" if _KEYWORD.match(op.f) else edn(op.f)
+    yield "process", f":{op.process}" if op.process == NEMESIS else format_edn(op.process)
+    yield "f", f":{op.f}" if _KEYWORD.match(op.f) else format_edn(op.f)
     if op.value is not msgspec.UNSET:
-        yield "value", (pair or "") * keyed + edn(value, steps=op.f == "txn")
+        yield "value", (pair or "") * keyed + format_edn(value, steps=op.f == "txn")
     elif op.key is not None:
-        yield "key", edn(op.key)
+        yield "key", format_edn(op.key)
     for name in ("node", "session", "version", "error", "token", "applied"):
         if (given := getattr(op, name)) is not None:
-            yield name, edn(given)
+            yield name, format_edn(given)
     if op.final:
         yield "final?", "true"
 
 
-def edn(value: Any, *, steps: bool = False) -> str:
+def format_edn(value: Any, *, steps: bool = False) -> str:
     """A JSON value as EDN. With `steps`, the first word of each step of a transaction is a keyword."""
     if value is None:
         return "nil"
@@ -117,11 +117,11 @@ def edn(value: Any, *, steps: bool = False) -> str:
     if isinstance(value, str):
         return json.dumps(value, ensure_ascii=False)
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{edn(key)} {edn(item)}" for key, item in value.items()) + "}"
-    return "[" + " ".join(map(_format_step if steps else edn, value)) + "]"
+        return "{" + ", ".join(f"{format_edn(key)} {format_edn(item)}" for key, item in value.items()) + "}"
+    return "[" + " ".join(map(_format_step if steps else format_edn, value)) + "]"
 
 
 def _format_step(step: Any) -> str:
     if isinstance(step, list) and step and isinstance(step[0], str) and step[0] in _STEP_FUNCTIONS:
-        return "[" + " ".join([f":{step[0]}", *map(edn, step[1:])]) + "]"
-    return edn(step)
+        return "[" + " ".join([f":{step[0]}", *map(format_edn, step[1:])]) + "]"
+    return format_edn(step)

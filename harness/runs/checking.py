@@ -154,7 +154,7 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
         UsageError, HistoryError: The options or the history are wrong.
         BudgetError: Time ran out while reading the history.
     """
-    from splitbrain.harness.history.reader import folder_of
+    from splitbrain.harness.history.reader import find_run_folder
 
     path = options.path
     if options.sessions:
@@ -177,7 +177,7 @@ def check(options: CheckOptions, progress: Progress) -> Checked:
             return _check_run(run, options, progress)
         budget = options.new_budget(progress)
         file = run.history_path if run is not None else path
-        if run is None and (folder := folder_of(file)) is not None:
+        if run is None and (folder := find_run_folder(file)) is not None:
             history, result = _check_folder(folder, options, budget)
         else:
             history = judge.read_within(budget, file, load, file, options)
@@ -321,11 +321,11 @@ def _check_stream(options: CheckOptions, progress: Progress) -> Result | None:
 def _is_large_session_history(path: Path, model: str | None) -> bool:
     if not path.is_file() or size_of(path) < STREAM_BYTES:
         return False
-    from splitbrain.harness.history.reader import top_of
+    from splitbrain.harness.history.reader import read_header
     from splitbrain.harness.history.validate import MalformedError
 
     try:
-        header, _ = top_of(path) or (None, 0)
+        header, _ = read_header(path) or (None, 0)
     except MalformedError:
         return False
     return (model or (header.model if header else "")) == suites.SESSION
@@ -341,9 +341,9 @@ def load(path: Path, options: CheckOptions, preferred: Sequence[str] = ()) -> Hi
     history = _load_long_transactions(path, options) or read_history(path, options.header_fields(), preferred)
     history = _with_plain_level(history.with_relative_times())
     if DRAIN in history.operations.fs and _wants_dequeues(history.header, options):
-        from splitbrain.harness.history.drains import drained
+        from splitbrain.harness.history.drains import expand_drains
 
-        return History(history.header, drained(history.events), history.truncated)
+        return History(history.header, expand_drains(history.events), history.truncated)
     return history
 
 

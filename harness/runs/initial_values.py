@@ -18,9 +18,9 @@ from splitbrain.harness.history import History
 from splitbrain.harness.history.foreign.initial_value import find_initial_value
 from splitbrain.harness.history.foreign.jepsen_folder import LOG, RESULTS, Folder, read_folder
 from splitbrain.harness.history.op import canonical
-from splitbrain.harness.history.reader import folder_of
+from splitbrain.harness.history.reader import find_run_folder
 from splitbrain.harness.history.result import Result
-from splitbrain.harness.history.validate import shown
+from splitbrain.harness.history.validate import quote_value
 
 Judged = tuple[History, Result]
 
@@ -37,20 +37,20 @@ def reconsider(history: History, violation: Result, path: Path, judge: Callable[
     value = find_initial_value(history.events)
     if value is None:
         return history, violation
-    folder_path = folder_of(path)
+    folder_path = find_run_folder(path)
     folder = Folder() if folder_path is None else read_folder(folder_path)
     if folder.initial is None:
         return history, violation
     header = msgspec.structs.replace(history.header, initial=value)
     other, result = judge(dataclasses.replace(history, header=header))
     if source := _find_support(folder, value):
-        note = f"Registers were taken to start at {shown(value)}, as the first reads and {source} suggest."
+        note = f"Registers were taken to start at {quote_value(value)}, as the first reads and {source} suggest."
         return other, msgspec.structs.replace(result, notes=(*result.notes, f"{note} --initial chooses another value."))
     if result.outcome == "violation":
         return history, violation
     reason = (
         f"This is a violation only if registers start empty, which the history does not say. None is found if they"
-        f" start at {shown(value)}: if they do, add --initial {shlex.quote(canonical(value).decode())}."
+        f" start at {quote_value(value)}: if they do, add --initial {shlex.quote(canonical(value).decode())}."
     )
     return history, msgspec.structs.replace(violation, reason=reason)
 

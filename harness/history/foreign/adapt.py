@@ -59,7 +59,7 @@ def adapt(events: list[WrittenEvent], header: Header, preferred: Sequence[str]) 
         events = jepsen_long_fork.rename_transactions(events)
     elif jepsen_versions.has_versions(events, functions):
         events = jepsen_versions.drop_versions(events)
-    events = normalize.with_keys(events)
+    events = normalize.split_keys(events)
     if model in EVENTUAL_MODELS or (not model and "add" in functions):
         events = final_reads.mark_after_silence(events)
     model = model or guess_model(events, preferred).model

@@ -21,7 +21,7 @@ import msgspec
 from msgspec.structs import replace
 
 from splitbrain.harness.history.foreign.edn import EdnError, read_edn
-from splitbrain.harness.history.validate import WrittenEvent, shown
+from splitbrain.harness.history.validate import WrittenEvent, quote_value
 
 _ACTIONS: Final = {
     "kill": "start-kill",
@@ -112,7 +112,9 @@ def _find_kind(value: Any) -> str:
 def _describe(f: str, answer: WrittenEvent) -> dict[str, Any]:
     """Build the value of a completion; see `harness.history.faults`."""
     value = None if answer.value is msgspec.UNSET else answer.value
-    fields: dict[str, Any] = {"evidence": f"Jepsen's nemesis answered {answer.f} with {answer.error or shown(value)}."}
+    fields: dict[str, Any] = {
+        "evidence": f"Jepsen's nemesis answered {answer.f} with {answer.error or quote_value(value)}."
+    }
     if f.startswith("stop-"):
         fields["all"] = True
     elif f == "start-partition":

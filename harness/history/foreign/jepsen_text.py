@@ -30,7 +30,7 @@ from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history.foreign.edn import EdnError, read_edn
 from splitbrain.harness.history.foreign.jepsen_kafka import NOT_RECORDED
 from splitbrain.harness.history.op import NEMESIS
-from splitbrain.harness.history.validate import WrittenEvent, shown
+from splitbrain.harness.history.validate import WrittenEvent, quote_value
 
 _LOGGER: Final = re.compile(r"\bjepsen\.(?:util|print)\b(?::| +-)?[ \t]+")
 _ANY_LOGGER: Final = re.compile(r"\b(?:INFO|WARN)\b.{0,200}\bjepsen\.[a-z]")
@@ -158,10 +158,10 @@ def _parse_time(prefix: str) -> datetime | None:
 
 def _parse_event(number: int, line: str, match: re.Match[str] | None) -> WrittenEvent:
     if match is None:
-        raise TextError(number, f"found {shown(line.encode())}; wanted a process, a type, a function and a value")
+        raise TextError(number, f"found {quote_value(line.encode())}; wanted a process, a type, a function and a value")
     is_nemesis = match["process"] == ":nemesis"
     if match["type"] not in _TYPES or not _PROCESS.fullmatch(match["process"]):
-        found = f"process {shown(match['process'].encode())} and type :{match['type']}"
+        found = f"process {quote_value(match['process'].encode())} and type :{match['type']}"
         raise TextError(number, f"found {found}; wanted a number or :nemesis, and :invoke, :ok, :fail or :info")
     kind: Any = match["type"]
     if is_nemesis:

@@ -7,7 +7,7 @@ import io
 from msgspec.structs import replace
 from rich.console import Console
 
-from splitbrain.harness.history.circumstances import possible
+from splitbrain.harness.history.circumstances import list_circumstances
 from splitbrain.harness.history.result import Claim, Counts, FaultHits, FaultProof, Gap, Result
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.ci.markdown import render_markdown
@@ -28,7 +28,9 @@ RESULT = Result(
     Counts(1, 1, 0, 0),
     (),
     faults=(FAULT,),
-    coverage=tuple(FaultHits(*circumstance, HITS.get(circumstance, 0)) for circumstance in possible(["kill"])),
+    coverage=tuple(
+        FaultHits(*circumstance, HITS.get(circumstance, 0)) for circumstance in list_circumstances(["kill"])
+    ),
 )
 GAPS = "leader catching up, recovering; old-leader; follower steady, electing, catching up"
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.history.writer import edn
+from splitbrain.harness.history.writer import format_edn
 from splitbrain.harness.randomness.streams import Random
 from tests.support.oracle.made_transactions import made
 from tests.support.oracle.sequential import OBJECTS, random_history
@@ -61,7 +61,7 @@ class File:
     def edn(self) -> str:
         """EDN has no header."""
         return "".join(
-            "{" + ", ".join(f":{name} {edn(value, steps=False)}" for name, value in fields.items()) + "}\n"
+            "{" + ", ".join(f":{name} {format_edn(value, steps=False)}" for name, value in fields.items()) + "}\n"
             for fields in self.events
         )
 

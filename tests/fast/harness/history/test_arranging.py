@@ -5,7 +5,7 @@ import json
 import pytest
 
 from splitbrain.harness.base.errors import HistoryError
-from splitbrain.harness.history.normalize import apart, with_invocations
+from splitbrain.harness.history.normalize import add_invocations, separate_overlaps
 from splitbrain.harness.history.op import NEMESIS
 from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.history.validate import WrittenEvent
@@ -100,7 +100,7 @@ def test_an_event_that_names_its_key_has_its_value_as_it_is(tmp_path):
 
 
 def test_each_completion_of_a_file_without_invocations_gets_one():
-    events, unordered = with_invocations(
+    events, unordered = add_invocations(
         [WrittenEvent(process=0, type="ok", f="txn", value=[["r", 1, 2]], version=(1, 2))]
     )
     assert [(op.type, op.value, op.version) for op in events] == [
@@ -114,7 +114,7 @@ def test_an_added_invocation_directly_follows_the_previous_operation_of_its_proc
     completions = [
         WrittenEvent(process=process, type="ok", f="write", value=value) for value, process in enumerate((0, 1, 0))
     ]
-    events, _ = with_invocations(completions)
+    events, _ = add_invocations(completions)
     assert [(op.process, op.type) for op in events] == [
         (0, "invoke"), (1, "invoke"), (0, "ok"), (0, "invoke"), (1, "ok"), (0, "ok"),
     ]  # fmt: skip
@@ -137,7 +137,9 @@ def test_values_tell_operations_of_one_function_apart():
     events = [
         WrittenEvent(process=0, type=kind, f="write", value=value) for kind, value in (("invoke", 1), ("invoke", 2))
     ]
-    assert [op.process for op in apart([*events, WrittenEvent(process=0, type="ok", f="write", value=2)])] == [0, 1, 1]
+    assert [
+        op.process for op in separate_overlaps([*events, WrittenEvent(process=0, type="ok", f="write", value=2)])
+    ] == [0, 1, 1]
 
 
 def test_transactions_are_paired_regardless_of_their_read_results():
@@ -145,7 +147,7 @@ def test_transactions_are_paired_regardless_of_their_read_results():
     returned = ([["r", 2, [7]]], [["append", 1, 5]], [["r", 1, [5]]])
     events = [WrittenEvent(process=0, f="txn", value=value) for value in invoked]
     events += [WrittenEvent(process=0, type="ok", f="txn", value=value) for value in returned]
-    assert [op.process for op in apart(events)] == [0, 1, 2, 2, 0, 1]
+    assert [op.process for op in separate_overlaps(events)] == [0, 1, 2, 2, 0, 1]
 
 
 TWO_READS = [WrittenEvent(process=0, f="read")] * 2
@@ -161,8 +163,8 @@ TWO_READS = [WrittenEvent(process=0, f="read")] * 2
     ids=["it may be either", "it fits neither", "both are open for ever"],
 )
 def test_an_ambiguous_completion_is_not_guessed(events):
-    assert apart(events) is None
+    assert separate_overlaps(events) is None
 
 
 def test_faults_stay_as_they_are():
-    assert apart([WrittenEvent(process=NEMESIS, type="info", f="kill")])[0].process == NEMESIS
+    assert separate_overlaps([WrittenEvent(process=NEMESIS, type="info", f="kill")])[0].process == NEMESIS

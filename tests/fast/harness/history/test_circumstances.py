@@ -11,9 +11,9 @@ from splitbrain.harness.history.circumstances import (
     RECOVERING_S,
     ROLES,
     Situation,
-    never_exercised,
-    possible,
-    struck,
+    count_hits,
+    list_circumstances,
+    list_untested,
 )
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -59,9 +59,9 @@ def test_a_fault_counts_once_for_each_role_and_only_with_proof() -> None:
         *hit(3),
         *hit(4, roles=7, phase=["electing"]),
     ]
-    counts = struck(fault_windows(events))
+    counts = count_hits(fault_windows(events))
     assert counts == {("kill", "leader", "steady"): 1, ("kill", "follower", "steady"): 2}
-    missing = never_exercised(["kill"], counts)
+    missing = list_untested(["kill"], counts)
     assert len(missing) == len(ROLES) * len(PHASES) - 1 - 2
-    assert ("kill", "leader", "electing") not in possible(["kill"])
+    assert ("kill", "leader", "electing") not in list_circumstances(["kill"])
     assert ("kill", "old-leader", "electing") in missing

@@ -10,7 +10,7 @@ from splitbrain.harness.history.answers import MALFORMED, AnswerCheck
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.history.validate import MODELS, EventCheck, shown
+from splitbrain.harness.history.validate import MODELS, EventCheck, quote_value
 
 
 def read(tmp_path, *events, **header):
@@ -143,6 +143,6 @@ def test_an_answer_for_another_range_is_recorded_as_malformed():
 
 
 def test_values_in_messages_are_shortened_and_escaped():
-    assert shown(b"\x1b]0;PWNED\x07 a\n\tb") == "\\u001b]0;PWNED\\u0007 a b"
-    assert shown("\x1b[2J\u202e") == '"\\u001b[2J\\u202e"'
-    assert len(shown("x" * 99)) == 61
+    assert quote_value(b"\x1b]0;PWNED\x07 a\n\tb") == "\\u001b]0;PWNED\\u0007 a b"
+    assert quote_value("\x1b[2J\u202e") == '"\\u001b[2J\\u202e"'
+    assert len(quote_value("x" * 99)) == 61

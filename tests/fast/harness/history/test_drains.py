@@ -11,7 +11,7 @@ from splitbrain.checkers.datatypes import TotalQueue
 from splitbrain.checkers.protocol import Budget
 from splitbrain.harness.base.errors import HistoryError
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.drains import drained
+from splitbrain.harness.history.drains import expand_drains
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.randomness.streams import Random
 from tests.support.oracle.rechecked import verify
@@ -19,7 +19,7 @@ from tests.support.oracle.rechecked import verify
 
 def answer(*lines: tuple[int, str, str, Any]) -> str:
     events = [Op(process=process, type=type_, f=f, value=value) for process, type_, f, value in lines]  # type: ignore[arg-type]  # types are written out
-    history = History(Header(), drained(events))
+    history = History(Header(), expand_drains(events))
     verdict = TotalQueue().check(history, Budget())
     assert verify(history, verdict) == []
     return verdict.answer

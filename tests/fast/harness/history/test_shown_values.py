@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.history.validate import shown
+from splitbrain.harness.history.validate import quote_value
 
 
 def test_invisible_characters_are_written_out_as_json_has_them() -> None:
-    assert shown("a\U000e0001\u202e") == '"a\\udb40\\udc01\\u202e"'
+    assert quote_value("a\U000e0001\u202e") == '"a\\udb40\\udc01\\u202e"'

@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.checkers.evidence import RecordedRun, weigh_claims
 from splitbrain.harness.history import Header, History
-from splitbrain.harness.history.effects import faults_of
+from splitbrain.harness.history.effects import assess_faults
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.plan import Plan
 
@@ -47,7 +47,7 @@ def test_a_node_that_answers_while_it_is_silenced_refutes_the_fault(kind: str) -
     assert reasons(*events) == [
         f"{kind}-1 did not stop n1: it answered the operation 'read' 0.30 s after the injection began."
     ]
-    [window] = faults_of(history(*events))
+    [window] = assess_faults(history(*events))
     assert not window.proven
     assert window.evidence[-1] == window.refutation
 
@@ -80,7 +80,7 @@ def test_a_kind_of_fault_is_ineffective_only_if_none_reached_the_servers() -> No
     assert reason == "No port fault reached the servers: no packet met it."
     both = [*fault("port", 1, [], **missed), *fault("port", 2, [], reached=True)]
     assert reasons(*both) == []
-    assert [window.proven for window in faults_of(history(*both))] == [False, True]
+    assert [window.proven for window in assess_faults(history(*both))] == [False, True]
 
 
 def test_a_fault_of_which_nothing_is_known_does_not_excuse_those_that_missed() -> None:

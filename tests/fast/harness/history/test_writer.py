@@ -8,7 +8,7 @@ from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.reader import read_history
-from splitbrain.harness.history.writer import edn, write_edn, write_jsonl
+from splitbrain.harness.history.writer import format_edn, write_edn, write_jsonl
 
 EVENTS = (
     Op(0, 5, 0, "invoke", "read", "k"),
@@ -50,7 +50,7 @@ def test_keyed_reads_are_written_as_jepsen_tuples():
 
 def test_steps_of_transactions_begin_with_keywords():
     steps = [["append", "x", 1], ["r", "y", [1, 2]], ["r", "append", None]]
-    assert edn(steps, steps=True) == '[[:append "x" 1] [:r "y" [1 2]] [:r "append" nil]]'
+    assert format_edn(steps, steps=True) == '[[:append "x" 1] [:r "y" [1 2]] [:r "append" nil]]'
 
 
 def test_transactions_come_back_as_they_were(tmp_path):
@@ -66,7 +66,7 @@ def test_transactions_come_back_as_they_were(tmp_path):
     [(None, "nil"), (True, "true"), (float("inf"), "##Inf"), ("\\\u2028", '"\\\\\u2028"'), ({"a": [1]}, '{"a" [1]}')],
 )
 def test_every_json_value_has_its_edn(value, text):
-    assert edn(value) == text
+    assert format_edn(value) == text
 
 
 def test_the_stream_stays_open_for_its_owner():
