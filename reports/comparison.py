@@ -16,7 +16,7 @@ from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Verdict
 from splitbrain.reports.story import Story
 from splitbrain.reports.summary import ANSWER_GLYPHS
-from splitbrain.reports.text import counted, inert, value_text
+from splitbrain.reports.text import format_count, format_value, sanitize
 
 Change = Literal["new", "resolved", "open", "untested"]
 LOAD: Final = frozenset({"seed", "check_budget_s"})
@@ -44,7 +44,7 @@ class Side:
 
 
 @dataclass(frozen=True)
-class Finding:
+class ComparedFinding:
     """A kind of anomaly: what each run shows of it, "" for nothing. `change` is seen from A to B."""
 
     headline: str
@@ -54,7 +54,7 @@ class Finding:
 
 
 @dataclass(frozen=True)
-class Promise:
+class ComparedVerdict:
     """What a checker says of each run: a sign and a sentence."""
 
     name: str
@@ -78,7 +78,7 @@ class Figure:
         if self.more_is_better:
             points = round(100 * (self.b - self.a))
             direction = "more" if points > 0 else "less"
-            return f"{counted(abs(points), 'point')} {direction} in B" if points else SAME
+            return f"{format_count(abs(points), 'point')} {direction} in B" if points else SAME
         if max(self.a, self.b) <= 0 or abs(self.b - self.a) < 0.1 * max(self.a, self.b):
             return SAME
         if self.a <= 0:
@@ -107,8 +107,8 @@ class Comparison:
     b: Side
     headline: str
     lead: str
-    findings: tuple[Finding, ...]
-    promises: tuple[Promise, ...]
+    findings: tuple[ComparedFinding, ...]
+    promises: tuple[ComparedVerdict, ...]
     figures: tuple[Figure, ...]
     settings: tuple[tuple[str, str, str], ...]
     versions: tuple[tuple[str, str, str], ...]
@@ -134,11 +134,11 @@ def compare(a: Side, b: Side) -> Comparison:
     )
 
 
-def _headline(findings: tuple[Finding, ...], a: Side, b: Side) -> str:
+def _headline(findings: tuple[ComparedFinding, ...], a: Side, b: Side) -> str:
     for change, words in (("new", "New in B"), ("resolved", "No longer in B"), ("open", "In both runs")):
         named = [finding.headline for finding in findings if finding.change == change]
         if named:
-            more = f", and {counted(len(named) - 1, 'more finding')}" if len(named) > 1 else ""
+            more = f", and {format_count(len(named) - 1, 'more finding')}" if len(named) > 1 else ""
             return f"{words}: {named[0][:1].lower()}{named[0][1:]}{more}"
     if a.result.outcome == b.result.outcome == "valid":
         return "Nothing found in either run"
@@ -153,7 +153,7 @@ def _lead(settings: tuple[tuple[str, str, str], ...], versions: tuple[tuple[str,
         differ = f"{len(names)} settings differ."
     else:
         differ = f"One setting differs: {names[0]}." if names else "No setting differs."
-    changed = f" {counted(len(versions), 'version')} changed." if versions else ""
+    changed = f" {format_count(len(versions), 'version')} changed." if versions else ""
     return f"Two runs with {seeds}. {differ}{changed}"
 
 
@@ -168,7 +168,7 @@ def _conclusive_checkers(a: Result, b: Result) -> set[str]:
     return {verdict.checker for verdict in b.verdicts if verdict.answer != "unknown"}
 
 
-def _findings(a: Story, b: Story, conclusive_in_b: set[str]) -> Iterator[Finding]:
+def _findings(a: Story, b: Story, conclusive_in_b: set[str]) -> Iterator[ComparedFinding]:
     """What is new in B first, then what both have, then what A alone has."""
     before, after = ({group.name: group for group in story.groups} for story in (a, b))
     found = []
@@ -177,21 +177,21 @@ def _findings(a: Story, b: Story, conclusive_in_b: set[str]) -> Iterator[Finding
         absent: Change = "resolved" if group.checker in conclusive_in_b else "untested"
         change: Change = "new" if name not in before else absent if name not in after else "open"
         a_text, b_text = (groups[name].text if name in groups else "" for groups in (before, after))
-        found.append(Finding(group.headline, a_text, b_text, change))
+        found.append(ComparedFinding(group.headline, a_text, b_text, change))
     return iter(sorted(found, key=lambda finding: ("new", "open", "untested", "resolved").index(finding.change)))
 
 
-def _promises(a: Result, b: Result) -> Iterator[Promise]:
+def _promises(a: Result, b: Result) -> Iterator[ComparedVerdict]:
     verdicts = [{verdict.checker: verdict for verdict in result.verdicts} for result in (a, b)]
     for name in dict.fromkeys([*verdicts[0], *verdicts[1]]):
         if any(side[name].role != "measure" for side in verdicts if name in side):  # measures are the figures
-            yield Promise(
-                inert(name, 60).replace("-", " ").capitalize(), *(_answer(side.get(name)) for side in verdicts)
+            yield ComparedVerdict(
+                sanitize(name, 60).replace("-", " ").capitalize(), *(_answer(side.get(name)) for side in verdicts)
             )
 
 
 def _answer(verdict: Verdict | None) -> tuple[str, str]:
-    return (ANSWER_GLYPHS[verdict.answer][0], inert(verdict.summary, 200)) if verdict else ("–", "not judged")
+    return (ANSWER_GLYPHS[verdict.answer][0], sanitize(verdict.summary, 200)) if verdict else ("–", "not judged")
 
 
 def _figures(a: Result, b: Result) -> Iterator[Figure]:
@@ -221,7 +221,7 @@ def _flat(plan: Mapping[str, Any]) -> dict[str, Any]:
 def _differences(a: Mapping[str, Any], b: Mapping[str, Any]) -> tuple[tuple[tuple[str, str, str], ...], int]:
     names = sorted({*a, *b})
     different = [name for name in names if a.get(name) != b.get(name)]
-    rows = tuple((inert(name, 60), _text(a.get(name)), _text(b.get(name))) for name in different)
+    rows = tuple((sanitize(name, 60), _text(a.get(name)), _text(b.get(name))) for name in different)
     return rows, len(names) - len(different)
 
 
@@ -230,4 +230,4 @@ def _text(value: Any) -> str:
         return "–"
     if isinstance(value, list) and len(value) < 9:
         return ", ".join(map(_text, value))
-    return inert(value, 80) if isinstance(value, str) else value_text(value, 80)
+    return sanitize(value, 80) if isinstance(value, str) else format_value(value, 80)

@@ -9,7 +9,7 @@ from typing import Final, Literal
 import msgspec
 
 from splitbrain.harness.history.verdict import FAILED
-from splitbrain.reports.text import count_text, counted
+from splitbrain.reports.text import format_count, format_number
 
 MUCH_LEFT: Final = 0.25
 """If more than this share of the faults has hardly had its turn, the report suggests a longer hunt."""
@@ -51,7 +51,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     tried: tuple[str, ...] = ()
 
 
-class Cell(msgspec.Struct, kw_only=True):
+class HuntCell(msgspec.Struct, kw_only=True):
     """The decided rounds in which a row's faults took effect under a column's value, and those with a finding."""
 
     rounds: int = 0
@@ -71,7 +71,7 @@ class Column(msgspec.Struct, frozen=True, kw_only=True):
         return f"{self.name} {self.value}"
 
 
-class Row(msgspec.Struct, frozen=True, kw_only=True):
+class HuntRow(msgspec.Struct, frozen=True, kw_only=True):
     """An episode, a kind of fault, or a crash point.
 
     Attributes:
@@ -88,11 +88,11 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     label: str = ""
     summary: str = ""
     drawn: int
-    total: Cell
-    cells: tuple[Cell, ...]
+    total: HuntCell
+    cells: tuple[HuntCell, ...]
 
 
-class Problem(msgspec.Struct, frozen=True, kw_only=True):
+class HuntProblem(msgspec.Struct, frozen=True, kw_only=True):
     """The first of some `rounds` that proved nothing for the same reason. `run` is "" if it was not kept."""
 
     round: int
@@ -143,10 +143,10 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
     findings: tuple[Finding, ...]
     learned: tuple[str, ...]
     columns: tuple[Column, ...]
-    rows: tuple[Row, ...]
+    rows: tuple[HuntRow, ...]
     faults_noun: str = ""
     blind_spots: tuple[str, ...]
-    problems: tuple[Problem, ...]
+    problems: tuple[HuntProblem, ...]
     repeated: int
     page: str
 
@@ -159,17 +159,17 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
             return "No round ended, so nothing was tested"
         if self.outcome == "harness":
             failed = sum(self.outcomes.get(outcome, 0) for outcome in FAILED)
-            rest = f"; nothing found in {counted(self.decided, 'decided round')}" if self.decided else ""
-            return f"{count_text(failed)} of {counted(self.rounds, 'round')} failed{rest}"
+            rest = f"; nothing found in {format_count(self.decided, 'decided round')}" if self.decided else ""
+            return f"{format_number(failed)} of {format_count(self.rounds, 'round')} failed{rest}"
         if not self.decided:
             return "No round reached a verdict"
         if self.outcome == "untested":
-            return f"Only {self.decided} of {counted(self.rounds, 'round')} reached a verdict"
-        nothing = f"Nothing found in {counted(self.decided, 'decided round')}"
+            return f"Only {self.decided} of {format_count(self.rounds, 'round')} reached a verdict"
+        nothing = f"Nothing found in {format_count(self.decided, 'decided round')}"
         return f"{nothing}; {self.describe_reach()}" if self.faults_noun else nothing
 
     @property
-    def fault_rows(self) -> list[Row]:
+    def fault_rows(self) -> list[HuntRow]:
         """The rows of episodes or kinds of faults."""
         return [row for row in self.rows if row.group == "faults"]
 
@@ -199,11 +199,13 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
 
     def describe_effort(self) -> str:
         """Say how much was done: "12 rounds in 95 s (1 untested, 11 valid): 24,000 operations, 70 faults"."""
-        outcomes = ", ".join(f"{count_text(count)} {outcome}" for outcome, count in self.outcomes.items())
-        rounds = f"{counted(self.rounds, 'round')} in {self.seconds:,.0f} s"
+        outcomes = ", ".join(f"{format_number(count)} {outcome}" for outcome, count in self.outcomes.items())
+        rounds = f"{format_count(self.rounds, 'round')} in {self.seconds:,.0f} s"
         if not self.rounds:
             return rounds
-        return f"{rounds} ({outcomes}): {counted(self.operations, 'operation')}, {counted(self.faults, 'fault')}"
+        return (
+            f"{rounds} ({outcomes}): {format_count(self.operations, 'operation')}, {format_count(self.faults, 'fault')}"
+        )
 
     def describe_gaps(self) -> list[str]:
         """Say what no decided round tested, and what no round could have shown."""
@@ -226,7 +228,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         if idle:
             sentences.append(f"Drawn, but never took effect in a decided round: {', '.join(idle)}.")
         if missed_points:
-            sentences.append(f"No crash yet at {missed_points} of {counted(len(points), 'crash point')}.")
+            sentences.append(f"No crash yet at {missed_points} of {format_count(len(points), 'crash point')}.")
         if untested:
             sentences.append(f"Not tested with: {', '.join(untested)}.")
         return [*sentences, *self.blind_spots]
@@ -236,6 +238,6 @@ def name_anomalies(findings: list[Finding]) -> str:
     """Such as "lost-write (in 3 rounds), stale-read"."""
     names = []
     for finding in findings:
-        often = f" (in {counted(finding.rounds, 'round')})" if finding.rounds > 1 else ""
+        often = f" (in {format_count(finding.rounds, 'round')})" if finding.rounds > 1 else ""
         names.append(f"{finding.anomaly}{often}")
     return ", ".join(names)

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, Literal, NamedTuple
 
 from splitbrain.harness.history.verdict import Verdict, answers_by_guarantee, flat
-from splitbrain.reports.text import count_text, counted
+from splitbrain.reports.text import format_count, format_number
 
 State = Literal["held", "broken", "unknown"]
 TRANSACTIONS: Final = "transactions"
@@ -21,7 +21,7 @@ TRANSACTIONS: Final = "transactions"
 IMPLIED: Final = "broken below"
 
 
-class Level(NamedTuple):
+class LatticeLevel(NamedTuple):
     """One level.
 
     Attributes:
@@ -47,87 +47,150 @@ class Kept(NamedTuple):
 
 
 OBJECTS: Final = (
-    Level("durability", "Durable", "what was acknowledged stays", 0, 0),
-    Level("linearizability", "Linearizable", "as if there were only one copy", 2, 0, ("sequential",)),
-    Level("sequential", "Sequential", "one order that all clients agree on", 2, 1, ("causal-convergent",)),
-    Level("causal-convergent", "Causal", "no effect is seen before its cause", 2, 2, ("pram", "writes-follow-reads")),
-    Level(
-        "pram", "PRAM", "each client’s work is seen in its order", 1, 3,
+    LatticeLevel("durability", "Durable", "what was acknowledged stays", 0, 0),
+    LatticeLevel("linearizability", "Linearizable", "as if there were only one copy", 2, 0, ("sequential",)),
+    LatticeLevel("sequential", "Sequential", "one order that all clients agree on", 2, 1, ("causal-convergent",)),
+    LatticeLevel(
+        "causal-convergent", "Causal", "no effect is seen before its cause", 2, 2, ("pram", "writes-follow-reads")
+    ),
+    LatticeLevel(
+        "pram",
+        "PRAM",
+        "each client’s work is seen in its order",
+        1,
+        3,
         ("read-your-writes", "monotonic-reads", "monotonic-writes"),
     ),
-    Level("read-your-writes", "Read your writes", "a client sees what it wrote", 0, 4),
-    Level("monotonic-reads", "Monotonic reads", "a client never goes back in time", 1, 4),
-    Level("monotonic-writes", "Monotonic writes", "a client’s writes keep their order", 2, 4),
-    Level("writes-follow-reads", "Writes follow reads", "an answer comes after its question", 3, 4),
-)  # fmt: skip
+    LatticeLevel("read-your-writes", "Read your writes", "a client sees what it wrote", 0, 4),
+    LatticeLevel("monotonic-reads", "Monotonic reads", "a client never goes back in time", 1, 4),
+    LatticeLevel("monotonic-writes", "Monotonic writes", "a client’s writes keep their order", 2, 4),
+    LatticeLevel("writes-follow-reads", "Writes follow reads", "an answer comes after its question", 3, 4),
+)
 ISOLATION: Final = (
-    Level(
-        "strict-serializable", "Strict serializable", "one after another, in real time", 2, 0,
+    LatticeLevel(
+        "strict-serializable",
+        "Strict serializable",
+        "one after another, in real time",
+        2,
+        0,
         ("strong-session-serializable", "strong-snapshot-isolation"),
     ),
-    Level(
-        "strong-session-serializable", "Session serializable", "one after another, as each client did them", 1, 0,
+    LatticeLevel(
+        "strong-session-serializable",
+        "Session serializable",
+        "one after another, as each client did them",
+        1,
+        0,
         ("serializable", "strong-session-snapshot-isolation"),
     ),
-    Level("serializable", "Serializable", "as if one after another", 0, 0, ("snapshot-isolation",)),
-    Level(
-        "strong-snapshot-isolation", "Strong snapshot", "snapshots in real time", 2, 1,
+    LatticeLevel("serializable", "Serializable", "as if one after another", 0, 0, ("snapshot-isolation",)),
+    LatticeLevel(
+        "strong-snapshot-isolation",
+        "Strong snapshot",
+        "snapshots in real time",
+        2,
+        1,
         ("strong-session-snapshot-isolation", "strong-read-committed"),
     ),
-    Level(
-        "strong-session-snapshot-isolation", "Session snapshot", "snapshots that see the client’s own work", 1, 1,
+    LatticeLevel(
+        "strong-session-snapshot-isolation",
+        "Session snapshot",
+        "snapshots that see the client’s own work",
+        1,
+        1,
         ("snapshot-isolation", "strong-session-parallel-snapshot-isolation"),
     ),
-    Level("snapshot-isolation", "Snapshot isolation", "reads see one moment", 0, 1, ("parallel-snapshot-isolation",)),
-    Level(
-        "strong-session-parallel-snapshot-isolation", "Session parallel",
-        "parallel snapshots that see the client’s own work", 1, 2,
+    LatticeLevel(
+        "snapshot-isolation", "Snapshot isolation", "reads see one moment", 0, 1, ("parallel-snapshot-isolation",)
+    ),
+    LatticeLevel(
+        "strong-session-parallel-snapshot-isolation",
+        "Session parallel",
+        "parallel snapshots that see the client’s own work",
+        1,
+        2,
         ("parallel-snapshot-isolation", "causal"),
     ),
-    Level(
-        "parallel-snapshot-isolation", "Parallel snapshot", "snapshots that may differ in order", 0, 2,
+    LatticeLevel(
+        "parallel-snapshot-isolation",
+        "Parallel snapshot",
+        "snapshots that may differ in order",
+        0,
+        2,
         ("causal-cerone",),
     ),
-    Level(
-        "causal", "Causal", "no effect is seen before its cause", 1, 3,
+    LatticeLevel(
+        "causal",
+        "Causal",
+        "no effect is seen before its cause",
+        1,
+        3,
         ("causal-cerone", "strong-session-read-atomic"),
     ),
-    Level("causal-cerone", "Causal by reads", "what a writer had read is seen too", 0, 3, ("read-atomic",)),
-    Level(
-        "strong-session-read-atomic", "Session read atomic", "whole transactions, and the client’s own work", 1, 4,
+    LatticeLevel("causal-cerone", "Causal by reads", "what a writer had read is seen too", 0, 3, ("read-atomic",)),
+    LatticeLevel(
+        "strong-session-read-atomic",
+        "Session read atomic",
+        "whole transactions, and the client’s own work",
+        1,
+        4,
         ("read-atomic", "monotonic-read-committed"),
     ),
-    Level("read-atomic", "Read atomic", "no transaction is seen in part", 0, 4, ("monotonic-atomic-view",)),
-    Level(
-        "monotonic-read-committed", "Monotonic committed", "a monotonic view, and commits in each client’s order", 1, 5,
+    LatticeLevel("read-atomic", "Read atomic", "no transaction is seen in part", 0, 4, ("monotonic-atomic-view",)),
+    LatticeLevel(
+        "monotonic-read-committed",
+        "Monotonic committed",
+        "a monotonic view, and commits in each client’s order",
+        1,
+        5,
         ("monotonic-atomic-view", "strong-session-read-committed"),
     ),
-    Level(
-        "monotonic-atomic-view", "Monotonic view", "a transaction that was seen stays seen", 0, 5,
+    LatticeLevel(
+        "monotonic-atomic-view",
+        "Monotonic view",
+        "a transaction that was seen stays seen",
+        0,
+        5,
         ("read-committed",),
     ),
-    Level(
-        "strong-read-committed", "Strong committed", "commits in real time", 2, 6,
+    LatticeLevel(
+        "strong-read-committed",
+        "Strong committed",
+        "commits in real time",
+        2,
+        6,
         ("strong-session-read-committed", "strong-read-uncommitted"),
     ),
-    Level(
-        "strong-session-read-committed", "Session committed", "commits in each client’s order", 1, 6,
+    LatticeLevel(
+        "strong-session-read-committed",
+        "Session committed",
+        "commits in each client’s order",
+        1,
+        6,
         ("read-committed", "strong-session-read-uncommitted"),
     ),
-    Level("read-committed", "Read committed", "nothing unfinished is read", 0, 6, ("read-uncommitted",)),
-    Level(
-        "strong-read-uncommitted", "Strong uncommitted", "writes keep real time", 2, 7,
+    LatticeLevel("read-committed", "Read committed", "nothing unfinished is read", 0, 6, ("read-uncommitted",)),
+    LatticeLevel(
+        "strong-read-uncommitted",
+        "Strong uncommitted",
+        "writes keep real time",
+        2,
+        7,
         ("strong-session-read-uncommitted",),
     ),
-    Level(
-        "strong-session-read-uncommitted", "Session uncommitted", "writes keep each client’s order", 1, 7,
+    LatticeLevel(
+        "strong-session-read-uncommitted",
+        "Session uncommitted",
+        "writes keep each client’s order",
+        1,
+        7,
         ("read-uncommitted",),
     ),
-    Level("read-uncommitted", "Read uncommitted", "writes keep one order", 0, 7),
-)  # fmt: skip
+    LatticeLevel("read-uncommitted", "Read uncommitted", "writes keep one order", 0, 7),
+)
 
 
-def levels_for(verdicts: Sequence[Verdict]) -> tuple[Level, ...]:
+def levels_for(verdicts: Sequence[Verdict]) -> tuple[LatticeLevel, ...]:
     """Return the hierarchy of levels that these verdicts belong to; empty for others, such as a queue's."""
     names = set(answers_by_guarantee(verdicts))
     # Objects can be causal too.
@@ -136,7 +199,7 @@ def levels_for(verdicts: Sequence[Verdict]) -> tuple[Level, ...]:
     return OBJECTS if names & {"linearizability", *(level.name for level in OBJECTS[2:])} else ()
 
 
-def states_of(verdicts: Sequence[Verdict]) -> dict[str, Kept]:
+def find_level_states(verdicts: Sequence[Verdict]) -> dict[str, Kept]:
     """What is known of each level, from the verdicts and from what the levels imply."""
     levels = levels_for(verdicts)
     judged = _isolation_states(verdicts) if levels is ISOLATION else _object_states(verdicts)
@@ -160,7 +223,7 @@ def states_of(verdicts: Sequence[Verdict]) -> dict[str, Kept]:
 
 def weakest_broken(verdicts: Sequence[Verdict]) -> list[str]:
     """The broken levels that imply no other broken one. Durability is neither weaker nor stronger, and is left out."""
-    broken = {name for name, kept in states_of(verdicts).items() if kept.state == "broken"} - {"durability"}
+    broken = {name for name, kept in find_level_states(verdicts).items() if kept.state == "broken"} - {"durability"}
     return [level.name for level in levels_for(verdicts) if level.name in broken and broken.isdisjoint(level.implies)]
 
 
@@ -174,7 +237,7 @@ def broken_promises(verdicts: Sequence[Verdict]) -> list[str]:
     return list(dict.fromkeys(broken))
 
 
-def undecided(states: Mapping[str, Kept]) -> Iterator[str]:
+def find_undecided(states: Mapping[str, Kept]) -> Iterator[str]:
     """Levels that a checker of their own could decide, the weakest first."""
     yield from (
         level.name for level in reversed(OBJECTS[2:]) if states.get(level.name, Kept("held")).state == "unknown"
@@ -212,13 +275,13 @@ def _describe_damage(verdict: Verdict) -> str:
         return share.replace(" ", "+ ", 1) if counts.get("lost_is_lower_bound") else share  # "at least" would not fit
     if not counts:
         # Without anomalies, it is a session guarantee that would hold by itself.
-        return counted(len(verdict.anomalies), "anomaly", "anomalies") if verdict.anomalies else "with another one"
+        return format_count(len(verdict.anomalies), "anomaly", "anomalies") if verdict.anomalies else "with another one"
     return _format_share(counts, "reads", "reads")
 
 
 def _format_share(counts: Mapping[str, int], total: str, noun: str) -> str:
-    anomalies = count_text(counts.get("anomalies", 0))
-    return f"{anomalies} of {count_text(counts[total])} {noun}" if total in counts else f"{anomalies} {noun}"
+    anomalies = format_number(counts.get("anomalies", 0))
+    return f"{anomalies} of {format_number(counts[total])} {noun}" if total in counts else f"{anomalies} {noun}"
 
 
 def _isolation_states(verdicts: Iterable[Verdict]) -> Iterator[tuple[str, Kept]]:
@@ -237,7 +300,7 @@ def _isolation_states(verdicts: Iterable[Verdict]) -> Iterator[tuple[str, Kept]]
             yield anomaly.guarantee, Kept("broken", anomaly.name)
 
 
-def implied_levels(name: str, levels: Sequence[Level] = ISOLATION) -> Iterator[str]:
+def implied_levels(name: str, levels: Sequence[LatticeLevel] = ISOLATION) -> Iterator[str]:
     """A level and all that it implies."""
     yield name
     for level in levels:

@@ -11,7 +11,7 @@ from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.triage import STATES, Triage, Triaged, likely_share
 from splitbrain.harness.history.verdict import FAILED
 from splitbrain.reports.story import Story
-from splitbrain.reports.text import counted, inert
+from splitbrain.reports.text import format_count, sanitize
 
 SEEN: Final = ("new", "open", "flaky")
 DETAIL_MAX: Final = 1500
@@ -28,11 +28,11 @@ def how_often(finding: Triaged) -> str:
 
 def describe_place(finding: Triaged) -> str:
     """Its configuration and fault, safe to print."""
-    return inert(f"{finding.configuration.key}, {finding.fault}")
+    return sanitize(f"{finding.configuration.key}, {finding.fault}")
 
 
 @dataclass(frozen=True)
-class Combination:
+class NightCombination:
     """The runs of one configuration under one fault in this night."""
 
     configuration: str
@@ -86,16 +86,16 @@ class NightSummary:
         """The first sentence."""
         new = self.triage.of("new")
         if new:
-            more = f", and {counted(len(new) - 1, 'more new finding')}" if len(new) > 1 else ""
-            return inert(f"{new[0].word.capitalize()}: {new[0].headline[:1].lower()}{new[0].headline[1:]}{more}")
+            more = f", and {format_count(len(new) - 1, 'more new finding')}" if len(new) > 1 else ""
+            return sanitize(f"{new[0].word.capitalize()}: {new[0].headline[:1].lower()}{new[0].headline[1:]}{more}")
         seen = [finding for finding in self.triage.of(*SEEN) if finding.tonight]
         counts = ((len(seen), "open finding"), (len(self.triage.of("untested")), "untested combination"))
         first = "Nothing new"
         if self.gaps:
-            more = f", and {counted(len(self.gaps) - 1, 'more gap')}" if len(self.gaps) > 1 else ""
+            more = f", and {format_count(len(self.gaps) - 1, 'more gap')}" if len(self.gaps) > 1 else ""
             opening = "Not all jobs passed" if self.gaps[0].state == "failed" else "Incomplete night"
-            first = f"{opening}: {inert(self.gaps[0].clause)}{more}"
-        return ", ".join([first, *(counted(number, noun) for number, noun in counts if number)])
+            first = f"{opening}: {sanitize(self.gaps[0].clause)}{more}"
+        return ", ".join([first, *(format_count(number, noun) for number, noun in counts if number)])
 
     @property
     def lead(self) -> str:
@@ -103,33 +103,33 @@ class NightSummary:
         combinations = self.combinations()
         failing = sum(one.failed > 0 for one in combinations)
         runs = sum(record.runs for record in self.records)
-        text = f"{counted(runs, 'run')} of {counted(len(combinations), 'combination')}."
+        text = f"{format_count(runs, 'run')} of {format_count(len(combinations), 'combination')}."
         if failing:
-            text += f" {counted(failing, 'combination')} had a violation."
+            text += f" {format_count(failing, 'combination')} had a violation."
         elif runs:
             text += " No run had a violation."
-        caveats = [inert(record.caveat) for record in self.records if record.caveat]
+        caveats = [sanitize(record.caveat) for record in self.records if record.caveat]
         if len(caveats) == 1:
             text += f" A hunt {caveats[0]}."
         elif caveats:
             text += f" {len(caveats)} hunts or shards of hunts did not try everything: one {caveats[0]}."
         if self.gaps:
-            text += f" The night is not shown to be clean: its evidence has {counted(len(self.gaps), 'gap')}."
+            text += f" The night is not shown to be clean: its evidence has {format_count(len(self.gaps), 'gap')}."
         if self.triage.dropped:
-            text += f" {counted(len(self.triage.dropped), 'combination')} of the night before did not run."
+            text += f" {format_count(len(self.triage.dropped), 'combination')} of the night before did not run."
         records = [record for record in self.records if record.kind != "bugs"]
         if self.exit_code("new") != 2:  # a run with a violation proved something, unless its gaps may fail the night
             records = [record for record in records if record.runs > 1 or not record.findings]
         undecided = sum(record.runs - record.decided for record in records)
-        return text + (f" {counted(undecided, 'run')} proved nothing." if undecided else "")
+        return text + (f" {format_count(undecided, 'run')} proved nothing." if undecided else "")
 
-    def combinations(self) -> Sequence[Combination]:
+    def combinations(self) -> Sequence[NightCombination]:
         """Configurations and faults, the most urgent first."""
         groups: dict[tuple[str, str], list[Record]] = {}
         for record in self.records:
             groups.setdefault(record.combination, []).append(record)
         found = [
-            Combination(*key, tuple(records), tuple(one for one in self.triage.findings if self._is_of(one, key)))
+            NightCombination(*key, tuple(records), tuple(one for one in self.triage.findings if self._is_of(one, key)))
             for key, records in groups.items()
         ]
         return sorted(found, key=lambda one: ((*STATES, "valid").index(one.state), one.configuration, one.fault))

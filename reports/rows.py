@@ -17,7 +17,7 @@ def has_times(operations: Operations) -> bool:
     return len(operations) > 0 and bool((operations.invoke_ns >= 0).all())
 
 
-def rows_of(operations: Operations, indices: Iterable[int]) -> list[int]:
+def find_rows(operations: Operations, indices: Iterable[int]) -> list[int]:
     """Row numbers of invocation indices, in history order; indices that are no invocation are left out."""
     wanted = np.array(sorted(set(indices)), dtype=np.int64)
     if not len(wanted) or not len(operations):
@@ -28,14 +28,14 @@ def rows_of(operations: Operations, indices: Iterable[int]) -> list[int]:
     return [int(row) for row in rows[inside & matches]]
 
 
-def status_of(operations: Operations, row: int) -> str:
+def read_status(operations: Operations, row: int) -> str:
     """Return "ok", "fail", "info", or "running" if the operation never completed."""
     if operations.completion[row] < 0:
         return "running"
     return {OK: "ok", FAIL: "fail"}.get(int(operations.status[row]), "info")
 
 
-def dependencies(anomaly: Anomaly | None) -> list[tuple[int, int, str, Any]]:
+def list_dependencies(anomaly: Anomaly | None) -> list[tuple[int, int, str, Any]]:
     """The dependencies between transactions that a certificate names, each as (earlier, later, type, object).
 
     Certificates of other guarantees, and those of plug-ins, may keep something else under the same name.
@@ -44,7 +44,7 @@ def dependencies(anomaly: Anomaly | None) -> list[tuple[int, int, str, Any]]:
     return [tuple(edge[:4]) for edge in edges if isinstance(edge, list | tuple) and len(edge) >= 4]
 
 
-def forcing_readers(anomaly: Anomaly | None) -> dict[tuple[int, int], int]:
+def find_forcing_readers(anomaly: Anomaly | None) -> dict[tuple[int, int], int]:
     """For each dependency (earlier, later) that a third transaction forces, the invocation of that transaction."""
     edges = () if anomaly is None else anomaly.certificate.get("edges", ())
     forced = [edge for edge in edges if isinstance(edge, list | tuple) and len(edge) >= 5 and edge[2] == "cm"]

@@ -9,7 +9,7 @@ from typing import Final
 
 from splitbrain.harness.history.result import FaultProof, Result
 from splitbrain.harness.history.verdict import Anomaly, Answer, Outcome, Verdict
-from splitbrain.reports.text import count_text, counted, duration_text, inert, name_text
+from splitbrain.reports.text import format_count, format_duration, format_name, format_number, sanitize
 
 GLYPHS: Final[dict[Outcome, tuple[str, str]]] = {
     "valid": ("✓", "[+]"),
@@ -49,7 +49,7 @@ def worst_first(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
     return sorted(verdicts, key=lambda verdict: _WORST_FIRST[verdict.answer])
 
 
-def findings(result: Result) -> list[NumberedAnomaly]:
+def list_findings(result: Result) -> list[NumberedAnomaly]:
     """Every stored anomaly: the worst of each checker, the second of each, and so on, so that none hides another.
 
     A composed verdict without anomalies of its own contributes those of its parts.
@@ -75,16 +75,20 @@ def anomaly_count(verdict: Verdict) -> int:
 
 def facts(result: Result) -> list[str]:
     """Seed, length and number of operations, as far as they are known."""
-    seed = [f"seed {name_text(result.plan['seed'], 24)}"] if "seed" in result.plan else []
-    length = [duration_text(result.duration_ns)] if result.duration_ns > 0 else []
-    return [*seed, *length, counted(result.counts.operations, "operation")]
+    seed = [f"seed {format_name(result.plan['seed'], 24)}"] if "seed" in result.plan else []
+    length = [format_duration(result.duration_ns)] if result.duration_ns > 0 else []
+    return [*seed, *length, format_count(result.counts.operations, "operation")]
 
 
 def outcomes(result: Result) -> str:
     """Format the number of operations with each outcome."""
     counts = result.counts
-    parts = [f"{count_text(counts.ok)} ok", f"{count_text(counts.fail)} fail", f"{count_text(counts.info)} info"]
-    return ", ".join([*parts, *([f"{count_text(counts.running)} never returned"] if counts.running else [])])
+    parts = [
+        f"{format_number(counts.ok)} ok",
+        f"{format_number(counts.fail)} fail",
+        f"{format_number(counts.info)} info",
+    ]
+    return ", ".join([*parts, *([f"{format_number(counts.running)} never returned"] if counts.running else [])])
 
 
 def fault_summary(result: Result) -> str:
@@ -92,29 +96,29 @@ def fault_summary(result: Result) -> str:
     if not result.faults:
         return "no faults"
     unproven = [fault for fault in result.faults if not fault.proven]
-    total = counted(len(result.faults), "fault")
+    total = format_count(len(result.faults), "fault")
     if not unproven:
         return f"{total}, {'proven' if len(result.faults) == 1 else 'all proven'}"
-    named = ", ".join(f"{inert(fault.fault, 20)} ({inert(fault.kind, 20)})" for fault in unproven[:3])
+    named = ", ".join(f"{sanitize(fault.fault, 20)} ({sanitize(fault.kind, 20)})" for fault in unproven[:3])
     more = f" and {len(unproven) - 3} more" if len(unproven) > 3 else ""
-    return f"{total}, {count_text(len(unproven))} unproven: {named}{more}"
+    return f"{total}, {format_number(len(unproven))} unproven: {named}{more}"
 
 
 def fault_name(fault: FaultProof) -> str:
     """Kind and shape, or kind and nodes: "partition {n1 n2} | {n3 n4 n5}", "kill n2"."""
-    where = inert(fault.detail, 80) or " ".join(name_text(node, 20) for node in fault.nodes)
-    return f"{inert(fault.kind, 24)} {where}".strip()
+    where = sanitize(fault.detail, 80) or " ".join(format_name(node, 20) for node in fault.nodes)
+    return f"{sanitize(fault.kind, 24)} {where}".strip()
 
 
 def summary_of(verdict: Verdict) -> str:
     """The checker's sentence; for an undecided one, why; and whether its certificate was not re-checked."""
     if verdict.answer == "unknown" and verdict.reason:
-        return inert(verdict.reason, 600)
-    summary = inert(verdict.summary or verdict.reason, 600)
+        return sanitize(verdict.reason, 600)
+    summary = sanitize(verdict.summary or verdict.reason, 600)
     return f"{summary} {missing_recheck(verdict)}".rstrip()
 
 
 def missing_recheck(verdict: Verdict) -> str:
     """How much of a certificate was re-checked, as a sentence: "Re-checked 12 of 40 keys."; "" if everything was."""
-    text = inert(verdict.not_rechecked, 200)
+    text = sanitize(verdict.not_rechecked, 200)
     return f"{text[0].upper()}{text[1:]}." if text else ""

@@ -4,9 +4,9 @@ The system under test controls these values. So all text from this module is *in
 escapes and direction marks are escaped as in JSON (`harness.base.output`). Long text is truncated, with its full length
 noted.
 
->>> duration_text(5_200_000)
+>>> format_duration(5_200_000)
 '5.2 ms'
->>> inert("a\\x1b[31mb")
+>>> sanitize("a\\x1b[31mb")
 'a\\\\u001b[31mb'
 """
 
@@ -24,18 +24,18 @@ _ASCII: Final = str.maketrans(
 _UNITS: Final = ((1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "µs"), (1, "ns"))
 
 
-def inert(text: str, limit: int = 300) -> str:
+def sanitize(text: str, limit: int = 300) -> str:
     """Escape control characters, and truncate the text at `limit` characters."""
     short = one_line(text[:limit])
-    return short if len(text) <= limit else f"{short}… ({count_text(len(text))} characters)"
+    return short if len(text) <= limit else f"{short}… ({format_number(len(text))} characters)"
 
 
-def plain(text: str) -> str:
+def to_ascii(text: str) -> str:
     """The text for terminals that show ASCII only."""
     return text.translate(_ASCII).encode("ascii", "backslashreplace").decode()
 
 
-def json_text(value: Any) -> str:
+def format_json(value: Any) -> str:
     """Encode a value as one line of JSON, with all control and invisible characters escaped."""
     try:
         text = msgspec.json.encode(value, order="deterministic").decode()
@@ -44,35 +44,35 @@ def json_text(value: Any) -> str:
     return one_line(text)
 
 
-def value_text(value: Any, limit: int = 60) -> str:
+def format_value(value: Any, limit: int = 60) -> str:
     """Format a value: a plain word without quotes, anything else as JSON."""
     if isinstance(value, str) and value and len(value) <= limit and value.replace("-", "").replace("_", "").isalnum():
-        return inert(value, limit)
-    return inert(json_text(value), limit)
+        return sanitize(value, limit)
+    return sanitize(format_json(value), limit)
 
 
-def key_text(key: Any) -> str:
+def format_key(key: Any) -> str:
     """Format a key for a sentence. A number is called "key 1", so that nobody takes it for a value."""
-    name = name_text(key, 24)
+    name = format_name(key, 24)
     return f"key {name}" if isinstance(key, int | float) else name
 
 
-def name_text(name: Any, limit: int = 40) -> str:
+def format_name(name: Any, limit: int = 40) -> str:
     """Format a key, a node or another name without quotes."""
-    return inert(name, limit) if isinstance(name, str) else value_text(name, limit)
+    return sanitize(name, limit) if isinstance(name, str) else format_value(name, limit)
 
 
-def count_text(number: int) -> str:
+def format_number(number: int) -> str:
     """Format a number with separators: 48,211."""
     return f"{number:,}"
 
 
-def counted(number: int, noun: str, plural: str = "") -> str:
+def format_count(number: int, noun: str, plural: str = "") -> str:
     """Format a `number` with its `noun`: "1 fault", "2 faults". Pass `plural` if it is irregular."""
-    return f"{count_text(number)} {noun if number == 1 else plural or noun + 's'}"
+    return f"{format_number(number)} {noun if number == 1 else plural or noun + 's'}"
 
 
-def duration_text(duration_ns: int) -> str:
+def format_duration(duration_ns: int) -> str:
     """A length of time in the unit that suits it."""
     if duration_ns >= 120_000_000_000:
         minutes, seconds = divmod(duration_ns // 1_000_000_000, 60)
@@ -85,7 +85,7 @@ def duration_text(duration_ns: int) -> str:
     return "0 s"
 
 
-def pause_text(duration_ns: int) -> str:
+def format_pause(duration_ns: int) -> str:
     """A length of time in a sentence, with no more digits than matter there: "35 ms", "7.6 s"."""
     for size, unit in _UNITS:
         number = round(duration_ns / size, 1)
@@ -93,10 +93,10 @@ def pause_text(duration_ns: int) -> str:
             return f"{number:.0f} {unit}"
         if size <= duration_ns:
             break
-    return duration_text(duration_ns)
+    return format_duration(duration_ns)
 
 
-def moment_text(time_ns: int, step_ns: int = 10_000_000) -> str:
+def format_moment(time_ns: int, step_ns: int = 10_000_000) -> str:
     """A moment from the start of the run, in seconds, with as many digits as a step of `step_ns` needs."""
     digits = 0
     while digits < 9 and 10 ** (9 - digits) > max(step_ns, 1):

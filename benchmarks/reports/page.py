@@ -25,7 +25,7 @@ from splitbrain.harness.history.reader import read_history
 from splitbrain.harness.history.result import Counts, FaultProof, Result
 from splitbrain.harness.history.verdict import Anomaly, Verdict
 from splitbrain.harness.runs.pages import write_history_page
-from splitbrain.reports.story import Known, tell
+from splitbrain.reports.story import StorySources, build_story
 
 OPERATIONS = (10_000, 1_000_000)
 CLIENTS = 50
@@ -95,7 +95,9 @@ def make_page(folder: Path, count: int) -> tuple[Path, float]:
     )
     page = folder / f"{count}.html"
     begin = time.process_time()
-    write_history_page(page, [str(folder / "history.jsonl")], result, tell(result, Known(history)), history)
+    write_history_page(
+        page, [str(folder / "history.jsonl")], result, build_story(result, StorySources(history)), history
+    )
     return page, time.process_time() - begin
 
 

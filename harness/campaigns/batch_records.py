@@ -75,7 +75,7 @@ def hunted_configuration(plan: Plan) -> TestedConfiguration:
 
 def matrix_records(folder: Run, table: MatrixTable) -> Iterator[Record]:
     """A record for each row of the table, which is a configuration under faults."""
-    from splitbrain.reports.story.kinds import kind_of
+    from splitbrain.reports.story.kinds import find_kind
 
     for number, row in enumerate(table.rows):
         cell = row.cell
@@ -87,7 +87,7 @@ def matrix_records(folder: Run, table: MatrixTable) -> Iterator[Record]:
             configuration=TestedConfiguration(table.system, cell.workload, table.on, settings | dict(cell.options)),
             faults=tuple(sorted(cell.faults)),
             findings=tuple(
-                Found(one.guarantee, kind_of(one.guarantee).headline, one.sentence, one.promise.holds, one.broken)
+                Found(one.guarantee, find_kind(one.guarantee).headline, one.sentence, one.promise.holds, one.broken)
                 for one in row.observations
                 if one.broken
             ),

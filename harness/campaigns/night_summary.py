@@ -50,7 +50,7 @@ def finish_night(night: str, made: Sequence[Run], gaps: Sequence[NightGap], give
     from splitbrain.reports.ci import night as formats
     from splitbrain.reports.html.night_page import render_night
     from splitbrain.reports.night import DETAIL_MAX, NightSummary, describe_place, how_often
-    from splitbrain.reports.text import inert
+    from splitbrain.reports.text import sanitize
 
     store: Path = given.store
     if given.keep:
@@ -73,13 +73,13 @@ def finish_night(night: str, made: Sequence[Run], gaps: Sequence[NightGap], give
         sys.stdout.write(f"{describe_rate(0, decided)}\n")
     sys.stdout.write("\n")
     for gap in gaps:
-        sys.stdout.write(f"  {gap.state:<10} {inert(gap.subject)}\n")
-        sys.stdout.write(f"             {inert(gap.detail, DETAIL_MAX)}\n")
+        sys.stdout.write(f"  {gap.state:<10} {sanitize(gap.subject)}\n")
+        sys.stdout.write(f"             {sanitize(gap.detail, DETAIL_MAX)}\n")
     for finding in triaged.findings:
-        sys.stdout.write(f"  {finding.word:<10} {inert(finding.headline)}: {how_often(finding)}\n")
+        sys.stdout.write(f"  {finding.word:<10} {sanitize(finding.headline)}: {how_often(finding)}\n")
         sys.stdout.write(f"             {describe_place(finding)}\n")
         if finding.state == "untested" and finding.why:
-            sys.stdout.write(f"             why: {inert(finding.why)}\n")
+            sys.stdout.write(f"             why: {sanitize(finding.why)}\n")
 
     folder = Run(store / overview.NIGHTS)
     for suffix, content in (

@@ -33,7 +33,7 @@ from splitbrain.harness.plan.plan import Fields, merge_fields
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import resolve, select
-from splitbrain.reports.terminal.bugs import BugRow, BugsReport, CorrectRow, Witness, render_bugs_markdown
+from splitbrain.reports.terminal.bugs import BugRow, BugsReport, BugWitness, CorrectRow, render_bugs_markdown
 
 CHECK_BUDGET_S: Final = 20.0
 SEEDS_APART: Final = 1000
@@ -114,7 +114,7 @@ class Detection:
     """The checkers that found a violation in a run, and the smallest witness."""
 
     checkers: tuple[str, ...]
-    witness: Witness
+    witness: BugWitness
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -143,7 +143,7 @@ def _describe_violation(result: Result) -> Detection:
     witnesses = []
     for verdict in broken:
         for anomaly in verdict.anomalies:
-            witnesses.append(Witness(verdict.checker, anomaly.sentence, len(anomaly.ops), result.repeat))
+            witnesses.append(BugWitness(verdict.checker, anomaly.sentence, len(anomaly.ops), result.repeat))
     smallest = min(witnesses, key=lambda witness: (witness.operations, len(witness.sentence), witness.checker))
     return Detection(tuple(verdict.checker for verdict in broken if not verdict.parts), smallest)
 
@@ -203,7 +203,7 @@ class BugsCampaign(Campaign):
         if not self._searches and not self._correct_runs:
             self.size = 0
         self._rows: list[BugRow] = []
-        self._alarms: dict[str, dict[int, Witness]] = {setting: {} for setting in self._correct_runs}
+        self._alarms: dict[str, dict[int, BugWitness]] = {setting: {} for setting in self._correct_runs}
         self._kept = 0
         self._continued: deque[BugCase] = deque()
         self._remaining = self._list_first_cases()

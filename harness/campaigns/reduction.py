@@ -52,8 +52,8 @@ from splitbrain.harness.shrink.suspects import (
 )
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.stored import TRIED, Tried
-from splitbrain.reports.summary import findings
-from splitbrain.reports.text import counted
+from splitbrain.reports.summary import list_findings
+from splitbrain.reports.text import format_count
 
 REAL_LIMIT_S: Final = 300.0
 SIMULATED_LIMIT_S: Final = 60.0
@@ -232,7 +232,7 @@ class _Trials(Campaign):
         count = self.experiments.counts[case.excerpt]
         kinds = ", ".join(fault.planned.kind for fault in case.excerpt.faults) or "no fault"
         if len(case.excerpt.faults) > SINGLES_MAX:
-            kinds = counted(len(case.excerpt.faults), "fault")
+            kinds = format_count(len(case.excerpt.faults), "fault")
         self._report(f"with {kinds} in {case.plan.time_limit_s:g} s: {count.failures} of {count.runs} runs fail")
 
 
@@ -244,7 +244,7 @@ def _find_witness_s(run: Run, wanted: Wanted) -> tuple[float, float]:
         # The story has searched for the shortest example.
         times_ns = [time_ns for shown in story.operations for time_ns in (shown.start_ns, shown.stop_ns)]
     else:
-        anomalies = [finding.anomaly for finding in findings(result)]
+        anomalies = [finding.anomaly for finding in list_findings(result)]
         anomaly = next(each for each in anomalies if (each.guarantee, each.name) in wanted)
         events = read_history(run.history_path).events
         times_ns = [events[index].time for index in anomaly.ops]
@@ -293,14 +293,14 @@ def _describe_trials(trials: _Trials) -> tuple[str, ...]:
     trouble = [f"The last run was not judged: {trials.trouble}"] if trials.trouble else []
     if best is None:
         runs = sum(count.runs for count in experiments.counts.values())
-        tried = f"It did not repeat in {counted(runs, 'run')}" if runs else "No run was made to repeat it"
+        tried = f"It did not repeat in {format_count(runs, 'run')}" if runs else "No run was made to repeat it"
         return (f"{tried}. It is still a violation.", *trouble)
     count = experiments.counts[best]
-    repeats = f"again in {count.failures} of {counted(count.runs, 'run')}"
+    repeats = f"again in {count.failures} of {format_count(count.runs, 'run')}"
     if not best.faults:
         return (f"Needs no fault: without any, it fails {repeats}.", *trouble)
     share = "its" if len(best.faults) == len(trials.suspects) else f"{len(best.faults)} of"
-    sentences = [f"With {share} {counted(len(trials.suspects), 'fault')}, it fails {repeats}."]
+    sentences = [f"With {share} {format_count(len(trials.suspects), 'fault')}, it fails {repeats}."]
     if len(best.faults) <= SINGLES_MAX:
         needed = experiments.find_needed()
         for fault, name in zip(best.faults, _name_faults(best.faults, trials.plan), strict=True):
@@ -364,7 +364,7 @@ def _run_controls(small: FinishedRun, wanted: Wanted, budget_s: float) -> tuple[
     plan = small.plan
     if not plan.faults:
         return ("Needs no fault: it fails without any.",)
-    sentences = [f"With this seed and {counted(len(plan.faults), 'fault')}, it always fails."]
+    sentences = [f"With this seed and {format_count(len(plan.faults), 'fault')}, it always fails."]
     suspects = find_suspects(plan, small.history.fault_events)
     if len(suspects) > SINGLES_MAX:
         return tuple(sentences)

@@ -13,7 +13,7 @@ from splitbrain.harness.base.errors import SplitbrainError, StoreError
 from splitbrain.harness.campaigns.cases import Case, CaseResult, Expect
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.history.verdict import FAILED, are_enough_decided
-from splitbrain.reports.text import counted
+from splitbrain.reports.text import format_count
 
 URGENCY: Final = (0, 2, 255, 1)
 """Exit codes, the most urgent last: one violation is enough, however little else worked."""
@@ -50,7 +50,7 @@ class RunTally:
 
     def describe(self) -> str:
         """Two lines: the outcomes of the runs, and how often such runs fail."""
-        return f"{counted(self.runs, 'run')}: {self.format_outcomes()}.\n{self.describe_rate()}"
+        return f"{format_count(self.runs, 'run')}: {self.format_outcomes()}.\n{self.describe_rate()}"
 
     def describe_rate(self) -> str:
         """Say how often such runs contradict what is expected, with the confidence interval."""

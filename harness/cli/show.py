@@ -211,12 +211,12 @@ def make_viewer(run: Path | None, store: Path, known: Path | None = None) -> Vie
 
 def load_run(path: Path) -> LoadedRun:
     """Read a run directory; of very long logs, the lines around the finding."""
-    from splitbrain.reports.story import tell
+    from splitbrain.reports.story import build_story
     from splitbrain.reports.viewer.loaded import LoadedRun
 
     run = open_run(path)
     result = run.result()
     stored = stories.load_stored(run, result)
-    story = tell(result, stored.known)
+    story = build_story(result, stored.known)
     decisive_ns = next((moment.time_ns for moment in story.moments if moment.decisive), None)
     return LoadedRun(result, story, stored.known.history, stored.lines(decisive_ns or 0), stored.trouble)

@@ -26,7 +26,7 @@ from splitbrain.harness.runs import suites
 
 if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Checker
-    from splitbrain.reports.html.messages import Message
+    from splitbrain.reports.html.messages import NetworkMessage
     from splitbrain.reports.story import Story
     from splitbrain.reports.story.stored import Stored
 
@@ -72,7 +72,7 @@ def store_messages(run: Run, recording: Recording) -> None:
     run.write(FILE, encode_messages(pair_messages(recording.events)))
 
 
-def _read_messages(run: Run, stored: Stored, about_ns: int) -> list[Message]:
+def _read_messages(run: Run, stored: Stored, about_ns: int) -> list[NetworkMessage]:
     """Read the messages around a point in time; [] if the run stored none."""
     from splitbrain.reports.html.messages import FILE, decode_messages
 
@@ -124,14 +124,14 @@ def judge_levels(result: Result, history: History | None) -> list[Verdict]:
     """
     from splitbrain.checkers.compose import check_here
     from splitbrain.checkers.protocol import Budget
-    from splitbrain.reports.levels import states_of, undecided
+    from splitbrain.reports.levels import find_level_states, find_undecided
 
     budget = Budget(LEVELS_BUDGET_S)
     verdicts = list[Verdict]()
     if history is None or result.outcome != "violation" or len(history.operations) > LEVELS_ROWS_MAX:
         return verdicts
     checkers = _list_checkers_of_levels()
-    while level := next(undecided(states_of([*result.verdicts, *verdicts])), ""):
+    while level := next(find_undecided(find_level_states([*result.verdicts, *verdicts])), ""):
         checker = checkers.pop(level, None)
         if checker is None or not suites.can_judge(checker, history.header.model):
             break

@@ -29,12 +29,12 @@ def progress(step: str) -> Iterator[Callable[[str], None]]:
     from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 
     from splitbrain.reports.terminal.console import screen
-    from splitbrain.reports.text import inert
+    from splitbrain.reports.text import sanitize
 
     columns = (SpinnerColumn(), TimeElapsedColumn(), TextColumn("{task.description}", markup=False))
     with Progress(*columns, console=screen(stderr=True), transient=True) as shown:
-        task = shown.add_task(inert(step), total=None)
-        yield lambda text: shown.update(task, description=inert(text))
+        task = shown.add_task(sanitize(step), total=None)
+        yield lambda text: shown.update(task, description=sanitize(text))
 
 
 class PlainLines:

@@ -95,7 +95,7 @@ def find_promised(test: Resolved, faults: Collection[str] | None = None) -> froz
     Args:
         faults: Kinds of faults; None for those of the plan.
     """
-    from splitbrain.reports.story.why import why
+    from splitbrain.reports.story.why import explain_promise
 
     judged = find_judged(test)
     promises = promises_of(test.plan, test.system)
@@ -108,7 +108,7 @@ def find_promised(test: Resolved, faults: Collection[str] | None = None) -> froz
         guarantee = find_declared(promises, [name])
         if guarantee == TRANSACTIONS and test.plan.level:
             guarantee = test.plan.level
-        reason = why(promises, settings, kinds, guarantee) if guarantee else None
+        reason = explain_promise(promises, settings, kinds, guarantee) if guarantee else None
         if reason is None or reason.promised:
             promised.add(name)
     return frozenset(promised)
@@ -142,12 +142,12 @@ def is_promised_by(
     system: System, plan: Plan, faults: Collection[str], anomaly: str, broken: Sequence[str]
 ) -> bool | None:
     """Whether a system promises that an anomaly, which breaks these guarantees, does not happen under these faults."""
-    from splitbrain.reports.story.why import why_found
+    from splitbrain.reports.story.why import explain_anomaly
 
     promises = promises_of(plan, system)
     if promises is None:
         return None
-    reason = why_found(promises, settings_of(plan, system), faults, anomaly, broken)
+    reason = explain_anomaly(promises, settings_of(plan, system), faults, anomaly, broken)
     return reason.promised if reason else None
 
 

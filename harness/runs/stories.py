@@ -23,18 +23,18 @@ if TYPE_CHECKING:
 def render_run(run: Run, result: Result) -> tuple[Story, bytes]:
     """The story of a stored run, and its HTML page."""
     from splitbrain.harness.runs.pages import render_run_page
-    from splitbrain.reports.story import tell
+    from splitbrain.reports.story import build_story
 
     stored = load_stored(run, result)
-    story = tell(result, stored.known)
+    story = build_story(result, stored.known)
     return story, render_run_page(run, result, story, stored)
 
 
 def story_of(run: Run, result: Result) -> Story:
     """What happened in a stored run, by its history, its logs and the promises of its system."""
-    from splitbrain.reports.story import tell
+    from splitbrain.reports.story import build_story
 
-    return tell(result, load_stored(run, result).known)
+    return build_story(result, load_stored(run, result).known)
 
 
 def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
@@ -68,13 +68,13 @@ def story_within(limit_s: float | None, result: Result, history: History | None)
         result: The verdicts of all checkers.
         history: None if it was streamed or cannot be read.
     """
-    from splitbrain.reports.story import Known, tell
+    from splitbrain.reports.story import StorySources, build_story
 
     try:
         with deadline_after(limit_s):
-            return tell(result, Known(history))
+            return build_story(result, StorySources(history))
     except TimeIsUp:
-        return tell(result, Known())
+        return build_story(result, StorySources())
 
 
 def story_without_history(result: Result) -> Story:

@@ -27,8 +27,8 @@ from splitbrain.harness.runs.execute import execute, scratch_folder
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.resolve import Test, resolve
 from splitbrain.harness.shrink.failure import FailingRun, locate_anomaly
-from splitbrain.reports.story.kinds import kind_of
-from splitbrain.reports.summary import findings
+from splitbrain.reports.story.kinds import find_kind
+from splitbrain.reports.summary import list_findings
 
 Wanted = frozenset[tuple[str, str]]
 """Guarantee and name of the anomalies that count."""
@@ -40,11 +40,11 @@ def choose_anomalies(result: Result, name: str | None = None) -> Wanted:
     Raises:
         UsageError: It has none.
     """
-    anomalies = [finding.anomaly for finding in findings(result) if finding.verdict.answer == "invalid"]
+    anomalies = [finding.anomaly for finding in list_findings(result) if finding.verdict.answer == "invalid"]
     if not anomalies:
         raise UsageError(f"Nothing to shrink: the run is {result.outcome}, and shows no anomaly.")
     if name is None:
-        name = max(anomalies, key=lambda each: kind_of(each.name, each.guarantee, result.verdicts).severity).name
+        name = max(anomalies, key=lambda each: find_kind(each.name, each.guarantee, result.verdicts).severity).name
     wanted = frozenset((each.guarantee, each.name) for each in anomalies if each.name == name)
     if not wanted:
         raise UsageError(f"The run shows no anomaly {name!r}.{nearest(name, {each.name for each in anomalies})}")

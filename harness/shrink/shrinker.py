@@ -40,7 +40,7 @@ from splitbrain.harness.shrink.deletion import delete_all
 from splitbrain.harness.shrink.failure import FailingRun
 from splitbrain.harness.shrink.replay_passes import SEEDS_MIN, remember, shrink_quickly, trim_end
 from splitbrain.harness.shrink.window_passes import guesses
-from splitbrain.reports.text import counted
+from splitbrain.reports.text import format_count
 
 DETERMINISM_RUNS: Final = 3
 SLOWNESS_MIN: Final = 0.6
@@ -93,8 +93,8 @@ class Size:
     def describe(self) -> str:
         """Such as "2 operations, 1 fault, 1 client and 3 nodes"."""
         return (
-            f"{counted(self.operations, 'operation')}, {counted(self.faults, 'fault')}, "
-            f"{counted(self.clients, 'client')} and {counted(self.nodes, 'node')}"
+            f"{format_count(self.operations, 'operation')}, {format_count(self.faults, 'fault')}, "
+            f"{format_count(self.clients, 'client')} and {format_count(self.nodes, 'node')}"
         )
 
 

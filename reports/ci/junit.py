@@ -23,10 +23,17 @@ from xml.etree import ElementTree
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import FAILED, Verdict
 from splitbrain.reports.story import Story
-from splitbrain.reports.summary import NumberedAnomaly, anomaly_count, fault_summary, findings, outcomes, summary_of
+from splitbrain.reports.summary import (
+    NumberedAnomaly,
+    anomaly_count,
+    fault_summary,
+    list_findings,
+    outcomes,
+    summary_of,
+)
 from splitbrain.reports.terminal.coverage import FIGURES, circumstance_of, coverage_lines, figures_of
 from splitbrain.reports.terminal.report import story_text
-from splitbrain.reports.text import count_text, inert, name_text
+from splitbrain.reports.text import format_name, format_number, sanitize
 
 _ANOMALIES_MAX: Final = 10
 _FAULTS_MAX: Final = 50
@@ -44,7 +51,7 @@ class ScenarioOutcome(Protocol):
 
 def render_junit(result: Result, story: Story | None = None, scenario: ScenarioOutcome | None = None) -> bytes:
     """Render the XML as UTF-8. The story goes into the failure of the checker that it explains."""
-    suite = ElementTree.Element("testsuite", name=inert(result.title, 200))
+    suite = ElementTree.Element("testsuite", name=sanitize(result.title, 200))
     _add_properties(suite, result, result.exit_code if scenario is None else scenario.exit_code)
     verdicts = _flatten(result.verdicts)
     undecided = any(verdict.answer == "unknown" and verdict.role != "advisory" for verdict in verdicts)
@@ -74,16 +81,16 @@ def _flatten(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
 
 def _add_properties(suite: ElementTree.Element, result: Result, exit_code: int) -> None:
     facts = {"outcome": result.outcome, "exit_code": str(exit_code), "repeat": result.repeat}
-    facts |= {f"plan.{name}": name_text(value, 200) for name, value in sorted(result.plan.items()) if value != {}}
+    facts |= {f"plan.{name}": format_name(value, 200) for name, value in sorted(result.plan.items()) if value != {}}
     properties = ElementTree.SubElement(suite, "properties")
     for name, value in facts.items():
         if value:
-            ElementTree.SubElement(properties, "property", name=inert(name, 60), value=inert(value, 2000))
+            ElementTree.SubElement(properties, "property", name=sanitize(name, 60), value=sanitize(value, 2000))
 
 
 def _add_case(suite: ElementTree.Element, result: Result, name: str) -> ElementTree.Element:
     return ElementTree.SubElement(
-        suite, "testcase", classname=inert(result.title, 200), name=inert(name, 100), time="0"
+        suite, "testcase", classname=sanitize(result.title, 200), name=sanitize(name, 100), time="0"
     )
 
 
@@ -93,34 +100,34 @@ def _add_run_case(suite: ElementTree.Element, result: Result, undecided: bool) -
     case.set("time", _format_seconds(result))
     passed = result.outcome in ("valid", "violation") or (undecided and result.outcome not in FAILED)
     if not passed:
-        error = ElementTree.SubElement(case, "error", type=result.outcome, message=inert(result.headline, 300))
-        error.text = inert(result.reason or result.headline, 4000)
+        error = ElementTree.SubElement(case, "error", type=result.outcome, message=sanitize(result.headline, 300))
+        error.text = sanitize(result.reason or result.headline, 4000)
     lines = [result.headline, f"{outcomes(result)}; {fault_summary(result)}", result.truncated, *result.notes]
     lines += [f"{line.kind}: {line.struck or 'never'}; never: {line.never or '-'}" for line in coverage_lines(result)]
     for fault in result.faults[:_FAULTS_MAX]:
         figures = ", ".join(f"{name} {figure}" for name, figure in zip(FIGURES, figures_of(fault), strict=True))
         lines.append(f"{fault.fault}: {figures}; hit: {circumstance_of(fault) or 'unknown'}")
-    ElementTree.SubElement(case, "system-out").text = "\n".join(inert(line, 1000) for line in lines if line)
+    ElementTree.SubElement(case, "system-out").text = "\n".join(sanitize(line, 1000) for line in lines if line)
 
 
 def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdict, story: Story | None) -> None:
     case = _add_case(suite, result, verdict.checker)
     summary = summary_of(verdict)
     if verdict.answer == "invalid":
-        own_findings = [finding for finding in findings(result) if finding.verdict is verdict]
+        own_findings = [finding for finding in list_findings(result) if finding.verdict is verdict]
         first = own_findings[0].anomaly if own_findings else None
         own_story = story if story is not None and story.groups and story.groups[0].checker == verdict.checker else None
         message = f"{own_story.headline}. {own_story.summary}" if own_story else first.sentence if first else summary
-        kind = inert(first.name if first else "violation", 60)
-        failure = ElementTree.SubElement(case, "failure", type=kind, message=inert(message, 600))
+        kind = sanitize(first.name if first else "violation", 60)
+        failure = ElementTree.SubElement(case, "failure", type=kind, message=sanitize(message, 600))
         lines = [story_text(own_story), ""] if own_story else []
         lines += [_describe_finding(finding) for finding in own_findings[:_ANOMALIES_MAX]]
         rest = anomaly_count(verdict) - min(len(own_findings), _ANOMALIES_MAX)
-        failure.text = "\n".join([*lines, *([f"and {count_text(rest)} more"] if rest > 0 else [])]) or summary
+        failure.text = "\n".join([*lines, *([f"and {format_number(rest)} more"] if rest > 0 else [])]) or summary
     elif verdict.answer == "unknown" and verdict.role == "advisory":
-        ElementTree.SubElement(case, "skipped", message=inert(summary or "undecided", 300))
+        ElementTree.SubElement(case, "skipped", message=sanitize(summary or "undecided", 300))
     elif verdict.answer == "unknown":
-        error = ElementTree.SubElement(case, "error", type="undecided", message=inert(summary or "undecided", 300))
+        error = ElementTree.SubElement(case, "error", type="undecided", message=sanitize(summary or "undecided", 300))
         error.text = summary
     elif result.outcome in FAILED:
         reason = "the run failed, so this checker saw only a part of it"
@@ -132,10 +139,12 @@ def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdi
 def _add_scenario_case(suite: ElementTree.Element, result: Result, scenario: ScenarioOutcome) -> None:
     case = _add_case(suite, result, "scenario")
     if scenario.surprises:
-        failure = ElementTree.SubElement(case, "failure", type="surprise", message=inert(scenario.surprises[0], 600))
-        failure.text = "\n".join(inert(surprise, 2000) for surprise in scenario.surprises)
+        failure = ElementTree.SubElement(case, "failure", type="surprise", message=sanitize(scenario.surprises[0], 600))
+        failure.text = "\n".join(sanitize(surprise, 2000) for surprise in scenario.surprises)
     elif scenario.exit_code:
-        ElementTree.SubElement(case, "error", type=result.outcome, message=inert(result.reason or result.headline, 300))
+        ElementTree.SubElement(
+            case, "error", type=result.outcome, message=sanitize(result.reason or result.headline, 300)
+        )
     else:
         for expected in suite.findall("testcase/failure"):
             expected.tag = "skipped"
@@ -144,8 +153,8 @@ def _add_scenario_case(suite: ElementTree.Element, result: Result, scenario: Sce
 
 def _describe_finding(finding: NumberedAnomaly) -> str:
     anomaly = finding.anomaly
-    sentence = inert(anomaly.sentence, 2000)
-    return f"key {name_text(anomaly.key)}: {sentence}" if anomaly.key is not None else sentence
+    sentence = sanitize(anomaly.sentence, 2000)
+    return f"key {format_name(anomaly.key)}: {sentence}" if anomaly.key is not None else sentence
 
 
 def _add_totals(suite: ElementTree.Element, result: Result) -> None:

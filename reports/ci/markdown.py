@@ -15,7 +15,7 @@ from typing import Final
 from splitbrain.harness.history.circumstances import PHASES
 from splitbrain.harness.history.result import FaultProof, Result
 from splitbrain.reports.story import Story
-from splitbrain.reports.story.structure import Group
+from splitbrain.reports.story.structure import AnomalyGroup
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
@@ -23,7 +23,7 @@ from splitbrain.reports.summary import (
     facts,
     fault_name,
     fault_summary,
-    findings,
+    list_findings,
     outcomes,
     summary_of,
     word,
@@ -38,7 +38,7 @@ from splitbrain.reports.terminal.coverage import (
     figures_of,
 )
 from splitbrain.reports.terminal.report import story_text
-from splitbrain.reports.text import counted, duration_text, inert, json_text, name_text
+from splitbrain.reports.text import format_count, format_duration, format_json, format_name, sanitize
 
 _ANOMALIES_MAX: Final = 10
 _FAULTS_MAX: Final = 50
@@ -52,21 +52,21 @@ def escaped(text: str) -> str:
 
 def render_markdown(result: Result, story: Story | None = None) -> str:
     """The whole summary, with the story first where there is one."""
-    headline = story.headline if story else inert(result.headline, 600)
+    headline = story.headline if story else sanitize(result.headline, 600)
     parts = [
         f"## {GLYPHS[result.outcome][0]} {word(result)} · {escaped(headline)}",
         *([escaped(story.summary)] if story and story.summary else []),
-        escaped(inert(result.title, 120)),
+        escaped(sanitize(result.title, 120)),
         escaped(" · ".join([*facts(result), outcomes(result), fault_summary(result)])),
-        *(f"> **Why:** {escaped(inert(text, 2000))}" for text in (result.reason,) if text),
-        *(f"> **Note:** {escaped(inert(text, 600))}" for text in (result.truncated, *result.notes) if text),
+        *(f"> **Why:** {escaped(sanitize(text, 2000))}" for text in (result.reason,) if text),
+        *(f"> **Note:** {escaped(sanitize(text, 600))}" for text in (result.truncated, *result.notes) if text),
         *_render_anomalies(result, story),
         _render_checkers(result),
         *([_render_faults(result.faults)] if result.faults else []),
         *([_render_coverage(result)] if result.coverage else []),
         *([_render_repeat(result)] if result.repeat else []),
         *(
-            [_render_details("Plan", _render_code(inert(json_text(result.plan), 20_000), "json"))]
+            [_render_details("Plan", _render_code(sanitize(format_json(result.plan), 20_000), "json"))]
             if result.plan
             else []
         ),
@@ -75,7 +75,7 @@ def render_markdown(result: Result, story: Story | None = None) -> str:
 
 
 def _render_anomalies(result: Result, story: Story | None) -> Iterable[str]:
-    all_findings = findings(result)
+    all_findings = list_findings(result)
     if not all_findings:
         return
     if story is not None and story.moments:
@@ -87,22 +87,22 @@ def _render_anomalies(result: Result, story: Story | None) -> Iterable[str]:
     lines: list[str] = []
     for finding in all_findings[:_ANOMALIES_MAX]:
         anomaly = finding.anomaly
-        key = f" key {escaped(name_text(anomaly.key))}:" if anomaly.key is not None else ""
-        guarantee = escaped(inert(anomaly.guarantee or finding.verdict.checker, 40))
-        lines.append(f"{len(lines) + 1}. **{guarantee}**{key} {escaped(inert(anomaly.sentence, 2000))}")
+        key = f" key {escaped(format_name(anomaly.key))}:" if anomaly.key is not None else ""
+        guarantee = escaped(sanitize(anomaly.guarantee or finding.verdict.checker, 40))
+        lines.append(f"{len(lines) + 1}. **{guarantee}**{key} {escaped(sanitize(anomaly.sentence, 2000))}")
     yield "\n".join(lines)
     rest = sum(anomaly_count(verdict) for verdict in result.verdicts) - len(lines)
     if rest > 0:
-        yield f"and {counted(rest, 'more anomaly', 'more anomalies')}"
+        yield f"and {format_count(rest, 'more anomaly', 'more anomalies')}"
 
 
-def _describe_group(group: Group) -> str:
+def _describe_group(group: AnomalyGroup) -> str:
     return "; ".join(filter(None, (f"{group.text}, {group.cause}" if group.cause else group.text, group.more)))
 
 
 def _render_checkers(result: Result) -> str:
     rows = [
-        (f"{ANSWER_GLYPHS[verdict.answer][0]} {verdict.answer}", inert(verdict.checker, 40), summary_of(verdict))
+        (f"{ANSWER_GLYPHS[verdict.answer][0]} {verdict.answer}", sanitize(verdict.checker, 40), summary_of(verdict))
         for verdict in worst_first(result.verdicts)
     ]
     return _render_table(("", "checker", "what it says"), rows) if rows else ""
@@ -111,10 +111,10 @@ def _render_checkers(result: Result) -> str:
 def _render_faults(faults: Sequence[FaultProof]) -> str:
     rows = [
         (
-            inert(fault.fault, 40),
+            sanitize(fault.fault, 40),
             fault_name(fault),
             f"{fault.start_ns / 1e9:.2f} s",
-            "never" if fault.stop_ns is None else duration_text(fault.stop_ns - fault.start_ns),
+            "never" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns),
             "proven" if fault.proven else "UNPROVEN",
             circumstance_of(fault),
             *figures_of(fault),
@@ -122,8 +122,8 @@ def _render_faults(faults: Sequence[FaultProof]) -> str:
         for fault in faults[:_FAULTS_MAX]
     ]
     table = _render_table(("fault", "what", "from", "lifted after", "evidence", "hit", *FIGURES), rows)
-    rest = f"\n\nand {counted(len(faults) - _FAULTS_MAX, 'more fault')}" if len(faults) > _FAULTS_MAX else ""
-    return _render_details(counted(len(faults), "fault"), table + rest)
+    rest = f"\n\nand {format_count(len(faults) - _FAULTS_MAX, 'more fault')}" if len(faults) > _FAULTS_MAX else ""
+    return _render_details(format_count(len(faults), "fault"), table + rest)
 
 
 def _render_coverage(result: Result) -> str:
@@ -136,7 +136,7 @@ def _render_coverage(result: Result) -> str:
 
 
 def _render_repeat(result: Result) -> str:
-    return "### Repeat it\n\n" + _render_code(inert(result.repeat, 4000), "sh")
+    return "### Repeat it\n\n" + _render_code(sanitize(result.repeat, 4000), "sh")
 
 
 def _render_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:

@@ -9,8 +9,8 @@ from xml.etree import ElementTree
 
 from splitbrain.harness.archive.triage import STATES, URGENT, Triaged
 from splitbrain.reports.ci.markdown import escaped
-from splitbrain.reports.night import DETAIL_MAX, SEEN, Combination, NightSummary, describe_place, how_often
-from splitbrain.reports.text import inert, json_text
+from splitbrain.reports.night import DETAIL_MAX, SEEN, NightCombination, NightSummary, describe_place, how_often
+from splitbrain.reports.text import format_json, sanitize
 
 _ROWS_MAX: Final = 200
 
@@ -23,7 +23,7 @@ def render_night_markdown(summary: NightSummary) -> str:
     if summary.gaps:
         lines += ["**Not shown**", ""]
         for gap in summary.gaps[:_ROWS_MAX]:
-            lines.append(f"- {escaped(inert(gap.clause))}. {escaped(inert(gap.detail, DETAIL_MAX))}")
+            lines.append(f"- {escaped(sanitize(gap.clause))}. {escaped(sanitize(gap.detail, DETAIL_MAX))}")
         lines.append("")
     rows = list(_rows(summary))
     if rows:
@@ -36,8 +36,8 @@ def render_night_markdown(summary: NightSummary) -> str:
 
 def _rows(summary: NightSummary) -> Iterator[tuple[str, ...]]:
     for finding in summary.triage.of(*STATES):
-        cells = (finding.word, inert(finding.headline), describe_place(finding), how_often(finding), finding.since)
-        run = escaped(inert(finding.example.run))
+        cells = (finding.word, sanitize(finding.headline), describe_place(finding), how_often(finding), finding.since)
+        run = escaped(sanitize(finding.example.run))
         link = _link_run(summary, finding)
         yield *map(escaped, cells), f"[{run}]({link})" if link else run
 
@@ -59,13 +59,13 @@ def render_github_annotations(summary: NightSummary) -> str:
     """Workflow commands: an error for each gap and new finding, a warning for other findings that need a look."""
     lines = []
     for gap in summary.gaps:
-        text = f"{inert(gap.clause)}. {inert(gap.detail, DETAIL_MAX)}"
+        text = f"{sanitize(gap.clause)}. {sanitize(gap.detail, DETAIL_MAX)}"
         lines.append(f"::error title=splitbrain ({gap.state})::{text.replace('%', '%25')}\n")
     for finding in summary.triage.of(*URGENT):
         if finding.tonight:
             level = "error" if finding.state == "new" else "warning"
-            run = _link_run(summary, finding) or inert(finding.example.run)
-            text = f"{inert(finding.headline)}: {describe_place(finding)}; {how_often(finding)}. {run}"
+            run = _link_run(summary, finding) or sanitize(finding.example.run)
+            text = f"{sanitize(finding.headline)}: {describe_place(finding)}; {how_often(finding)}. {run}"
             lines.append(f"::{level} title=splitbrain ({finding.word})::{text.replace('%', '%25')}\n")
     return "".join(lines)
 
@@ -73,11 +73,11 @@ def render_github_annotations(summary: NightSummary) -> str:
 def render_gitlab_annotations(summary: NightSummary) -> bytes:
     """The report `artifacts:reports:annotations`: links that GitLab shows beside the job's log."""
     links = _link_overviews(summary) + [
-        (f"{finding.word}: {inert(finding.headline)} ({describe_place(finding)})", _link_run(summary, finding))
+        (f"{finding.word}: {sanitize(finding.headline)} ({describe_place(finding)})", _link_run(summary, finding))
         for finding in summary.triage.of(*URGENT)[:_ROWS_MAX]
     ]
     annotations = [{"external_link": {"label": label, "url": url}} for label, url in links if url]
-    return json_text({"splitbrain": annotations}).encode()
+    return format_json({"splitbrain": annotations}).encode()
 
 
 def render_night_junit(summary: NightSummary) -> bytes:
@@ -86,9 +86,9 @@ def render_night_junit(summary: NightSummary) -> bytes:
     tests = len(combinations) + len(summary.gaps)
     suite = ElementTree.Element("testsuite", name=f"splitbrain {summary.night}", tests=str(tests))
     for gap in summary.gaps:
-        case = ElementTree.SubElement(suite, "testcase", classname="not shown", name=inert(gap.subject))
-        error = ElementTree.SubElement(case, "error", message=inert(gap.clause), type=gap.state)
-        error.text = inert(gap.detail, DETAIL_MAX)
+        case = ElementTree.SubElement(suite, "testcase", classname="not shown", name=sanitize(gap.subject))
+        error = ElementTree.SubElement(case, "error", message=sanitize(gap.clause), type=gap.state)
+        error.text = sanitize(gap.detail, DETAIL_MAX)
     for combination in combinations:
         _add_case(suite, combination)
     for name, tag in (("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
@@ -100,20 +100,22 @@ def render_night_junit(summary: NightSummary) -> bytes:
     return text + b"\n"
 
 
-def _add_case(suite: ElementTree.Element, combination: Combination) -> None:
+def _add_case(suite: ElementTree.Element, combination: NightCombination) -> None:
     seconds = sum(record.duration_s for record in combination.records)
-    name = inert(combination.fault)
-    group = inert(combination.configuration)
+    name = sanitize(combination.fault)
+    group = sanitize(combination.configuration)
     case = ElementTree.SubElement(suite, "testcase", classname=group, name=name, time=f"{seconds:.1f}")
     if combination.crashed and combination.state not in URGENT:
         crash = combination.crashed[0]
-        ElementTree.SubElement(case, "error", message=inert(crash.reason), type=crash.outcome).text = inert(crash.run)
+        ElementTree.SubElement(case, "error", message=sanitize(crash.reason), type=crash.outcome).text = sanitize(
+            crash.run
+        )
     elif combination.findings:
         worst = min(combination.findings, key=lambda finding: STATES.index(finding.state))
         tag = "failure" if worst.state in SEEN else "error" if worst.state == "untested" else "skipped"
-        element = ElementTree.SubElement(case, tag, message=inert(f"{worst.word}: {worst.headline}"))
+        element = ElementTree.SubElement(case, tag, message=sanitize(f"{worst.word}: {worst.headline}"))
         if tag != "skipped":
             element.set("type", worst.state)
             element.text = "\n".join(
-                f"{one.word}: {inert(one.headline)}, {one.example.run}" for one in combination.findings
+                f"{one.word}: {sanitize(one.headline)}, {one.example.run}" for one in combination.findings
             )

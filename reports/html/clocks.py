@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from splitbrain.harness.history import History
-from splitbrain.reports.text import inert
+from splitbrain.reports.text import sanitize
 
 WIDTH = 1000.0
 HEIGHT = 40.0
@@ -47,7 +47,9 @@ def clocks_of(history: History, duration_ns: int) -> tuple[ClockRow, ...]:
     largest_ms = max(abs(offset) for samples in by_node.values() for _, offset in samples)
     full_scale = max(_magnitude(largest_ms), _magnitude(FINEST_MS * 10))
     return tuple(
-        ClockRow(inert(node, 60), _format_range(samples), _format_points(samples[:POINTS_MAX], duration_ns, full_scale))
+        ClockRow(
+            sanitize(node, 60), _format_range(samples), _format_points(samples[:POINTS_MAX], duration_ns, full_scale)
+        )
         for node, samples in sorted(by_node.items())[:ROWS_MAX]
     )
 

@@ -13,7 +13,7 @@ from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.html.svg import element, group, share
 from splitbrain.reports.story.structure import NodeRow
 from splitbrain.reports.summary import GLYPHS, word
-from splitbrain.reports.text import counted, inert
+from splitbrain.reports.text import format_count, sanitize
 
 ROW_PX: Final = 26
 NAMED_FROM: Final = 0.09
@@ -45,7 +45,7 @@ def _side(letter: str, side: Side, end_ns: int) -> dict[str, Any]:
         "outcome": side.result.outcome,
         "word": f"{GLYPHS[side.result.outcome][0]} {word(side.result).capitalize()}",
         "headline": side.story.headline,
-        "repeat": inert(side.result.repeat or side.name, 400),
+        "repeat": sanitize(side.result.repeat or side.name, 400),
         "page": quote(side.page, errors="surrogateescape"),
         "names": [row.node for row in rows],
         "picture": _draw_nodes(rows, end_ns),
@@ -60,9 +60,11 @@ def _describe_leaders(rows: list[NodeRow]) -> str:
     replaced = [span for row in rows for span in row.roles if span.state == "replaced"]
     deleted = sum(mark.count for row in rows for mark in row.marks if mark.form == "deleted")
     if not replaced:
-        return f"{counted(leaders, 'leader')}, one after another." if leaders else "No leader is known from the logs."
+        return (
+            f"{format_count(leaders, 'leader')}, one after another." if leaders else "No leader is known from the logs."
+        )
     longest_s = max(span.stop_ns - span.start_ns for span in replaced) / 1e9
-    lost = f" {counted(deleted, 'log entry', 'log entries')} were deleted later." if deleted else ""
+    lost = f" {format_count(deleted, 'log entry', 'log entries')} were deleted later." if deleted else ""
     return f"A leader went on for up to {longest_s:.1f} s beside its successor.{lost}"
 
 

@@ -12,10 +12,10 @@ from splitbrain.harness.history import Operations
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.reports.html.svg import element, group
-from splitbrain.reports.levels import IMPLIED, Kept, Level
-from splitbrain.reports.rows import dependencies, rows_of
-from splitbrain.reports.story.calls import READS, Call, call_of, step_text, whole_steps
-from splitbrain.reports.text import inert, moment_text, name_text
+from splitbrain.reports.levels import IMPLIED, Kept, LatticeLevel
+from splitbrain.reports.rows import find_rows, list_dependencies
+from splitbrain.reports.story.calls import READS, ClientCall, read_call, step_text, whole_steps
+from splitbrain.reports.text import format_moment, format_name, sanitize
 
 SIGNS: Final = {"held": "✓", "broken": "✗", "unknown": "?"}
 WIDTH = 656
@@ -38,7 +38,7 @@ STEPS_MAX = 4
 # ── levels ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def draw_levels(levels: Sequence[Level], states: Mapping[str, Kept]) -> Markup:
+def draw_levels(levels: Sequence[LatticeLevel], states: Mapping[str, Kept]) -> Markup:
     """A box for each level, and lines to those that it implies."""
     columns = 1 + max(level.column for level in levels)
     box_width = (WIDTH - GAP_X * (columns - 1)) // columns
@@ -77,7 +77,7 @@ def draw_levels(levels: Sequence[Level], states: Mapping[str, Kept]) -> Markup:
 
 
 @dataclass(frozen=True)
-class Cycle:
+class CycleDrawing:
     """A dependency cycle, drawn for a wide and a narrow screen, with the legend of its arrows."""
 
     wide: Markup
@@ -85,27 +85,27 @@ class Cycle:
     kinds: tuple[tuple[str, str, str], ...]
 
 
-def draw_cycle(anomaly: Anomaly, operations: Operations) -> Cycle | None:
+def draw_cycle(anomaly: Anomaly, operations: Operations) -> CycleDrawing | None:
     """The cycle that an anomaly's certificate names; None when it names none, or one that is too long to draw."""
-    edges = dependencies(anomaly)
+    edges = list_dependencies(anomaly)
     around = [edge[0] for edge in edges]
-    rows = {int(operations.invoke[row]): row for row in rows_of(operations, around)}
+    rows = {int(operations.invoke[row]): row for row in find_rows(operations, around)}
     closed = all(edge[1] == after for edge, after in zip(edges, [*around[1:], *around[:1]], strict=True))
     if not closed or len(rows) != len(edges) or not 2 <= len(edges) <= TRANSACTIONS_MAX:
         return None
     names = {index: f"T{number}" for number, index in enumerate(sorted(rows), 1)}
     start = around.index(min(around))
     edges = edges[start:] + edges[:start]
-    steps = {index: _steps_of(call_of(operations, row)) for index, row in rows.items()}
+    steps = {index: _steps_of(read_call(operations, row)) for index, row in rows.items()}
     ends = [_ends_of(edge, steps[edge[0]], steps[edge[1]]) for edge in edges]
     boxes = [
         _Box.of(
-            call_of(operations, rows[edge[0]]), names[edge[0]], steps[edge[0]], (ends[number][0], ends[number - 1][1])
+            read_call(operations, rows[edge[0]]), names[edge[0]], steps[edge[0]], (ends[number][0], ends[number - 1][1])
         )
         for number, edge in enumerate(edges)
     ]
-    kinds = {edge[2]: WORDS.get(edge[2], (inert(str(edge[2]), 12), "")) for edge in edges}
-    return Cycle(
+    kinds = {edge[2]: WORDS.get(edge[2], (sanitize(str(edge[2]), 12), "")) for edge in edges}
+    return CycleDrawing(
         _draw_ring(boxes, edges, 640, 220),
         _draw_ring(boxes, edges, 340, 130),
         tuple((kind, words, meaning.format(source="T1", target="T2")) for kind, (words, meaning) in kinds.items()),
@@ -114,10 +114,10 @@ def draw_cycle(anomaly: Anomaly, operations: Operations) -> Cycle | None:
 
 def json_key(key: Any) -> str:
     """Format a key as text, for comparison."""
-    return "" if key is None else name_text(key, 60)
+    return "" if key is None else format_name(key, 60)
 
 
-def _steps_of(call: Call) -> list[list[Any]]:
+def _steps_of(call: ClientCall) -> list[list[Any]]:
     return whole_steps(call.result if call.status == "ok" and isinstance(call.result, list) else call.argument)
 
 
@@ -169,7 +169,7 @@ class _Box:
         return 38 + 18 * len(self.steps)
 
     @classmethod
-    def of(cls, call: Call, name: str, steps: Sequence[list[Any]], ends: tuple[int | None, int | None]) -> _Box:
+    def of(cls, call: ClientCall, name: str, steps: Sequence[list[Any]], ends: tuple[int | None, int | None]) -> _Box:
         """Build a transaction's box. If it has too many steps, those with arrows come first, then the earliest."""
         shown = sorted(sorted(range(len(steps)), key=lambda at: at not in ends)[:STEPS_MAX])
         texts = [step_text(steps[at]) for at in shown]
@@ -177,7 +177,7 @@ class _Box:
             texts.append(f"and {len(steps) - len(texts)} more")
         note = call.client + (f" on {call.node}" if call.node else "")
         if call.start_ns is not None:
-            note += f", {moment_text(call.start_ns, 1_000_000)}"
+            note += f", {format_moment(call.start_ns, 1_000_000)}"
         leaves, enters = (-1 if end is None else shown.index(end) for end in ends)
         return cls(name, note, tuple(texts), call.index, leaves, enters)
 
@@ -231,7 +231,7 @@ def _draw_arrow(
 ) -> Iterator[Markup]:
     """Draw a labelled arrow from a step of one transaction to a step of the next."""
     (x, y), (to_x, to_y) = positions[start], positions[end]
-    label = words if key is None else f"{words}: {name_text(key, 10)}"
+    label = words if key is None else f"{words}: {format_name(key, 10)}"
     y = y + _line_y(boxes[start].leaves)
     to_y = to_y + _line_y(boxes[end].enters)
     if x == to_x:  # same column: route the arrow along the side that faces the other column

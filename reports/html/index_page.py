@@ -20,7 +20,7 @@ from splitbrain.harness.archive.triage import STATES, URGENT, Triage, Triaged
 from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.html.svg import element, group
 from splitbrain.reports.night import how_often
-from splitbrain.reports.text import counted, inert, json_text
+from splitbrain.reports.text import format_count, format_json, sanitize
 
 NEEDS_MAX: Final = 4
 GRID_ROWS: Final = 40
@@ -44,7 +44,7 @@ def render_index(triage: Triage, *, store: str, token: str = "", summary: str = 
         token: Lets the page mark findings on the server that it comes from; "" for a page that is a file.
         summary: The page of the last night, relative to the store; "" without one.
     """
-    table = _Table(triage)
+    table = _RunGrid(triage)
     urgent = triage.of(*URGENT)
     rows = table.rows()
     days = {night: format_night(night) for night in sorted({row["night"] for row in rows})}
@@ -79,7 +79,7 @@ def render_index(triage: Triage, *, store: str, token: str = "", summary: str = 
 
 def describe(finding: Triaged) -> dict[str, Any]:
     """A finding for a list: what, where, how often, since when, and the run that shows it."""
-    share = f"{finding.failed} of {finding.runs} runs" if finding.anomaly else inert(finding.why, 200)
+    share = f"{finding.failed} of {finding.runs} runs" if finding.anomaly else sanitize(finding.why, 200)
     if finding.state == "flaky":
         share = how_often(finding)
     since = "since last night" if finding.state == "new" else f"since {format_night(finding.since)}"
@@ -88,8 +88,8 @@ def describe(finding: Triaged) -> dict[str, Any]:
         "id": finding.id,
         "state": finding.state,
         "word": finding.word.capitalize(),
-        "headline": inert(finding.headline, 200),
-        "where": inert(where, 600),
+        "headline": sanitize(finding.headline, 200),
+        "where": sanitize(where, 600),
         "link": address(finding.example),
         "anomaly": finding.anomaly,
     }
@@ -117,11 +117,11 @@ def _notes(triage: Triage) -> Iterator[str]:
         yield f"No runs on {named}{' and before' if len(triage.missing) > 5 else ''}."
     if triage.dropped:
         configuration, fault = triage.dropped[0]
-        more = f" and {counted(len(triage.dropped) - 1, 'other combination')}" if len(triage.dropped) > 1 else ""
+        more = f" and {format_count(len(triage.dropped) - 1, 'other combination')}" if len(triage.dropped) > 1 else ""
         yield f"The newest night tested less than the one before: {configuration} under {fault}{more} did not run."
 
 
-class _Table:
+class _RunGrid:
     """The runs by configuration, fault and night."""
 
     def __init__(self, triage: Triage) -> None:
@@ -170,10 +170,10 @@ class _Table:
         outages = [record.unavailable_s for record in records if record.unavailable_s is not None]
         return {
             "night": night,
-            "where": inert(combination[0], 300),
-            "fault": inert(combination[1], 100),
+            "where": sanitize(combination[0], 300),
+            "fault": sanitize(combination[1], 100),
             "state": self.state(records),
-            "text": inert(worst.headline, 200),
+            "text": sanitize(worst.headline, 200),
             "runs": [
                 [_name(record), _sign(record), address(record)]
                 for record in sorted(records, key=lambda one: not one.findings)
@@ -184,7 +184,7 @@ class _Table:
     def grid(self) -> list[dict[str, Any]]:
         """Bars for each configuration and fault, the configurations with findings first."""
         return [
-            {"name": inert(name, 300), "cells": [self._cell(name, fault) for fault in self.faults]}
+            {"name": sanitize(name, 300), "cells": [self._cell(name, fault) for fault in self.faults]}
             for name in self.configurations[:GRID_ROWS]
         ]
 
@@ -207,7 +207,7 @@ class _Table:
             "state": self.state(nights[newest]),
             "bars": group(element("path", d=path, class_=f"k-{state}") for state, path in bars.items()),
             "figure": f"{SIGNS.get(self.state(nights[newest]), '')}{failed}/{runs}" if failed else "",
-            "title": f"{failed} of {counted(runs, 'run')} failed in the last {WEEK} nights",
+            "title": f"{failed} of {format_count(runs, 'run')} failed in the last {WEEK} nights",
             "fault": fault,
         }
 
@@ -232,7 +232,7 @@ def _sign(record: Record) -> str:
     return "✗" if record.findings else "" if record.decided else "?"
 
 
-def _draw_violations(table: _Table) -> Markup:
+def _draw_violations(table: _RunGrid) -> Markup:
     """A bar per night: how many runs failed, the known ones at the bottom, new ones on top."""
     nights = {night: Counter[str]() for night in table.triage.nights}
     for cell in table.cells.values():
@@ -280,4 +280,4 @@ def _chart(parts: Sequence[Markup], nights: int, largest: str) -> Markup:
 
 def _escaped(data: Any) -> str:
     """JSON that can stand in a script element."""
-    return json_text(data).replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e")
+    return format_json(data).replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e")

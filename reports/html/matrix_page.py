@@ -15,7 +15,7 @@ from typing import Any, Final
 from splitbrain.harness.interfaces.matrix.table import STATE_WORDS, MatrixRow, MatrixTable, Observation, State
 from splitbrain.reports.html.shell import hash_source, load_template, read_assets
 from splitbrain.reports.terminal.matrix import label, mark
-from splitbrain.reports.text import inert
+from splitbrain.reports.text import sanitize
 
 ROW_PX: Final = 22
 HEAD_PX: Final = 120
@@ -72,7 +72,7 @@ class Head:
 
 
 @dataclass(frozen=True)
-class Line:
+class MatrixLine:
     """One row of the picture. `values` are its options, `dots` its faults, `blanks` the guarantees not judged."""
 
     top: int
@@ -86,12 +86,12 @@ class Line:
 
 
 @dataclass(frozen=True)
-class Group:
+class MatrixSection:
     """Rows under one heading."""
 
     title: str
     top: int
-    lines: list[Line]
+    lines: list[MatrixLine]
 
 
 def render_matrix_page(table: MatrixTable) -> str:
@@ -106,20 +106,20 @@ def render_matrix_page(table: MatrixTable) -> str:
         glyph=glyph,
         headline=_HEADLINES[table.exit_code],
         counts=[(state, STATE_WORDS[state], counts[state]) for state in STATE_WORDS],
-        picture=_Picture(table),
+        picture=_MatrixLayout(table),
         legend=_LEGEND,
         rows=[_describe_row(number, row, table) for number, row in enumerate(table.rows)],
         statements=[
-            (statement.shown, inert(statement.sentence, 400), inert(statement.figures, 1000))
+            (statement.shown, sanitize(statement.sentence, 400), sanitize(statement.figures, 1000))
             for statement in table.statements
         ],
-        command=inert(table.command, 2000),
+        command=sanitize(table.command, 2000),
         style=style,
         policy=_policy(style),
     )
 
 
-class _Picture:
+class _MatrixLayout:
     """The layout of the table, in SVG pixels."""
 
     def __init__(self, table: MatrixTable) -> None:
@@ -151,7 +151,7 @@ class _Picture:
         heads += [Head(self.faults_left - 4, "faults", wide=True)] if self.kinds else []
         return [*heads, Head(self.marks_left, "promises", wide=True)]
 
-    def _groups(self) -> Iterator[Group]:
+    def _groups(self) -> Iterator[MatrixSection]:
         """The named rows, then the others by the first dimension."""
         groups: dict[str, list[tuple[int, MatrixRow]]] = {}
         first = self.dimensions[0] if self.dimensions else ""
@@ -162,10 +162,10 @@ class _Picture:
         for title, members in groups.items():
             top += GROUP_PX
             lines = [self._line(number, row, top + index * ROW_PX) for index, (number, row) in enumerate(members)]
-            yield Group(inert(title, 100), top, lines)
+            yield MatrixSection(sanitize(title, 100), top, lines)
             top += len(members) * ROW_PX
 
-    def _line(self, number: int, row: MatrixRow, top: int) -> Line:
+    def _line(self, number: int, row: MatrixRow, top: int) -> MatrixLine:
         cell = row.cell
         values = [
             (
@@ -177,20 +177,20 @@ class _Picture:
         ]
         dots = [(self.faults_left + index * FAULT_PX + 6, kind in cell.faults) for index, kind in enumerate(self.kinds)]
         squares = [self._square(number, row, observation) for observation in row.observations]
-        name = inert(cell.name or cell.workload, 100)
+        name = sanitize(cell.name or cell.workload, 100)
         observed = {observation.guarantee for observation in row.observations}
         blanks = [
             self.marks_left + index * GUARANTEE_PX + SQUARE_PX[0] // 2
             for index, guarantee in enumerate(self.table.guarantees)
             if guarantee not in observed
         ]
-        return Line(top, name, bool(cell.name), values, dots, blanks, squares, f"row-{number}")
+        return MatrixLine(top, name, bool(cell.name), values, dots, blanks, squares, f"row-{number}")
 
     def _square(self, number: int, row: MatrixRow, observed: Observation) -> Square:
         left = self.marks_left + self.table.guarantees.index(observed.guarantee) * GUARANTEE_PX
         runs = f"{observed.broken} of {observed.decided} runs"
         title = f"{observed.guarantee}: {STATE_WORDS[observed.state]} ({runs}). {observed.promise.reason}"
-        return Square(left, observed.state, mark(observed), f"row-{number}-{observed.guarantee}", inert(title, 600))
+        return Square(left, observed.state, mark(observed), f"row-{number}-{observed.guarantee}", sanitize(title, 600))
 
 
 def _describe_row(number: int, row: MatrixRow, table: MatrixTable) -> dict[str, Any]:
@@ -198,7 +198,7 @@ def _describe_row(number: int, row: MatrixRow, table: MatrixTable) -> dict[str, 
         "id": f"row-{number}",
         "name": label(row, table),
         "faults": row.cell.format_faults(),
-        "workload": inert(row.cell.workload, 60),
+        "workload": sanitize(row.cell.workload, 60),
         "observations": [
             {
                 "id": f"row-{number}-{observation.guarantee}",
@@ -207,18 +207,18 @@ def _describe_row(number: int, row: MatrixRow, table: MatrixTable) -> dict[str, 
                 "word": STATE_WORDS[observation.state],
                 "count": f"{observation.broken} of {observation.decided} runs",
                 "predicted": "holds" if observation.promise.holds else "may break",
-                "reason": inert(observation.promise.reason, 600),
-                "sentence": inert(observation.sentence, 1000),
-                "repeat": inert(observation.repeat, 2000),
+                "reason": sanitize(observation.promise.reason, 600),
+                "sentence": sanitize(observation.sentence, 1000),
+                "repeat": sanitize(observation.repeat, 2000),
             }
             for observation in row.observations
         ],
-        "troubles": [inert(trouble, 600) for trouble in row.troubles[:5]],
+        "troubles": [sanitize(trouble, 600) for trouble in row.troubles[:5]],
     }
 
 
 def _format_value(value: object) -> str:
-    return {True: "on", False: "off"}[value] if isinstance(value, bool) else inert(str(value), 40)
+    return {True: "on", False: "off"}[value] if isinstance(value, bool) else sanitize(str(value), 40)
 
 
 def _policy(style: str) -> str:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from splitbrain.reports.html.packing import Blobs
-from splitbrain.reports.text import inert
+from splitbrain.reports.text import sanitize
 
 if TYPE_CHECKING:
     from splitbrain.harness.environments.simulation.recording import RecordedEvent
@@ -29,7 +29,7 @@ _FRAME: Final = re.compile(r"^[^\[{]{0,8}(?=[\[{])")
 """The length prefix before a JSON message."""
 
 
-class Message(NamedTuple):
+class NetworkMessage(NamedTuple):
     """One message. `arrived_ns` is None for one that never did; times are those of the simulation's clock."""
 
     sent_ns: int
@@ -39,25 +39,25 @@ class Message(NamedTuple):
     text: str = ""
 
 
-def pair_messages(events: Iterable[RecordedEvent]) -> Iterator[Message]:
+def pair_messages(events: Iterable[RecordedEvent]) -> Iterator[NetworkMessage]:
     """Pair each delivery that has content with its send. Dropped messages are included."""
     sent: dict[int, int] = {}
     for event in events:
         if event.kind == "send":
             sent[event.message] = event.time_ns
         elif event.kind == "drop":
-            yield Message(event.time_ns, None, event.node, event.peer)
+            yield NetworkMessage(event.time_ns, None, event.node, event.peer)
         elif event.kind == "deliver" and event.content and event.message in sent:
             text = _FRAME.sub("", event.content)[:TEXT_MAX]
-            yield Message(sent.pop(event.message), event.time_ns, event.peer, event.node, text)
+            yield NetworkMessage(sent.pop(event.message), event.time_ns, event.peer, event.node, text)
 
 
-def encode_messages(messages: Iterable[Message]) -> bytes:
+def encode_messages(messages: Iterable[NetworkMessage]) -> bytes:
     """The content of a run's file FILE."""
     return gzip.compress(msgspec.json.encode(list(messages)), 3, mtime=0)
 
 
-def decode_messages(content: bytes, origin_ns: int, about_ns: int) -> list[Message]:
+def decode_messages(content: bytes, origin_ns: int, about_ns: int) -> list[NetworkMessage]:
     """The SHOWN_MAX messages nearest to a moment, on the clock of the history, in the order in which they were sent.
 
     Args:
@@ -65,7 +65,7 @@ def decode_messages(content: bytes, origin_ns: int, about_ns: int) -> list[Messa
         origin_ns: The simulation's clock when the history began.
         about_ns: The moment, on the history's clock.
     """
-    messages = msgspec.json.decode(gzip.decompress(content), type=list[Message])
+    messages = msgspec.json.decode(gzip.decompress(content), type=list[NetworkMessage])
     nearest = heapq.nsmallest(SHOWN_MAX, messages, key=lambda message: abs(message.sent_ns - origin_ns - about_ns))
     return [
         message._replace(
@@ -76,7 +76,7 @@ def decode_messages(content: bytes, origin_ns: int, about_ns: int) -> list[Messa
     ]
 
 
-def pack_messages(blobs: Blobs, messages: Sequence[Message]) -> None:
+def pack_messages(blobs: Blobs, messages: Sequence[NetworkMessage]) -> None:
     """Pack the messages for the page."""
     names = list(dict.fromkeys(name for message in messages for name in (message.source, message.target)))
     codes = {name: code for code, name in enumerate(names)}
@@ -85,5 +85,5 @@ def pack_messages(blobs: Blobs, messages: Sequence[Message]) -> None:
     blobs.add("message.took", took)  # 0: dropped
     blobs.add("message.source", [codes[message.source] for message in messages])
     blobs.add("message.target", [codes[message.target] for message in messages])
-    blobs.add_texts("message.texts", [inert(message.text, 2 * TEXT_MAX) for message in messages])
-    blobs.add_texts("message.names", [inert(name, 60) for name in names])
+    blobs.add_texts("message.texts", [sanitize(message.text, 2 * TEXT_MAX) for message in messages])
+    blobs.add_texts("message.names", [sanitize(name, 60) for name in names])

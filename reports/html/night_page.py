@@ -14,8 +14,8 @@ from splitbrain.reports.html.index_page import WORDS, address, describe, format_
 from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.html.svg import element, group, share
-from splitbrain.reports.night import DETAIL_MAX, Combination, NightSummary
-from splitbrain.reports.text import inert
+from splitbrain.reports.night import DETAIL_MAX, NightCombination, NightSummary
+from splitbrain.reports.text import sanitize
 
 
 def render_night(summary: NightSummary) -> bytes:
@@ -31,7 +31,7 @@ def render_night(summary: NightSummary) -> bytes:
             "mark": shlex.join(["splitbrain", "runs", "known", finding.id, "REASON", *files]),
             "changes": _describe_changes(finding),
             "run": finding.example.run,
-            "why": inert(finding.why, 300),
+            "why": sanitize(finding.why, 300),
         }
         for finding in summary.triage.findings
     ]
@@ -46,7 +46,7 @@ def render_night(summary: NightSummary) -> bytes:
         summary=summary,
         day=format_night(summary.night),
         counts=[(state, counts[state]) for state in STATES if counts[state]],
-        gaps=[(gap.state, inert(gap.subject), inert(gap.detail, DETAIL_MAX)) for gap in summary.gaps],
+        gaps=[(gap.state, sanitize(gap.subject), sanitize(gap.detail, DETAIL_MAX)) for gap in summary.gaps],
         new=[finding for finding in findings if finding["state"] == "new"],
         others=[finding for finding in findings if finding["state"] != "new"],
         combinations=[_combination(one) for one in summary.combinations()],
@@ -60,7 +60,7 @@ def _describe_changes(finding: Triaged) -> str:
     before = finding.good.versions if finding.good else {}
     now = finding.example.versions
     changes = [f"{name} from {old} to {now[name]}" for name, old in before.items() if now.get(name, old) != old]
-    return inert(f"Changed since the last good run: {'; '.join(changes)}.", 600) if changes else ""
+    return sanitize(f"Changed since the last good run: {'; '.join(changes)}.", 600) if changes else ""
 
 
 def _format_comparison(store: str, finding: Triaged) -> str:
@@ -69,12 +69,12 @@ def _format_comparison(store: str, finding: Triaged) -> str:
     return shlex.join(["splitbrain", "runs", "compare", *runs]) if len(runs) == 2 else ""
 
 
-def _combination(combination: Combination) -> dict[str, Any]:
+def _combination(combination: NightCombination) -> dict[str, Any]:
     runs = sum(record.decided for record in combination.records)
     outages = [record.unavailable_s for record in combination.records if record.unavailable_s is not None]
     return {
-        "configuration": inert(combination.configuration, 300),
-        "fault": inert(combination.fault, 100),
+        "configuration": sanitize(combination.configuration, 300),
+        "fault": sanitize(combination.fault, 100),
         "state": combination.state,
         "failed": combination.failed,
         "runs": runs,

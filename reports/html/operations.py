@@ -25,7 +25,7 @@ from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.operations import OK, Interner
 from splitbrain.reports.html.packing import Blobs
 from splitbrain.reports.rows import has_times
-from splitbrain.reports.text import count_text, inert, json_text
+from splitbrain.reports.text import format_json, format_number, sanitize
 
 ROWS_MAX: Final = 1_000_000
 TEXTS_BYTES_MAX: Final = 1_800_000
@@ -103,9 +103,8 @@ def _describe_sampling(operations: Operations, rows: NDArray[np.int64]) -> str:
     unsuccessful = int(np.count_nonzero(operations.status != OK))
     has_all = int(np.count_nonzero(operations.status[rows] != OK)) == unsuccessful
     what = "all that did not succeed" if has_all else "many of those that did not succeed"
-    return (
-        f"The page holds {count_text(len(rows))} of {count_text(len(operations))}: {what}, and a sample of the others."
-    )
+    share = f"{format_number(len(rows))} of {format_number(len(operations))}"
+    return f"The page holds {share}: {what}, and a sample of the others."
 
 
 def measure_times(operations: Operations, timed: bool) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
@@ -142,16 +141,16 @@ def _pack_texts(blobs: Blobs, operations: Operations, rows: NDArray[np.int64]) -
     errors, texts = encode_errors(operations, rows)
     blobs.add("error", errors)
     blobs.add_texts("errors", texts)
-    blobs.add_texts("fs", [inert(str(f), 60) for f in operations.fs])
+    blobs.add_texts("fs", [sanitize(str(f), 60) for f in operations.fs])
     for name, words in (("keys", operations.keys), ("names", operations.names)):
-        blobs.add_texts(name, [inert(word if isinstance(word, str) else json_text(word), 120) for word in words])
+        blobs.add_texts(name, [sanitize(word if isinstance(word, str) else format_json(word), 120) for word in words])
     values = format_values(operations.values)
     limit = 0
     for limit in _LIMITS:
         # Texts deflate to less than a quarter.
         if sum(min(len(value), limit) for value in values) <= 4 * TEXTS_BYTES_MAX:
             break
-    blobs.add_texts("values", [value if len(value) <= limit else inert(value, limit) for value in values])
+    blobs.add_texts("values", [value if len(value) <= limit else sanitize(value, limit) for value in values])
     return limit
 
 
@@ -161,7 +160,7 @@ def format_values(values: Sequence[Any]) -> list[str]:
         text = msgspec.json.Encoder(order="deterministic").encode_lines(list(values)).decode()
     except (TypeError, ValueError, msgspec.MsgspecError):
         text = "\x7f"
-    return text.split("\n")[:-1] if text.isascii() and "\x7f" not in text else [json_text(value) for value in values]
+    return text.split("\n")[:-1] if text.isascii() and "\x7f" not in text else [format_json(value) for value in values]
 
 
 def encode_errors(operations: Operations, rows: NDArray[np.int64]) -> tuple[NDArray[np.int64], list[str]]:
@@ -174,7 +173,7 @@ def encode_errors(operations: Operations, rows: NDArray[np.int64]) -> tuple[NDAr
         errors = (operations.events[at].error if at >= 0 else None for at in operations.completion[rows].tolist())
         codes = np.fromiter((interner.code(error) for error in errors), dtype=np.int64, count=len(rows))
         values = interner.values
-    return codes, ["", *(inert(str(error), 300) for error in values[1:])]
+    return codes, ["", *(sanitize(str(error), 300) for error in values[1:])]
 
 
 def _pack_histograms(

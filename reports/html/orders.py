@@ -21,7 +21,7 @@ from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.history import History
 from splitbrain.harness.history.operations import Interner
 from splitbrain.reports.html.packing import Blobs
-from splitbrain.reports.text import inert
+from splitbrain.reports.text import sanitize
 
 CALLS_MAX: Final = 50_000
 ROWS_MAX: Final = 200_000
@@ -73,7 +73,7 @@ def _shorten(text: str) -> str:
     """Make the description of a state safe to show. Of a long one, keep the end, which has the newest elements."""
     if len(text) > TEXT_MAX:
         text = f"…{text[-TEXT_MAX:]}"
-    return inert(text, 2 * TEXT_MAX)
+    return sanitize(text, 2 * TEXT_MAX)
 
 
 def pack_orders(blobs: Blobs, orders: Sequence[ObjectOrder]) -> None:

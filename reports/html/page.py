@@ -24,18 +24,18 @@ from splitbrain.harness.history.verdict import Outcome, Verdict
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.reports.html.clocks import clocks_of
 from splitbrain.reports.html.drawings import SIGNS, draw_cycle, draw_density, draw_levels
-from splitbrain.reports.html.messages import Message, pack_messages
+from splitbrain.reports.html.messages import NetworkMessage, pack_messages
 from splitbrain.reports.html.operations import pack_operations
 from splitbrain.reports.html.orders import orders_of, pack_orders
 from splitbrain.reports.html.packing import Blobs
 from splitbrain.reports.html.picture import draw_story
 from splitbrain.reports.html.shell import bundle_scripts, content_policy, load_template, read_assets
-from splitbrain.reports.levels import levels_for, states_of
-from splitbrain.reports.rows import dependencies, has_times, rows_of
+from splitbrain.reports.levels import find_level_states, levels_for
+from splitbrain.reports.rows import find_rows, has_times, list_dependencies
 from splitbrain.reports.story import Story
-from splitbrain.reports.story.logs import Line
+from splitbrain.reports.story.logs import TimedLogLine
 from splitbrain.reports.story.nodes import describe_versions
-from splitbrain.reports.story.structure import Group, LogLine, Moment
+from splitbrain.reports.story.structure import AnomalyGroup, LogLine, Moment
 from splitbrain.reports.strength import list_blind_spots, list_shown
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
@@ -43,14 +43,22 @@ from splitbrain.reports.summary import (
     NumberedAnomaly,
     fault_name,
     fault_summary,
-    findings,
+    list_findings,
     summary_of,
     word,
     worst_first,
 )
 from splitbrain.reports.terminal.coverage import FIGURES, circumstance_of, figures_of
 from splitbrain.reports.terminal.report import story_text
-from splitbrain.reports.text import count_text, counted, duration_text, inert, json_text, moment_text, name_text
+from splitbrain.reports.text import (
+    format_count,
+    format_duration,
+    format_json,
+    format_moment,
+    format_name,
+    format_number,
+    sanitize,
+)
 
 SCRIPTS: Final = ("data", "filter", "lanes", "draw", "charts", "details", "timeline", "controls", "page")
 """In the order in which they are joined into one script."""
@@ -98,8 +106,8 @@ class Content:
     history: History | None = None
     trouble: str = ""
     levels: Sequence[Verdict] = ()
-    logs: Sequence[Line] = ()
-    messages: Sequence[Message] = ()
+    logs: Sequence[TimedLogLine] = ()
+    messages: Sequence[NetworkMessage] = ()
     commands: Sequence[tuple[str, str]] = ()
     versions: Sequence[tuple[str, str]] = ()
     shrunk: Mapping[str, Any] = field(default_factory=dict)
@@ -111,7 +119,7 @@ def render_html(content: Content) -> str:
     result = content.result
     story = content.story
     history = content.history
-    all_findings = findings(result)
+    all_findings = list_findings(result)
     style = read_assets("page.css")
     script = bundle_scripts(*SCRIPTS)
     data, packed = _build_script_data(content, all_findings) if history is not None else ({}, "")
@@ -124,14 +132,16 @@ def render_html(content: Content) -> str:
         word=_WORDS.get(result.outcome, word(result).lower()).capitalize(),
         sign=GLYPHS[result.outcome][0],
         icon=_ICON.format(_ICON_COLOURS.get(result.outcome, "#8a5a00"), GLYPHS[result.outcome][0]),
-        title=inert(result.title, 200),
-        seed=f"seed {name_text(result.plan['seed'], 24)}" if "seed" in result.plan else "",
+        title=sanitize(result.title, 200),
+        seed=f"seed {format_name(result.plan['seed'], 24)}" if "seed" in result.plan else "",
         story=story,
         lead="" if gaps else story.summary,
-        notes=[inert(note, 4000) for note in ("" if gaps else result.reason, result.truncated, *result.notes) if note],
-        gaps=[inert(gap.detail, 800) for gap in gaps],
-        errors=[(inert(error.error, 200), error.count) for error in result.errors],
-        advice=[inert(advice, 400) for advice in dict.fromkeys(gap.advice for gap in gaps)],
+        notes=[
+            sanitize(note, 4000) for note in ("" if gaps else result.reason, result.truncated, *result.notes) if note
+        ],
+        gaps=[sanitize(gap.detail, 800) for gap in gaps],
+        errors=[(sanitize(error.error, 200), error.count) for error in result.errors],
+        advice=[sanitize(advice, 400) for advice in dict.fromkeys(gap.advice for gap in gaps)],
         shown=list_shown(result),
         facts=_list_facts(content),
         steps=_format_moments(story.moments),
@@ -146,7 +156,7 @@ def render_html(content: Content) -> str:
         groups=[_describe_group(group, all_findings, content) for group in story.groups],
         tested=[(_format_title(passed.checker), passed.summary) for passed in story.tested],
         undecided=[
-            (_format_title(inert(verdict.checker, 60)), summary_of(verdict))
+            (_format_title(sanitize(verdict.checker, 60)), summary_of(verdict))
             for verdict in result.verdicts
             if verdict.answer == "unknown" and not (gaps and verdict.role == "coverage")
         ],
@@ -163,12 +173,12 @@ def render_html(content: Content) -> str:
         checkers=[_describe_checker(verdict) for verdict in worst_first(result.verdicts)],
         plan=list_settings(result),
         filters=FILTERS,
-        trouble=inert(content.trouble, 1000),
+        trouble=sanitize(content.trouble, 1000),
         packed=packed,
         policy=content_policy(style, script),
         style=style,
         script=script,
-        data=json_text(data).replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e"),
+        data=format_json(data).replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e"),
     )
 
 
@@ -196,22 +206,22 @@ def _list_facts(content: Content) -> Iterator[tuple[str, str]]:
     result = content.result
     plan = content.result.plan
     on = plan.get("on")
-    where = "simulated" if environment_traits(on).is_simulated else f"on {inert(str(on), 20)}"
+    where = "simulated" if environment_traits(on).is_simulated else f"on {sanitize(str(on), 20)}"
     if plan:
-        nodes = counted(int(plan["nodes"]), "node") if isinstance(plan.get("nodes"), int) else ""
-        yield "System", ", ".join(filter(None, (inert(short_name(str(plan.get("system"))), 40), nodes, where)))
-    operations = counted(result.counts.operations, "operation")
-    length = f" in {duration_text(result.duration_ns)}" if result.duration_ns > 0 else ""
-    clients = f"{counted(plan['concurrency'], 'client')}, " if isinstance(plan.get("concurrency"), int) else ""
+        nodes = format_count(int(plan["nodes"]), "node") if isinstance(plan.get("nodes"), int) else ""
+        yield "System", ", ".join(filter(None, (sanitize(short_name(str(plan.get("system"))), 40), nodes, where)))
+    operations = format_count(result.counts.operations, "operation")
+    length = f" in {format_duration(result.duration_ns)}" if result.duration_ns > 0 else ""
+    clients = f"{format_count(plan['concurrency'], 'client')}, " if isinstance(plan.get("concurrency"), int) else ""
     if before := content.shrunk.get("before"):
-        operations = f"shrunk to {operations} of {count_text(before['operations'])}"
+        operations = f"shrunk to {operations} of {format_number(before['operations'])}"
         clients = ""
     yield "Load", f"{clients}{operations}{length}"
     if result.faults:
-        kinds = Counter(inert(fault.kind, 24) for fault in result.faults)
+        kinds = Counter(sanitize(fault.kind, 24) for fault in result.faults)
         proven = all(fault.proven for fault in result.faults)
         leaders = all(fault.roles == ("leader",) for fault in result.faults)
-        named = ", ".join(counted(count, kind) for kind, count in kinds.most_common(4))
+        named = ", ".join(format_count(count, kind) for kind, count in kinds.most_common(4))
         yield "Faults", f"{named}{' of the leader' if leaders else ''}, {'all proven' if proven else 'some unproven'}"
     elif plan:
         yield "Faults", "none"
@@ -227,7 +237,7 @@ def _format_moments(moments: Sequence[Moment]) -> list[dict[str, Any]]:
     return [
         {
             "number": moment.number,
-            "time": "" if moment.time_ns is None else moment_text(moment.time_ns, step_ns).removesuffix(" s"),
+            "time": "" if moment.time_ns is None else format_moment(moment.time_ns, step_ns).removesuffix(" s"),
             "text": _mark_up(moment.text, () if moment.decisive else moment.nodes),
             "decisive": moment.decisive,
             "log": moment.log,
@@ -249,17 +259,19 @@ def _list_cycles(all_findings: Sequence[NumberedAnomaly], history: History) -> d
     """List the page's dependency cycles as (finding number, description), by strongly connected component."""
     cycles: dict[str, list[tuple[int, str]]] = {}
     for finding in all_findings[:ANOMALIES_MAX]:
-        edges = dependencies(finding.anomaly)
+        edges = list_dependencies(finding.anomaly)
         if not edges:
             continue
-        keys = list(dict.fromkeys(name_text(edge[3], 24) for edge in edges if edge[3] is not None))
-        text = f"{inert(finding.anomaly.name, 60)}: {counted(len(edges), 'transaction')}"
+        keys = list(dict.fromkeys(format_name(edge[3], 24) for edge in edges if edge[3] is not None))
+        text = f"{sanitize(finding.anomaly.name, 60)}: {format_count(len(edges), 'transaction')}"
         text += f" on {', '.join(keys[:3])}{' and others' if len(keys) > 3 else ''}" if keys else ""
-        began_ns = [int(history.operations.invoke_ns[row]) for row in rows_of(history.operations, finding.anomaly.ops)]
-        text += f", from {moment_text(min(began_ns))}" if began_ns and min(began_ns) >= 0 else ""
+        began_ns = [
+            int(history.operations.invoke_ns[row]) for row in find_rows(history.operations, finding.anomaly.ops)
+        ]
+        text += f", from {format_moment(min(began_ns))}" if began_ns and min(began_ns) >= 0 else ""
         match finding.anomaly.certificate.get("component"):
             case {"first": int(first), "size": int(size)}:
-                component = f"Component of {counted(size, 'transaction')}, from event {count_text(first)}"
+                component = f"Component of {format_count(size, 'transaction')}, from event {format_number(first)}"
             case _:
                 component = "Component not computed"
         cycles.setdefault(component, []).append((finding.number, text))
@@ -269,15 +281,15 @@ def _list_cycles(all_findings: Sequence[NumberedAnomaly], history: History) -> d
 # ── findings, levels, faults, checkers ───────────────────────────────────────────────────────────────────────────────
 
 
-def _describe_group(group: Group, all_findings: Sequence[NumberedAnomaly], content: Content) -> dict[str, Any]:
+def _describe_group(group: AnomalyGroup, all_findings: Sequence[NumberedAnomaly], content: Content) -> dict[str, Any]:
     """One kind of anomaly, with a few examples."""
     own = [item for item in all_findings if item.anomaly.name == group.name and item.verdict.checker == group.checker]
-    names = [name_text(key, 24) for key in group.keys[:4]]
-    keys = counted(len(group.keys), "key") if len(group.keys) > 4 else ", ".join(names)
+    names = [format_name(key, 24) for key in group.keys[:4]]
+    keys = format_count(len(group.keys), "key") if len(group.keys) > 4 else ", ".join(names)
     operations = content.history.operations if content.history else None
     examples = [
         {
-            "sentence": inert(item.anomaly.sentence, 2000),
+            "sentence": sanitize(item.anomaly.sentence, 2000),
             "op": item.anomaly.culprit if item.anomaly.culprit is not None else next(iter(item.anomaly.ops), None),
             "cycle": draw_cycle(item.anomaly, operations) if operations else None,
         }
@@ -287,28 +299,28 @@ def _describe_group(group: Group, all_findings: Sequence[NumberedAnomaly], conte
         "count": group.count,
         "at_least": group.at_least,
         "text": f"{group.phrase}{', ' if group.cause else ''}{group.cause}",
-        "note": " · ".join(filter(None, (inert(group.guarantee, 60).replace("-", " "), keys, group.more))),
+        "note": " · ".join(filter(None, (sanitize(group.guarantee, 60).replace("-", " "), keys, group.more))),
         "density": draw_density(group.density, content.result.faults, content.result.duration_ns),
         "parts": [
             {"count": part.count, "text": part.text, "time": _format_interval(part.start_ns, part.stop_ns)}
             for part in group.parts
         ],
         "examples": examples or [{"sentence": "", "op": op, "cycle": None} for op in group.ops[:1]],
-        "more": f"{count_text(group.count - EXAMPLES_MAX)} more like these" if len(own) > EXAMPLES_MAX else "",
+        "more": f"{format_number(group.count - EXAMPLES_MAX)} more like these" if len(own) > EXAMPLES_MAX else "",
     }
 
 
 def _format_interval(start_ns: int | None, stop_ns: int | None) -> str:
     if start_ns is None or stop_ns is None:
         return ""
-    return f"{start_ns / 1e9:.2f} to {moment_text(stop_ns)}"
+    return f"{start_ns / 1e9:.2f} to {format_moment(stop_ns)}"
 
 
 def _describe_levels(content: Content) -> dict[str, Any] | None:
     """The levels of consistency as a picture, and as rows for a small screen."""
     verdicts = [*content.result.verdicts, *content.levels]
     levels = levels_for(verdicts)
-    states = states_of(verdicts)
+    states = find_level_states(verdicts)
     if not levels:
         return None
     rows = [
@@ -325,15 +337,15 @@ def _describe_levels(content: Content) -> dict[str, Any] | None:
 
 
 def _describe_checker(verdict: Verdict) -> dict[str, Any]:
-    figures = [(name.replace("_", " "), count_text(number)) for name, number in verdict.counts.items()]
+    figures = [(name.replace("_", " "), format_number(number)) for name, number in verdict.counts.items()]
     figures += [(name.replace("_", " "), f"{number:,.4g}") for name, number in verdict.measures.items()]
     return {
-        "name": inert(verdict.checker, 60),
+        "name": sanitize(verdict.checker, 60),
         "answer": verdict.answer,
         "sign": ANSWER_GLYPHS[verdict.answer][0],
         "word": _ANSWERS[verdict.answer],
         "said": summary_of(verdict),
-        "figures": [(inert(name, 60), number) for name, number in figures[:60]],
+        "figures": [(sanitize(name, 60), number) for name, number in figures[:60]],
         "parts": [_describe_checker(part) for part in worst_first(verdict.parts)][:60],
     }
 
@@ -343,11 +355,11 @@ def _describe_fault(number: int, fault: FaultProof) -> dict[str, Any]:
         "number": number,
         "name": fault_name(fault),
         "start": f"{fault.start_ns / 1e9:.2f} s",
-        "length": "never lifted" if fault.stop_ns is None else duration_text(fault.stop_ns - fault.start_ns),
+        "length": "never lifted" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns),
         "proven": fault.proven,
         "hit": circumstance_of(fault),
         "figures": figures_of(fault),
-        "evidence": [inert(sentence, 400) for sentence in fault.evidence[:8]],
+        "evidence": [sanitize(sentence, 400) for sentence in fault.evidence[:8]],
     }
 
 
@@ -358,13 +370,13 @@ def list_settings(result: Result) -> list[tuple[str, str]]:
         name: value for name, value in result.plan.items() if name != "options" or not isinstance(options, dict)
     }
     settings |= options if isinstance(options, dict) else {}
-    return [(inert(name, 60), _format_setting(value)) for name, value in sorted(settings.items())]
+    return [(sanitize(name, 60), _format_setting(value)) for name, value in sorted(settings.items())]
 
 
 def _format_setting(value: Any) -> str:
     if isinstance(value, list) and all(isinstance(item, str) for item in value):
-        return inert(", ".join(value), 400) or "–"
-    return name_text(value, 400) if value not in ("", None) else "–"
+        return sanitize(", ".join(value), 400) or "–"
+    return format_name(value, 400) if value not in ("", None) else "–"
 
 
 # ── what the script gets ─────────────────────────────────────────────────────────────────────────────────────────────
@@ -406,9 +418,9 @@ def list_examples(story: Story, all_findings: Sequence[NumberedAnomaly]) -> list
     shown = [operation.index for operation in story.operations]
     anomalies: list[dict[str, Any]] = [
         {
-            "name": inert(finding.anomaly.name, 60),
-            "guarantee": inert(finding.anomaly.guarantee, 60),
-            "sentence": inert(finding.anomaly.sentence, 1000),
+            "name": sanitize(finding.anomaly.name, 60),
+            "guarantee": sanitize(finding.anomaly.guarantee, 60),
+            "sentence": sanitize(finding.anomaly.sentence, 1000),
             "ops": list(finding.anomaly.ops[:200]),
             "culprit": finding.anomaly.culprit,
             "finding": finding.number,
@@ -419,8 +431,8 @@ def list_examples(story: Story, all_findings: Sequence[NumberedAnomaly]) -> list
         decisive = next((operation.index for operation in story.operations if operation.decisive), shown[-1])
         group = story.groups[0]
         first: dict[str, Any] = {
-            "name": inert(group.name, 60),
-            "guarantee": inert(group.guarantee, 60),
+            "name": sanitize(group.name, 60),
+            "guarantee": sanitize(group.guarantee, 60),
             "sentence": story.summary,
             "ops": shown,
             "culprit": decisive,
@@ -432,8 +444,8 @@ def list_examples(story: Story, all_findings: Sequence[NumberedAnomaly]) -> list
 
 def _fault_data(fault: FaultProof) -> dict[str, Any]:
     return {
-        "id": inert(fault.fault, 60),
-        "kind": inert(fault.kind, 40),
+        "id": sanitize(fault.fault, 60),
+        "kind": sanitize(fault.kind, 40),
         "name": fault_name(fault),
         "start": fault.start_ns / 1000,
         "stop": None if fault.stop_ns is None else fault.stop_ns / 1000,
@@ -441,7 +453,7 @@ def _fault_data(fault: FaultProof) -> dict[str, Any]:
     }
 
 
-def _fault_events(history: History, result: Result) -> dict[str, list[Line]]:
+def _fault_events(history: History, result: Result) -> dict[str, list[TimedLogLine]]:
     """Return the start and stop events of each fault as log lines, by fault id."""
     shown = {fault.fault for fault in result.faults[:FAULTS_MAX]}
     events = {op.index: op for op in history.fault_events}
@@ -450,7 +462,7 @@ def _fault_events(history: History, result: Result) -> dict[str, list[Line]]:
         ends = [events[index] for index in (window.certain_from, window.stop_index) if index in events]
         if window.id in shown:
             lines[window.id] = [
-                Line(op.time or 0, LogLine("fault", "", op.index, _event_text(op)), "fault") for op in ends
+                TimedLogLine(op.time or 0, LogLine("fault", "", op.index, _event_text(op)), "fault") for op in ends
             ]
     return lines
 
@@ -460,10 +472,10 @@ def _event_text(op: Op) -> str:
     value = op.value if isinstance(op.value, dict) else {}
     evidence = value["evidence"] if isinstance(value.get("evidence"), list) else [value.get("evidence")]
     parts = [value.get("detail") or " ".join(map(str, value.get("nodes") or ())), *evidence, op.error]
-    return inert(f"{op.f}: {', '.join(str(part) for part in parts if part)}", 400)
+    return sanitize(f"{op.f}: {', '.join(str(part) for part in parts if part)}", 400)
 
 
-def _pack_logs(blobs: Blobs, logs: Sequence[Line]) -> None:
+def _pack_logs(blobs: Blobs, logs: Sequence[TimedLogLine]) -> None:
     """The lines of all servers and the events of faults, by time."""
     files = list(dict.fromkeys((line.log.node, line.log.file) for line in logs))
     codes = {file: code for code, file in enumerate(files)}
@@ -472,4 +484,4 @@ def _pack_logs(blobs: Blobs, logs: Sequence[Line]) -> None:
     blobs.add("log.line", [line.log.line for line in logs], by_difference=True)
     blobs.add("log.kind", [("", "event", "error", "fault").index(line.kind) for line in logs])
     blobs.add_texts("log.texts", [line.log.text for line in logs])
-    blobs.add_texts("log.nodes", [inert(node, 60) for node, _ in files])
+    blobs.add_texts("log.nodes", [sanitize(node, 60) for node, _ in files])

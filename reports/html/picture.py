@@ -17,8 +17,8 @@ from markupsafe import Markup
 
 from splitbrain.reports.html.svg import element, group, share
 from splitbrain.reports.story.picture import CLIENTS_MAX, IN_ROW, NODES_MAX, Axis, axis_of, span_of
-from splitbrain.reports.story.structure import NodeRow, Shown, Story, Trouble
-from splitbrain.reports.text import count_text, pause_text
+from splitbrain.reports.story.structure import FaultSpan, NodeRow, Story, StoryOperation
+from splitbrain.reports.text import format_number, format_pause
 
 HEAD = 30
 NODE = 36
@@ -39,7 +39,7 @@ _ROLES: Final = {"leader": ("leader", "leads"), "replaced": ("still acts as lead
 
 
 @dataclass(frozen=True)
-class Row:
+class RowLabel:
     """A name in front of the picture, and the height of its row."""
 
     name: str
@@ -48,10 +48,10 @@ class Row:
 
 
 @dataclass
-class Picture:
+class StoryPicture:
     """What the template shows: names at the left, and the drawing beside them."""
 
-    rows: list[Row] = field(default_factory=list)
+    rows: list[RowLabel] = field(default_factory=list)
     parts: list[Markup] = field(default_factory=list)
 
     @property
@@ -62,17 +62,17 @@ class Picture:
     def add(self, height: int, parts: Iterator[Markup], name: str = "", note: str = "") -> None:
         """Append a row of `height` pixels, labelled `name` and `note`. Its `parts` are relative to its top."""
         self.parts.append(group(parts, transform=f"translate(0 {self.height})"))
-        self.rows.append(Row(name, note, height))
+        self.rows.append(RowLabel(name, note, height))
 
 
-def draw_story(story: Story) -> Picture | None:
+def draw_story(story: Story) -> StoryPicture | None:
     """The picture of a story; None when it has fewer than two moments."""
     axis, timed = axis_of(story, UNITS + 1, GAP)
     if axis is None:
         return None
     nodes = sorted((row for row in story.nodes if row.place and timed), key=lambda row: row.place)[:NODES_MAX]
     clients = list(dict.fromkeys(operation.client for operation in story.operations))[:CLIENTS_MAX]
-    picture = Picture()
+    picture = StoryPicture()
     picture.add(HEAD, _draw_numbers(story, axis, timed))
     node_tops = {}
     client_tops = {}
@@ -132,7 +132,7 @@ def _draw_lengths(axis: Axis, timed: bool) -> Iterator[Markup]:
         yield element("text", "in order of events; this history has no times", x=0, y=15, class_="note")
         return
     for (start, stop), (left, right) in zip(pairwise(axis.times), pairwise(axis.columns), strict=True):
-        text = pause_text(stop - start)
+        text = format_pause(stop - start)
         yield from _fit_label(
             [text], (right - left) / UNITS, x=share((left + right) / 2 / UNITS), y=15, class_="note mid"
         )
@@ -199,7 +199,7 @@ def _draw_node(row: NodeRow, axis: Axis) -> Iterator[Markup]:
             end = x > 0.8
             yield element(
                 "text",
-                f"−{count_text(mark.count)}" if mark.count else "deleted",
+                f"−{format_number(mark.count)}" if mark.count else "deleted",
                 x=share(x),
                 dx=-5 if end else 5,
                 y=13,
@@ -207,9 +207,9 @@ def _draw_node(row: NodeRow, axis: Axis) -> Iterator[Markup]:
             )
 
 
-def _select_faults(nodes: Sequence[NodeRow], axis: Axis) -> list[tuple[str, Trouble]]:
+def _select_faults(nodes: Sequence[NodeRow], axis: Axis) -> list[tuple[str, FaultSpan]]:
     """The faults of the picture, with the names of the nodes that they hit."""
-    by_id: dict[str, tuple[list[str], Trouble]] = {}
+    by_id: dict[str, tuple[list[str], FaultSpan]] = {}
     for row in nodes:
         for trouble in row.troubles:
             if trouble.condition not in IN_ROW and _clip(axis, trouble.start_ns, trouble.stop_ns):
@@ -217,14 +217,14 @@ def _select_faults(nodes: Sequence[NodeRow], axis: Axis) -> list[tuple[str, Trou
     return [(" ".join(names), trouble) for names, trouble in by_id.values()][:2]
 
 
-def _draw_fault(text: str, trouble: Trouble, axis: Axis) -> Iterator[Markup]:
+def _draw_fault(text: str, trouble: FaultSpan, axis: Axis) -> Iterator[Markup]:
     left, right = _clip(axis, trouble.start_ns, trouble.stop_ns) or (0, 0)
     yield element("line", x1=0, x2="100%", y1=0, y2=0, class_="line")
     yield element("rect", x=share(left), width=share(right - left), y=5, height=THIN - 9, rx=2, class_="fault")
     yield from _fit_label([text, trouble.condition], right - left - 0.02, x=share(left), dx=6, y=15, class_="note ink")
 
 
-def _draw_band(trouble: Trouble, axis: Axis, height: int) -> Markup:
+def _draw_band(trouble: FaultSpan, axis: Axis, height: int) -> Markup:
     left, right = _clip(axis, trouble.start_ns, trouble.stop_ns) or (0, 0)
     return element("rect", x=share(left), width=share(right - left), y=HEAD, height=height, class_="band")
 
@@ -232,13 +232,13 @@ def _draw_band(trouble: Trouble, axis: Axis, height: int) -> Markup:
 # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _bar_extent(operation: Shown, axis: Axis, timed: bool) -> tuple[float, float]:
+def _bar_extent(operation: StoryOperation, axis: Axis, timed: bool) -> tuple[float, float]:
     """Return an operation's (left, right). An unanswered operation extends to the right edge."""
     start, stop = span_of(operation, timed)
     return _position(axis, start), 1.0 if stop is None else max(_position(axis, stop), _position(axis, start) + 0.012)
 
 
-def _draw_operations(operations: Sequence[Shown], axis: Axis, timed: bool) -> Iterator[Markup]:
+def _draw_operations(operations: Sequence[StoryOperation], axis: Axis, timed: bool) -> Iterator[Markup]:
     """Draw one client's operations, each with a label above or below it if there is room."""
     top = (CLIENT - BAR) // 2 + 2
     yield element("line", x1=0, x2="100%", y1=0, y2=0, class_="line")
@@ -284,7 +284,7 @@ def _find_label_spot(
 
 
 def _draw_wires(
-    operations: Sequence[Shown], axis: Axis, timed: bool, clients: dict[str, int], nodes: dict[str, int]
+    operations: Sequence[StoryOperation], axis: Axis, timed: bool, clients: dict[str, int], nodes: dict[str, int]
 ) -> Iterator[Markup]:
     """A line from each operation to the node that answered it."""
     for operation in operations:

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import jinja2
 
-from splitbrain.reports.text import count_text, counted
+from splitbrain.reports.text import format_count, format_number
 
 HERE: Final = Path(__file__).parent
 
@@ -66,6 +66,6 @@ def load_template(name: str) -> jinja2.Template:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    environment.filters["count"] = count_text
-    environment.filters["counted"] = counted
+    environment.filters["count"] = format_number
+    environment.filters["counted"] = format_count
     return environment.get_template(name)

@@ -1,6 +1,6 @@
 """What happened in a run and why, as data that all reports render: see `structure`."""
 
+from splitbrain.reports.story.build import StorySources, build_story
 from splitbrain.reports.story.structure import Story
-from splitbrain.reports.story.tell import Known, tell
 
-__all__ = ["Known", "Story", "tell"]
+__all__ = ["Story", "StorySources", "build_story"]

@@ -15,9 +15,9 @@ from splitbrain.harness.history import Operations
 from splitbrain.harness.history.op import Version, process_name
 from splitbrain.harness.history.operations import NEVER
 from splitbrain.harness.history.scans import SCANS
-from splitbrain.reports.rows import status_of
+from splitbrain.reports.rows import read_status
 from splitbrain.reports.story.delivery import describe_operation, describe_revision
-from splitbrain.reports.text import inert, json_text, key_text, name_text, value_text
+from splitbrain.reports.text import format_json, format_key, format_name, format_value, sanitize
 
 VALUE_MAX: Final = 30
 LABEL_MAX: Final = 20
@@ -41,7 +41,7 @@ _CHANGES: Final = {
 
 
 @dataclass(frozen=True)
-class Call:
+class ClientCall:
     """One operation.
 
     Attributes:
@@ -72,7 +72,7 @@ class Call:
     @property
     def client(self) -> str:
         """The client's display name, such as "p5"."""
-        return inert(process_name(self.process), 12)
+        return sanitize(process_name(self.process), 12)
 
     @property
     def is_read(self) -> bool:
@@ -82,13 +82,13 @@ class Call:
         return self.f in READS
 
 
-def call_of(operations: Operations, row: int) -> Call:
+def read_call(operations: Operations, row: int) -> ClientCall:
     """The operation of a row."""
     node = operations.names[operations.node[row]]
     completion = int(operations.completion[row])
     response_ns = int(operations.response_ns[row])
     version = (int(operations.generation[row]), int(operations.log_index[row]))
-    return Call(
+    return ClientCall(
         row=row,
         index=int(operations.invoke[row]),
         end=None if completion < 0 else completion,
@@ -98,8 +98,8 @@ def call_of(operations: Operations, row: int) -> Call:
         key=operations.keys[operations.key[row]],
         argument=operations.values[operations.argument[row]],
         result=operations.values[operations.result[row]],
-        status=status_of(operations, row),
-        node="" if node is None else inert(str(node), 40),
+        status=read_status(operations, row),
+        node="" if node is None else sanitize(str(node), 40),
         start_ns=_time_or_none(int(operations.invoke_ns[row])),
         stop_ns=_time_or_none(response_ns) if operations.response[row] != NEVER else None,
         version=version if min(version) >= 0 else None,
@@ -114,13 +114,13 @@ def value_of(value: Any) -> str:
     """Format a value for a sentence. A long list is shortened to its last elements."""
     if value is None:
         return "nothing"
-    if isinstance(value, list | tuple) and len(json_text(value)) > VALUE_MAX:
-        shown = ", ".join(value_text(element, 12) for element in value[-3:])
+    if isinstance(value, list | tuple) and len(format_json(value)) > VALUE_MAX:
+        shown = ", ".join(format_value(element, 12) for element in value[-3:])
         return f"[… {shown}]"
-    return value_text(value, VALUE_MAX)
+    return format_value(value, VALUE_MAX)
 
 
-def sentence(call: Call, ending: str = "", name: str = "", keys: Collection[Any] = ()) -> str:
+def sentence(call: ClientCall, ending: str = "", name: str = "", keys: Collection[Any] = ()) -> str:
     """Describe what a client did and what it was answered.
 
     Args:
@@ -130,9 +130,9 @@ def sentence(call: Call, ending: str = "", name: str = "", keys: Collection[Any]
         keys: For a transaction or a drain, the keys to mention.
     """
     who = name or call.client
-    key = "" if call.key is None else name_text(call.key, 24)
+    key = "" if call.key is None else format_name(call.key, 24)
     if call.f in _ON_KEYS and key:
-        key = key_text(call.key)
+        key = format_key(call.key)
     if call.status == "ok" and call.version and not ending:
         ending = describe_revision(call.f, call.result, call.version[1])
     if did := describe_operation(call.f, call.argument, call.result, keys):
@@ -159,7 +159,7 @@ def sentence(call: Call, ending: str = "", name: str = "", keys: Collection[Any]
     return _describe_other(call, who, key, ending)
 
 
-def label(call: Call, missing: str = "") -> str:
+def label(call: ClientCall, missing: str = "") -> str:
     """The operation in a few words, for a picture: "write 1543", "read: nothing".
 
     Args:
@@ -177,10 +177,10 @@ def label(call: Call, missing: str = "") -> str:
         return f"change to {value_of(call.argument[1])}"
     result = "" if call.status != "ok" or call.result in (None, call.argument) else f": {value_of(call.result)}"
     asked = "" if call.argument is None or call.f == "acquire" else f" {value_of(call.argument)}"
-    return f"{inert(call.f, 24)}{asked}{result}"
+    return f"{sanitize(call.f, 24)}{asked}{result}"
 
 
-def _describe_other(call: Call, who: str, key: str, ending: str) -> str:
+def _describe_other(call: ClientCall, who: str, key: str, ending: str) -> str:
     """Describe an operation on a queue, a lock, a counter or an unknown object."""
     target = f" {key}" if key else ""
     if call.f == "contains" and call.status == "ok":
@@ -213,10 +213,10 @@ def _describe_other(call: Call, who: str, key: str, ending: str) -> str:
     details = f" {value_of(call.argument)}" if call.argument is not None else ""
     details += f" of {key}" if key else ""
     answered = f": {value_of(call.result)}." if call.status == "ok" and call.result != call.argument else ""
-    return f"{who} asks for {inert(call.f, 24)}{details}{ending or answered or _describe_answer(call)}"
+    return f"{who} asks for {sanitize(call.f, 24)}{details}{ending or answered or _describe_answer(call)}"
 
 
-def _describe_answer(call: Call) -> str:
+def _describe_answer(call: ClientCall) -> str:
     """Describe the answer, as the end of a sentence."""
     if call.status == "ok":
         return f'. {call.node} says "done".' if call.node else '. The system says "done".'
@@ -225,7 +225,7 @@ def _describe_answer(call: Call) -> str:
     return ", and gets no answer."
 
 
-def _describe_steps(call: Call, keys: Collection[Any]) -> str:
+def _describe_steps(call: ClientCall, keys: Collection[Any]) -> str:
     """Describe the steps of a transaction that touch these keys, with their results."""
     steps = call.result if call.status == "ok" and isinstance(call.result, list) else call.argument
     wanted = whole_steps(steps)
@@ -252,9 +252,9 @@ def whole_steps(steps: Any) -> list[list[Any]]:
 def step_text(step: list[Any]) -> str:
     """One step of a transaction: "appends 1 to k43"."""
     f, key, value = step
-    name = key_text(key)
+    name = format_key(key)
     if f in ("rr", "rp") and isinstance(key, list) and len(key) == 2:
-        one, other = (name_text(part, 24) for part in key)
+        one, other = (format_name(part, 24) for part in key)
         name = f"the keys {one} to {other}" if f == "rr" else f"all keys with a value {one} {other}"
         if value == {}:
             return f"finds no key from {one} to {other}" if f == "rr" else f"finds no key with a value {one} {other}"

@@ -12,7 +12,7 @@ from collections.abc import Collection
 from typing import Any, Final
 
 from splitbrain.harness.history import shapes
-from splitbrain.reports.text import name_text, value_text
+from splitbrain.reports.text import format_name, format_value
 
 PARTS_MAX: Final = 3
 STEPS_MAX: Final = 5
@@ -49,7 +49,7 @@ def describe_operation(f: str, argument: Any, result: Any, keys: Collection[Any]
     if f == "watch" and shapes.fits(shapes.WatchFilter, argument):
         keys = f"{argument['prefix']}*" if argument.get("prefix") else argument.get("key")
         start = f" from revision {argument['from']}" if argument.get("from") else ""
-        return f"watches {'all keys' if keys is None else name_text(keys, 24)}{start}"
+        return f"watches {'all keys' if keys is None else format_name(keys, 24)}{start}"
     if f == "events" and shapes.fits(shapes.RESPONSES, result):
         revisions = [event[3] for response in result if isinstance(response, list) for event in response]
         bookmarks = [response for response in result if isinstance(response, int)]
@@ -71,7 +71,9 @@ def describe_step(step: list[Any]) -> str:
     """Say what one answered step did."""
     match step:
         case ["send", key, [offset, value]]:
-            return f"sends {value_text(value, 30)} to {_name_log(key)}" + f" at offset {offset}" * (offset is not None)
+            return f"sends {format_value(value, 30)} to {_name_log(key)}" + f" at offset {offset}" * (
+                offset is not None
+            )
         case ["poll", batches]:
             return f"reads {_batches(batches) or 'nothing'}"
         case ["poll"]:
@@ -81,15 +83,15 @@ def describe_step(step: list[Any]) -> str:
         case ["commit"]:
             return "commits what it read"
         case ["put", key, value]:
-            return f"writes {value_text(value, 30)} to {name_text(key, 24)}"
+            return f"writes {format_value(value, 30)} to {format_name(key, 24)}"
         case ["delete", key, *_]:
-            return f"deletes {name_text(key, 24)}"
+            return f"deletes {format_name(key, 24)}"
     return "is rebalanced"
 
 
 def _name_log(key: Any) -> str:
     """A log whose name is a number is called "log 7", so that nobody takes it for an offset."""
-    name = name_text(key, 24)
+    name = format_name(key, 24)
     return f"log {name}" if name.isdigit() else name
 
 

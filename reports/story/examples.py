@@ -26,20 +26,20 @@ from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.operations import NEVER, Interner
 from splitbrain.harness.history.verdict import Anomaly
-from splitbrain.reports.rows import dependencies, rows_of
-from splitbrain.reports.story.calls import Call, call_of, value_of
-from splitbrain.reports.text import inert, name_text, pause_text
+from splitbrain.reports.rows import find_rows, list_dependencies
+from splitbrain.reports.story.calls import ClientCall, read_call, value_of
+from splitbrain.reports.text import format_name, format_pause, sanitize
 
 ROWS_MAX: Final = 200_000
 CALLS_MAX: Final = 5
 """The largest number of operations in an example."""
-MissingSince = Callable[[Call], int | None]
+MissingSince = Callable[[ClientCall], int | None]
 """Returns the time in nanoseconds from which reads may miss a write; None to ignore the write."""
 _PLAIN: Final = frozenset({"read", "write", "append", "add", "txn"})
 
 
 @dataclass(frozen=True)
-class Example:
+class AnomalyExample:
     """A few operations that show an anomaly.
 
     Attributes:
@@ -56,18 +56,18 @@ class Example:
         fault: for a slow recovery, the id of the fault that it followed.
     """
 
-    calls: tuple[Call, ...]
-    decisive: Call
+    calls: tuple[ClientCall, ...]
+    decisive: ClientCall
     summary: str
     ending: str = ""
-    missed: Call | None = None
+    missed: ClientCall | None = None
     value: str = ""
     anomaly: Anomaly | None = None
     omitted: int = 0
     keys: tuple[Any, ...] = ()
     endings: Mapping[int, str] = field(default_factory=dict)
-    last_sight: Call | None = None
-    first_sign: Call | None = None
+    last_sight: ClientCall | None = None
+    first_sign: ClientCall | None = None
     fault: str = ""
 
     def rank(self, final: int) -> tuple[Any, ...]:
@@ -86,9 +86,9 @@ class Example:
         )
 
 
-def choose(
-    history: History, kind: str, anomalies: Sequence[Anomaly], further: Iterable[Example] = ()
-) -> Example | None:
+def choose_example(
+    history: History, kind: str, anomalies: Sequence[Anomaly], further: Iterable[AnomalyExample] = ()
+) -> AnomalyExample | None:
     """Return the simplest example in `history`, among its `anomalies` of this `kind` and the `further` examples."""
     operations = history.operations
     reported = [
@@ -104,7 +104,7 @@ def choose(
     )
 
 
-def missed_writes(history: History, keys: Iterable[Any], missing_since: MissingSince) -> Iterator[Example]:
+def find_missed_writes(history: History, keys: Iterable[Any], missing_since: MissingSince) -> Iterator[AnomalyExample]:
     """Reads of registers that missed a finished write: the simplest one for each key.
 
     Args:
@@ -120,7 +120,7 @@ def missed_writes(history: History, keys: Iterable[Any], missing_since: MissingS
             yield simplest
 
 
-def calls_by_key(operations: Operations, keys: Iterable[Any]) -> Iterator[list[Call]]:
+def calls_by_key(operations: Operations, keys: Iterable[Any]) -> Iterator[list[ClientCall]]:
     """Yield the operations on each of these keys, up to ROWS_MAX operations in all."""
     codes = {Interner.token(key): code for code, key in enumerate(operations.keys)}
     rows_left = ROWS_MAX
@@ -130,20 +130,20 @@ def calls_by_key(operations: Operations, keys: Iterable[Any]) -> Iterator[list[C
         rows_left -= len(rows)
         if rows_left < 0:
             return
-        yield [call_of(operations, int(row)) for row in rows]
+        yield [read_call(operations, int(row)) for row in rows]
 
 
-def _missed_on_key(calls: Sequence[Call], initial: Any, missing_since: MissingSince) -> Iterator[Example]:
+def _missed_on_key(calls: Sequence[ClientCall], initial: Any, missing_since: MissingSince) -> Iterator[AnomalyExample]:
     if any(call.f not in ("read", "write", "cas") for call in calls):
         return
-    writes: dict[Any, list[Call]] = {}
+    writes: dict[Any, list[ClientCall]] = {}
     for call in calls:
         if call.f != "read" and call.status != "fail":
             writes.setdefault(Interner.token(written_value(call)), []).append(call)
     done = sorted((call for call in calls if call.f != "read" and call.status == "ok"), key=lambda call: call.response)
     since = {call.index: since_ns for call in done if (since_ns := missing_since(call)) is not None}
     finished = [call for call in done if call.index in since]
-    by_process: dict[Any, list[Call]] = {}
+    by_process: dict[Any, list[ClientCall]] = {}
     for call in finished:
         by_process.setdefault(call.process, []).append(call)
     for read in calls:
@@ -164,60 +164,60 @@ def _missed_on_key(calls: Sequence[Call], initial: Any, missing_since: MissingSi
                 yield _missed_write(candidates[count - 1], read)
 
 
-def written_value(call: Call) -> Any:
+def written_value(call: ClientCall) -> Any:
     """The value that a write or a cas leaves."""
     if call.f == "cas":
         return call.argument[1] if isinstance(call.argument, list | tuple) and len(call.argument) > 1 else None
     return call.argument
 
 
-def _missed_write(write: Call, read: Call) -> Example:
+def _missed_write(write: ClientCall, read: ClientCall) -> AnomalyExample:
     """Describe a read that shows an older value than a write that was over before it began."""
     value = value_of(written_value(write))
     result = "nothing" if read.result is None else f"{value_of(read.result)}, an older value"
-    key = "" if write.key is None else name_text(write.key, 24)
+    key = "" if write.key is None else format_name(write.key, 24)
     done = _describe_acknowledgement(write, "write", value, key)
     summary = f"{done} {later(write, read)} {read.client} read{key and f' {key}'} and found {result}."
     ending = ": nothing there." if read.result is None else f": {value_of(read.result)}, an older value."
-    return Example((write, read), read, summary, ending, missed=write, value=value)
+    return AnomalyExample((write, read), read, summary, ending, missed=write, value=value)
 
 
-def _describe_acknowledgement(change: Call, noun: str, value: str, key: str) -> str:
+def _describe_acknowledgement(change: ClientCall, noun: str, value: str, key: str) -> str:
     """Return a sentence such as "p5's write of 1543 to k8 was acknowledged"."""
     return f"{change.client}'s {noun} of {value}{key and f' to {key}'} was acknowledged."
 
 
-def later(first: Call, then: Call) -> str:
+def later(first: ClientCall, then: ClientCall) -> str:
     """Return the opening of a sentence, such as "35 ms later"."""
     if first.stop_ns is None or then.start_ns is None or then.start_ns <= first.stop_ns:
         return "Later"
-    return f"{pause_text(then.start_ns - first.stop_ns)} later"
+    return f"{format_pause(then.start_ns - first.stop_ns)} later"
 
 
-def _example_from_anomaly(operations: Operations, anomaly: Anomaly) -> Example | None:
+def _example_from_anomaly(operations: Operations, anomaly: Anomaly) -> AnomalyExample | None:
     """The operations that a checker names, shortened to what fits a story."""
-    rows = rows_of(operations, anomaly.ops)
-    culprits = rows_of(operations, () if anomaly.culprit is None else (anomaly.culprit,))
+    rows = find_rows(operations, anomaly.ops)
+    culprits = find_rows(operations, () if anomaly.culprit is None else (anomaly.culprit,))
     if not rows:
         return None
-    decisive = call_of(operations, culprits[0] if culprits else rows[-1])
-    others = [call_of(operations, row) for row in rows if row != decisive.row]
+    decisive = read_call(operations, culprits[0] if culprits else rows[-1])
+    others = [read_call(operations, row) for row in rows if row != decisive.row]
     is_missed = anomaly.name in ("lost-write", "read-your-writes") and anomaly.guarantee != "log-consistency"
     if is_missed and len(others) == 1 and others[0].f != "read":
         return replace(_missed_write(others[0], decisive), anomaly=anomaly)
     if len(others) == 1 and (missing := _missing_element(anomaly, others[0], decisive)) is not None:
         return missing
     calls = sorted([*others[-(CALLS_MAX - 1) :], decisive], key=lambda call: call.index)
-    summary = inert(anomaly.sentence, 600)
+    summary = sanitize(anomaly.sentence, 600)
     keys = tuple(key for key in _list_relevant_keys(anomaly) if key is not None)
     if decisive.f == "drain" and anomaly.key is not None:
         keys = (anomaly.key,)
-    return Example(tuple(calls), decisive, summary, anomaly=anomaly, omitted=len(rows) - len(calls), keys=keys)
+    return AnomalyExample(tuple(calls), decisive, summary, anomaly=anomaly, omitted=len(rows) - len(calls), keys=keys)
 
 
 def _list_relevant_keys(anomaly: Anomaly) -> Iterator[Any]:
     """Yield the keys whose steps a story of transactions must show."""
-    yield from (key for _, _, _, key in dependencies(anomaly))
+    yield from (key for _, _, _, key in list_dependencies(anomaly))
     if anomaly.rule in ("txn-read", "lost-commit"):
         yield anomaly.key
     elif anomaly.rule == "txn-witness":
@@ -231,10 +231,10 @@ def _list_relevant_keys(anomaly: Anomaly) -> Iterator[Any]:
         yield from (step[3] for path in paths for step in path)
 
 
-def _missing_element(anomaly: Anomaly, writer: Call, reader: Call) -> Example | None:
+def _missing_element(anomaly: Anomaly, writer: ClientCall, reader: ClientCall) -> AnomalyExample | None:
     """Describe a list, a set or a queue that lacks what was put in; None for any other anomaly."""
     value = value_of(writer.argument)
-    key = "" if writer.key is None else name_text(writer.key, 24)
+    key = "" if writer.key is None else format_name(writer.key, 24)
     summary = f"{_describe_acknowledgement(writer, writer.f, value, key)} {later(writer, reader)} {reader.client}"
     if anomaly.name in ("lost-element", "lost", "stale-read") and reader.f == "read" and writer.f in ("append", "add"):
         summary += f" read {key or 'it'}, and {value} was not there."
@@ -244,7 +244,7 @@ def _missing_element(anomaly: Anomaly, writer: Call, reader: Call) -> Example | 
         ending = f" empty. No client ever got {value}."
     else:
         return None
-    return Example((writer, reader), reader, summary, ending, missed=writer, value=value, anomaly=anomaly)
+    return AnomalyExample((writer, reader), reader, summary, ending, missed=writer, value=value, anomaly=anomaly)
 
 
 def _find_final_reads(operations: Operations) -> int:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.result import FaultProof
-from splitbrain.reports.text import inert
+from splitbrain.reports.text import sanitize
 
 _NUMBERS: Final = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten")
 _BEGINS: Final = {  # singular, plural
@@ -37,7 +37,7 @@ def number_text(number: int) -> str:
 
 def listed(names: Sequence[str]) -> str:
     """Join names: "n1", "n1 and n2", "n1, n2 and n3"."""
-    words = [inert(name, 40) for name in names]
+    words = [sanitize(name, 40) for name in names]
     return words[0] if len(words) == 1 else f"{', '.join(words[:-1])} and {words[-1]}"
 
 
@@ -68,39 +68,39 @@ def find_injections_ns(events: Iterable[Op]) -> dict[str, int]:
     return injected_ns
 
 
-def begin_text(fault: FaultProof, summary: str) -> str:
+def describe_fault_start(fault: FaultProof, summary: str) -> str:
     """How a `fault` begins. The `summary` says what a product's own fault does; "" for any other."""
     if fault.kind == "partition":
         return _describe_partition(fault)
     if not fault.nodes:
-        return f"The fault {inert(fault.kind, 24)} begins."
+        return f"The fault {sanitize(fault.kind, 24)} begins."
     is_single = len(fault.nodes) == 1
     if fault.program:
         return _begin_text_of_program(fault)
     if fault.kind in _BEGINS:
-        moment = f" {inert(fault.crash_point, 120)}" if fault.crash_point else ""
+        moment = f" {sanitize(fault.crash_point, 120)}" if fault.crash_point else ""
         return f"{_name_targets(fault)} {_BEGINS[fault.kind][not is_single]}{moment}."
-    meaning = f": {inert(summary, 120)}" if summary else ""
-    return f"The fault {inert(fault.kind, 24)} begins on {listed(fault.nodes)}{meaning}."
+    meaning = f": {sanitize(summary, 120)}" if summary else ""
+    return f"The fault {sanitize(fault.kind, 24)} begins on {listed(fault.nodes)}{meaning}."
 
 
 def _begin_text_of_program(fault: FaultProof) -> str:
-    program = f"program {inert(fault.program, 24)} on"
+    program = f"program {sanitize(fault.program, 24)} on"
     if fault.kind in _BEGINS:
         return f"The {program} {_name_targets(fault)} {_BEGINS[fault.kind][0]}."
-    return f"The fault {inert(fault.kind, 24)} begins for the {program} {listed(fault.nodes)}."
+    return f"The fault {sanitize(fault.kind, 24)} begins for the {program} {listed(fault.nodes)}."
 
 
-def end_text(fault: FaultProof) -> str:
+def describe_fault_end(fault: FaultProof) -> str:
     """How a fault ends."""
     if fault.kind == "partition":
         return "The network is whole again."
     if fault.program and fault.nodes and fault.kind in _ENDS:
-        return f"The program {inert(fault.program, 24)} on {listed(fault.nodes)} {_ENDS[fault.kind][0]}."
+        return f"The program {sanitize(fault.program, 24)} on {listed(fault.nodes)} {_ENDS[fault.kind][0]}."
     if fault.nodes and fault.kind in _ENDS:
         return f"{listed(fault.nodes)} {_ENDS[fault.kind][len(fault.nodes) > 1]}."
     where = f" on {listed(fault.nodes)}" if fault.nodes else ""
-    return f"The fault {inert(fault.kind, 24)}{where} ends."
+    return f"The fault {sanitize(fault.kind, 24)}{where} ends."
 
 
 def _name_targets(fault: FaultProof) -> str:
@@ -114,7 +114,7 @@ def sides_of(fault: FaultProof) -> list[list[str]]:
     """Return the two sides of a complete partition; [] for any other shape."""
     if len(fault.sides) != 2:
         return []
-    return [[inert(node, 80) for node in side] for side in fault.sides]
+    return [[sanitize(node, 80) for node in side] for side in fault.sides]
 
 
 def _describe_partition(fault: FaultProof) -> str:
@@ -125,4 +125,4 @@ def _describe_partition(fault: FaultProof) -> str:
         return f"The network cuts {_name_targets(fault)} off from {rest}."
     if sides:
         return f"The network splits into {' '.join(sides[0])} and {' '.join(sides[1])}."
-    return f"The network is cut: {inert(fault.detail, 80)}."
+    return f"The network is cut: {sanitize(fault.detail, 80)}."

@@ -15,13 +15,13 @@ from typing import Any
 
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, AnomalyKind
-from splitbrain.reports.story.calls import Call, value_of
-from splitbrain.reports.story.examples import Example, calls_by_key, later
+from splitbrain.reports.story.calls import ClientCall, value_of
+from splitbrain.reports.story.examples import AnomalyExample, calls_by_key, later
 from splitbrain.reports.story.kinds import MISSED_PUT, NEVER_PUT, REFUSED_PUT, UNDELETED
-from splitbrain.reports.text import key_text
+from splitbrain.reports.text import format_key
 
 
-def explain_gets(history: History, anomalies: Sequence[Anomaly]) -> Iterator[tuple[AnomalyKind, Example]]:
+def explain_gets(history: History, anomalies: Sequence[Anomaly]) -> Iterator[tuple[AnomalyKind, AnomalyExample]]:
     """Yield the kind and an example for each anomaly whose culprit is a get that one of the rules explains."""
     for anomaly in anomalies:
         for calls in calls_by_key(history.operations, [anomaly.key]):
@@ -33,16 +33,16 @@ def explain_gets(history: History, anomalies: Sequence[Anomaly]) -> Iterator[tup
                 yield kind, replace(example, anomaly=anomaly)
 
 
-def _explain(get: Call, calls: Sequence[Call], initial: Any) -> tuple[AnomalyKind, Example] | None:
+def _explain(get: ClientCall, calls: Sequence[ClientCall], initial: Any) -> tuple[AnomalyKind, AnomalyExample] | None:
     changes = [call for call in calls if call.f != "get" and call.index < get.response]
     attempts = [call for call in changes if _string(_left_by(call)) == _string(get.result)]
     writers = [call for call in attempts if call.status != "fail"]
-    key = "the key" if get.key is None else key_text(get.key)
+    key = "the key" if get.key is None else format_key(get.key)
     found = f"{get.client} read {key} and found {value_of(get.result)}"
     if not writers and _string(get.result) != _string(initial):
         if attempts:
-            return REFUSED_PUT, Example((attempts[-1], get), get, f"{found}, but that change had been refused.")
-        return NEVER_PUT, Example((get,), get, f"{found}, but nobody had written that.")
+            return REFUSED_PUT, AnomalyExample((attempts[-1], get), get, f"{found}, but that change had been refused.")
+        return NEVER_PUT, AnomalyExample((get,), get, f"{found}, but nobody had written that.")
 
     finished = [call for call in changes if call.status == "ok" and call.response < get.index]
     if not finished or any(writer.response > finished[-1].index for writer in writers):
@@ -51,12 +51,12 @@ def _explain(get: Call, calls: Sequence[Call], initial: Any) -> tuple[AnomalyKin
     shown = (*writers[-1:], missed, get)
     if missed.f == "delete":
         summary = f"{missed.client}'s deletion of {key} was acknowledged. {later(missed, get)} {found}."
-        return UNDELETED, Example(shown, get, summary, ending=f": {value_of(get.result)}, the deleted value.")
+        return UNDELETED, AnomalyExample(shown, get, summary, ending=f": {value_of(get.result)}, the deleted value.")
     summary = f"{missed.client}'s write of {value_of(missed.argument)} to {key} was acknowledged."
-    return MISSED_PUT, Example(shown, get, f"{summary} {later(missed, get)} {found}.")
+    return MISSED_PUT, AnomalyExample(shown, get, f"{summary} {later(missed, get)} {found}.")
 
 
-def _left_by(change: Call) -> Any:
+def _left_by(change: ClientCall) -> Any:
     return None if change.f == "delete" else change.argument
 
 

@@ -19,12 +19,12 @@ from splitbrain.harness.history import Operations
 from splitbrain.harness.history.operations import Interner
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Anomaly, Verdict
-from splitbrain.reports.rows import rows_of
-from splitbrain.reports.story.calls import Call, call_of
-from splitbrain.reports.story.kinds import kind_of, with_count
+from splitbrain.reports.rows import find_rows
+from splitbrain.reports.story.calls import ClientCall, read_call
+from splitbrain.reports.story.kinds import find_kind, with_count
 from splitbrain.reports.story.nodes import role_at, trouble_at
-from splitbrain.reports.story.structure import Group, NodeRow, Part
-from splitbrain.reports.summary import anomaly_count, findings
+from splitbrain.reports.story.structure import AnomalyGroup, GroupPart, NodeRow
+from splitbrain.reports.summary import anomaly_count, list_findings
 
 OPS_MAX: Final = 100
 PARTS_MAX: Final = 20
@@ -46,7 +46,7 @@ class _Circumstance(NamedTuple):
 
 def group_anomalies(
     result: Result, operations: Operations | None, nodes: Mapping[str, NodeRow], lost_writes: Sequence[int]
-) -> list[Group]:
+) -> list[AnomalyGroup]:
     """All anomalies of a result in groups, the most serious first.
 
     Args:
@@ -57,7 +57,7 @@ def group_anomalies(
     """
     kinds: dict[str, dict[str, list[Anomaly]]] = {}
     verdicts: dict[str, Verdict] = {}
-    for finding in findings(result):
+    for finding in list_findings(result):
         if finding.verdict.answer == "invalid":
             verdicts[finding.verdict.checker] = finding.verdict
             kinds.setdefault(finding.anomaly.name, {}).setdefault(finding.verdict.checker, []).append(finding.anomaly)
@@ -70,14 +70,14 @@ def group_anomalies(
             decisive = lost_writes if name == "lost-write" and lost_writes else group.ops
             group = with_parts(group, operations, decisive, nodes, result.duration_ns)
         groups.append(group)
-    return sorted(groups, key=lambda group: -kind_of(group.name, verdicts=result.verdicts).severity)
+    return sorted(groups, key=lambda group: -find_kind(group.name, verdicts=result.verdicts).severity)
 
 
-def _make_group(result: Result, verdict: Verdict, anomalies: Sequence[Anomaly]) -> Group:
+def _make_group(result: Result, verdict: Verdict, anomalies: Sequence[Anomaly]) -> AnomalyGroup:
     """Group the anomalies of one kind that one verdict of the result holds."""
     name = anomalies[0].name
     guarantee = anomalies[0].guarantee
-    kind = kind_of(name, guarantee, [verdict, *result.verdicts])
+    kind = find_kind(name, guarantee, [verdict, *result.verdicts])
     total = anomaly_count(verdict)
     everything_stored = total == len(verdict.anomalies)
     alone = len(anomalies) == len(verdict.anomalies)
@@ -87,7 +87,7 @@ def _make_group(result: Result, verdict: Verdict, anomalies: Sequence[Anomaly]) 
     at_least = not counted and (first_of_each_key or not everything_stored)
     at_least = at_least or bool(verdict.counts.get(kind.lower_bound))
     most_general = list(verdict.guarantees)[:1]
-    group = Group(
+    group = AnomalyGroup(
         name=name,
         guarantee=guarantee,
         checker=verdict.checker,
@@ -107,8 +107,8 @@ def _distinct(values: Iterable[Any]) -> list[Any]:
 
 
 def with_parts(
-    group: Group, operations: Operations, decisive: Sequence[int], nodes: Mapping[str, NodeRow], end_ns: int
-) -> Group:
+    group: AnomalyGroup, operations: Operations, decisive: Sequence[int], nodes: Mapping[str, NodeRow], end_ns: int
+) -> AnomalyGroup:
     """Return the group, split by circumstance and with its histogram over time.
 
     Args:
@@ -118,12 +118,12 @@ def with_parts(
         nodes: The rows of the nodes, by name.
         end_ns: The end of the run.
     """
-    parts: dict[_Circumstance, list[Call]] = {}
-    rows = {int(operations.invoke[row]): row for row in rows_of(operations, decisive)}
+    parts: dict[_Circumstance, list[ClientCall]] = {}
+    rows = {int(operations.invoke[row]): row for row in find_rows(operations, decisive)}
     for index in decisive:
         if index not in rows:
             continue
-        call = call_of(operations, rows[index])
+        call = read_call(operations, rows[index])
         parts.setdefault(_find_circumstance(call, nodes.get(call.node)), []).append(call)
     verb = "acknowledged" if group.name in CHANGES_LOST else "answered"
     described = tuple(_make_part(verb, circumstance, calls) for circumstance, calls in parts.items())
@@ -149,8 +149,8 @@ def with_parts(
 
 
 def with_counterexample(
-    group: Group, call: Call, operations: Operations, nodes: Mapping[str, NodeRow], result: Result
-) -> Group:
+    group: AnomalyGroup, call: ClientCall, operations: Operations, nodes: Mapping[str, NodeRow], result: Result
+) -> AnomalyGroup:
     """Add the story's decisive `call` to the `group` if it does not share the group's cause.
 
     A checker may name only one anomaly per key, and the story may tell another. `operations` and `nodes` are
@@ -158,13 +158,13 @@ def with_counterexample(
     """
     if not group.cause or _find_circumstance(call, nodes.get(call.node)).condition in CAUSES:
         return group
-    kind = kind_of(group.name, group.guarantee, result.verdicts)
+    kind = find_kind(group.name, group.guarantee, result.verdicts)
     larger = with_count(group, kind, group.count + 1, at_least=True)
     larger = msgspec.structs.replace(larger, ops=(*group.ops, call.index))
     return with_parts(larger, operations, larger.ops, nodes, result.duration_ns)
 
 
-def _find_circumstance(call: Call, row: NodeRow | None) -> _Circumstance:
+def _find_circumstance(call: ClientCall, row: NodeRow | None) -> _Circumstance:
     if row is None or call.stop_ns is None:
         return _Circumstance(call.node, "", "", leads=False)
     role = role_at(row, call.stop_ns)
@@ -175,13 +175,13 @@ def _find_circumstance(call: Call, row: NodeRow | None) -> _Circumstance:
     return _Circumstance(call.node, "replaced" if role is not None and role.state == "replaced" else "", "", leads)
 
 
-def _make_part(verb: str, circumstance: _Circumstance, calls: Sequence[Call]) -> Part:
+def _make_part(verb: str, circumstance: _Circumstance, calls: Sequence[ClientCall]) -> GroupPart:
     node, condition, fault, _ = circumstance
     by = f"{verb} by {node}" if node else verb
     text = {"": by, "replaced": f"{by} after it had been replaced"}.get(condition)
     starts = [call.start_ns for call in calls if call.start_ns is not None]
     stops = [call.stop_ns for call in calls if call.stop_ns is not None]
-    return Part(
+    return GroupPart(
         len(calls),
         text or f"{by} {_describe_condition(condition)}",
         fault,

@@ -11,8 +11,8 @@ from typing import Final
 import msgspec
 
 from splitbrain.harness.history.verdict import AnomalyKind, Verdict, flat
-from splitbrain.reports.story.structure import Group
-from splitbrain.reports.text import count_text, inert
+from splitbrain.reports.story.structure import AnomalyGroup
+from splitbrain.reports.text import format_number, sanitize
 
 # The story finds these in the history itself, where they explain a checker's anomalies more simply.
 LOST_APPEND: Final = AnomalyKind(
@@ -66,20 +66,20 @@ LOCK_ORDER: Final = AnomalyKind(
 )
 
 
-def kind_of(name: str, guarantee: str = "", verdicts: Iterable[Verdict] = ()) -> AnomalyKind:
+def find_kind(name: str, guarantee: str = "", verdicts: Iterable[Verdict] = ()) -> AnomalyKind:
     """The kind with this name as one of the verdicts describes it, or else as its name and guarantee do."""
     for verdict in flat(verdicts):
         for kind in verdict.kinds:
             if kind.name == name:
                 return msgspec.structs.replace(
                     kind,
-                    headline=inert(kind.headline, 200),
-                    single=inert(kind.single, 200),
-                    one=inert(kind.one, 200),
-                    many=inert(kind.many, 200),
+                    headline=sanitize(kind.headline, 200),
+                    single=sanitize(kind.single, 200),
+                    one=sanitize(kind.one, 200),
+                    many=sanitize(kind.many, 200),
                 )
-    promise = inert(guarantee or name, 60).replace("-", " ")
-    words = inert(name, 60).replace("-", " ")
+    promise = sanitize(guarantee or name, 60).replace("-", " ")
+    words = sanitize(name, 60).replace("-", " ")
     return AnomalyKind(
         name=name,
         headline=f"{promise[:1].upper()}{promise[1:]} was broken",
@@ -88,7 +88,9 @@ def kind_of(name: str, guarantee: str = "", verdicts: Iterable[Verdict] = ()) ->
     )
 
 
-def with_count(group: Group, kind: AnomalyKind, count: int, total: int = 0, *, at_least: bool = False) -> Group:
+def with_count(
+    group: AnomalyGroup, kind: AnomalyKind, count: int, total: int = 0, *, at_least: bool = False
+) -> AnomalyGroup:
     """Return the group with this number of anomalies, and with the words for it.
 
     Args:
@@ -96,7 +98,7 @@ def with_count(group: Group, kind: AnomalyKind, count: int, total: int = 0, *, a
         at_least: Whether the count is a lower bound.
     """
     if total >= count > 0:
-        phrase = f"of {count_text(total)} {kind.many}"
+        phrase = f"of {format_number(total)} {kind.many}"
     elif count == 1:
         phrase = kind.one
     else:
@@ -108,5 +110,5 @@ def with_count(group: Group, kind: AnomalyKind, count: int, total: int = 0, *, a
         at_least=at_least,
         headline=kind.single if count == 1 and kind.single else kind.headline,
         phrase=phrase,
-        text=f"{'at least ' if at_least else ''}{count_text(count)} {phrase}",
+        text=f"{'at least ' if at_least else ''}{format_number(count)} {phrase}",
     )

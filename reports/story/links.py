@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from splitbrain.reports.rows import dependencies, forcing_readers
-from splitbrain.reports.story.examples import Example
-from splitbrain.reports.story.structure import Link
-from splitbrain.reports.text import key_text
+from splitbrain.reports.rows import find_forcing_readers, list_dependencies
+from splitbrain.reports.story.examples import AnomalyExample
+from splitbrain.reports.story.structure import CycleLink
+from splitbrain.reports.text import format_key
 
 LINKS_MAX: Final = 12
 _REASONS: Final = {
@@ -26,7 +26,7 @@ _SUSPECTS: Final = ("rt", "so", "wr", "ww", "cm", "rw")
 """The kinds of links, from those that clients saw for themselves to those that the system chose."""
 
 
-def transaction_names(example: Example) -> dict[int, str]:
+def name_transactions(example: AnomalyExample) -> dict[int, str]:
     """Map the invocation indices of an example's transactions to "T1", "T2", ..., in order of time."""
     if example.anomaly and example.anomaly.guarantee in ("log-consistency", "offset-consistency", "watch-consistency"):
         return {}  # their sentences name the clients
@@ -36,15 +36,15 @@ def transaction_names(example: Example) -> dict[int, str]:
     return {index: f"T{number}" for number, index in enumerate(counted, 1) if index in shown}
 
 
-def links_of(example: Example, names: Mapping[int, str]) -> tuple[Link, ...]:
+def links_of(example: AnomalyExample, names: Mapping[int, str]) -> tuple[CycleLink, ...]:
     """Return the edges of an example's cycle; empty if one of its transactions is not shown."""
     links = []
     clients = {call.index: call.client for call in example.calls}
-    readers = forcing_readers(example.anomaly)
-    for source, target, kind, key in dependencies(example.anomaly)[:LINKS_MAX]:
+    readers = find_forcing_readers(example.anomaly)
+    for source, target, kind, key in list_dependencies(example.anomaly)[:LINKS_MAX]:
         if source not in names or target not in names or kind not in _REASONS:
             return ()
-        key_name = "one object" if key is None else key_text(key)
+        key_name = "one object" if key is None else format_key(key)
         reader = readers.get((source, target), -1)
         text = _REASONS[kind].format(
             source=names[source],
@@ -53,11 +53,11 @@ def links_of(example: Example, names: Mapping[int, str]) -> tuple[Link, ...]:
             client=clients[source],
             reader=names.get(reader) or clients.get(reader, "a third transaction"),
         )
-        links.append(Link(source=names[source], target=names[target], kind=kind, text=text, key=key))
+        links.append(CycleLink(source=names[source], target=names[target], kind=kind, text=text, key=key))
     return tuple(links)
 
 
-def describe_cycle(links: Sequence[Link]) -> str:
+def describe_cycle(links: Sequence[CycleLink]) -> str:
     """Say why no order fits. The sentence ends with the link that is most likely to be the mistake."""
     last = max(range(len(links)), key=lambda place: (_SUSPECTS.index(links[place].kind), place))
     reasons = [link.text for link in (*links[last + 1 :], *links[:last])]

@@ -11,14 +11,14 @@ from __future__ import annotations
 
 from splitbrain.harness.history.result import Result
 from splitbrain.harness.history.verdict import Anomaly
-from splitbrain.reports.story.calls import call_of, sentence
-from splitbrain.reports.story.faults import begin_text, end_text, lifted_when_asked
-from splitbrain.reports.story.tell import Known
+from splitbrain.reports.story.build import StorySources
+from splitbrain.reports.story.calls import read_call, sentence
+from splitbrain.reports.story.faults import describe_fault_end, describe_fault_start, lifted_when_asked
 
 _ROLE_CHANGES = {"elected": "is elected", "deposed": "steps down"}
 
 
-def list_run(result: Result, known: Known, anomaly: Anomaly | None) -> str:
+def list_run(result: Result, known: StorySources, anomaly: Anomaly | None) -> str:
     """Return a line for each fault, operation and change of leader, and last the sentence of `anomaly`."""
     lines: list[tuple[int, str]] = []
     earlier_leaders = [event.node for event in known.events if event.kind == "elected" and event.time_ns < 0]
@@ -29,11 +29,11 @@ def list_run(result: Result, known: Known, anomaly: Anomaly | None) -> str:
             lines.append((event.time_ns, f"{event.node} {_ROLE_CHANGES[event.kind]}."))
     if known.history is not None:
         for fault in lifted_when_asked(result.faults, known.history.fault_events):
-            lines.append((fault.start_ns, begin_text(fault, known.fault_summaries.get(fault.kind, ""))))
+            lines.append((fault.start_ns, describe_fault_start(fault, known.fault_summaries.get(fault.kind, ""))))
             if fault.stop_ns is not None:
-                lines.append((fault.stop_ns, end_text(fault)))
+                lines.append((fault.stop_ns, describe_fault_end(fault)))
         for row in range(len(known.history.operations)):
-            call = call_of(known.history.operations, row)
+            call = read_call(known.history.operations, row)
             lines.append((call.start_ns or 0, sentence(call)))
     lines.sort(key=lambda line: line[0])
     text = "".join(f"{time_ns / 1e9:8.3f} s  {what}\n" for time_ns, what in lines)

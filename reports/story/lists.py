@@ -22,28 +22,28 @@ from typing import Any, Final, NamedTuple
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.operations import Interner
-from splitbrain.reports.story.calls import Call, call_of, value_of
-from splitbrain.reports.story.examples import ROWS_MAX, Example, later
-from splitbrain.reports.text import name_text
+from splitbrain.reports.story.calls import ClientCall, read_call, value_of
+from splitbrain.reports.story.examples import ROWS_MAX, AnomalyExample, later
+from splitbrain.reports.text import format_name
 
 ELEMENTS_MAX: Final = 5_000_000
 READS_MIN: Final = 3
 
 
-class _Read(NamedTuple):
+class _ListRead(NamedTuple):
     """A list as a transaction read it, and the transaction."""
 
     begun: int
-    call: Call
+    call: ClientCall
     elements: frozenset[Any]
 
 
-class _Append(NamedTuple):
+class _ListAppend(NamedTuple):
     """An acknowledged append. `token` is the hashable form of its value."""
 
     token: Any
     value: Any
-    call: Call
+    call: ClientCall
 
 
 @dataclass
@@ -51,8 +51,8 @@ class _List:
     """One list: its reads in order of invocation, its acknowledged appends, and when each element was last seen."""
 
     key: Any
-    reads: list[_Read] = field(default_factory=list)
-    appends: list[_Append] = field(default_factory=list)
+    reads: list[_ListRead] = field(default_factory=list)
+    appends: list[_ListAppend] = field(default_factory=list)
     last_seen: dict[Any, int] = field(default_factory=dict)
 
 
@@ -61,8 +61,8 @@ class MissingAppends:
     """The number of acknowledged appends, and an example for each one that is gone or was missed."""
 
     total: int
-    gone: tuple[Example, ...]
-    missed: tuple[Example, ...]
+    gone: tuple[AnomalyExample, ...]
+    missed: tuple[AnomalyExample, ...]
 
 
 def missing_appends(history: History) -> MissingAppends | None:
@@ -86,7 +86,7 @@ def _collect_lists(operations: Operations) -> dict[Any, _List] | None:
     elements = 0
     for row in range(len(operations)):
         checkpoint()
-        call = call_of(operations, row)
+        call = read_call(operations, row)
         if call.f != "txn" or call.status != "ok" or not isinstance(call.result, list):
             continue
         for step in call.result:
@@ -95,18 +95,18 @@ def _collect_lists(operations: Operations) -> dict[Any, _List] | None:
             f, key, value = step
             target = lists.setdefault(Interner.token(key), _List(key))
             if f == "append":
-                target.appends.append(_Append(Interner.token(value), value, call))
+                target.appends.append(_ListAppend(Interner.token(value), value, call))
             elif isinstance(value, list | None):
                 shown = frozenset(map(Interner.token, value or ()))
                 elements += len(shown)
-                target.reads.append(_Read(call.index, call, shown))
+                target.reads.append(_ListRead(call.index, call, shown))
                 target.last_seen |= dict.fromkeys(shown, call.index)
         if elements > ELEMENTS_MAX:
             return None
     return lists
 
 
-def _check_append(target: _List, append: _Append) -> Iterator[tuple[bool, Example]]:
+def _check_append(target: _List, append: _ListAppend) -> Iterator[tuple[bool, AnomalyExample]]:
     """If all reads from some point on lack an append, yield (whether it counts as gone, an example)."""
     begin = bisect_right(target.reads, append.call.response, key=lambda read: read.begun)
     last_seen = target.last_seen.get(append.token, -1)
@@ -116,7 +116,7 @@ def _check_append(target: _List, append: _Append) -> Iterator[tuple[bool, Exampl
     own = next((read for read in later_reads if read.call.process == append.call.process), None)
     read = own or later_reads[0]
     writer = append.call
-    key = name_text(target.key, 24)
+    key = format_name(target.key, 24)
     value = value_of(append.value)
     is_gone = len(later_reads) >= READS_MIN
     state = "gone" if is_gone else "missing"
@@ -127,5 +127,5 @@ def _check_append(target: _List, append: _Append) -> Iterator[tuple[bool, Exampl
     ending = f". {value} is {state}."
     yield (
         is_gone,
-        Example((writer, read.call), read.call, summary, ending, missed=writer, value=value, keys=(target.key,)),
+        AnomalyExample((writer, read.call), read.call, summary, ending, missed=writer, value=value, keys=(target.key,)),
     )

@@ -18,21 +18,21 @@ from typing import Any, Final
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import Operations
 from splitbrain.harness.history.operations import NEVER, Interner
-from splitbrain.reports.story.calls import Call
-from splitbrain.reports.story.examples import Example, calls_by_key, later
-from splitbrain.reports.text import name_text
+from splitbrain.reports.story.calls import ClientCall
+from splitbrain.reports.story.examples import AnomalyExample, calls_by_key, later
+from splitbrain.reports.text import format_name
 
 HOLDERS_MAX: Final = 50
 """Earlier holders that are compared with each new one."""
 
 
-def double_holders(operations: Operations, keys: Iterable[Any]) -> list[Example]:
+def double_holders(operations: Operations, keys: Iterable[Any]) -> list[AnomalyExample]:
     """An example for every grant of these locks that was made while another client held the lock."""
     return [example for calls in calls_by_key(operations, keys) for example in _find_overlaps(calls)]
 
 
-def _find_overlaps(calls: list[Call]) -> Iterator[Example]:
-    released: dict[Any, Call] = {}
+def _find_overlaps(calls: list[ClientCall]) -> Iterator[AnomalyExample]:
+    released: dict[Any, ClientCall] = {}
     for call in calls:
         if call.f == "release":  # the hold ends with the request, whatever its answer
             released.setdefault(Interner.token(call.argument), call)
@@ -40,7 +40,7 @@ def _find_overlaps(calls: list[Call]) -> Iterator[Example]:
     releases.sort(key=lambda call: call.response)
     grants = [call for call in calls if call.f == "acquire" and call.status == "ok" and call.end is not None]
     grants.sort(key=lambda call: call.response)
-    holders: list[tuple[int, Call]] = []
+    holders: list[tuple[int, ClientCall]] = []
     for grant in grants:
         checkpoint()
         release = released.get(Interner.token(grant.result))
@@ -52,8 +52,8 @@ def _find_overlaps(calls: list[Call]) -> Iterator[Example]:
         holders.append((int(until), grant))
 
 
-def _make_example(holder: Call, grant: Call, releases: Sequence[Call]) -> Example:
-    lock = "the lock" if grant.key is None else f"lock {name_text(grant.key, 24)}"
+def _make_example(holder: ClientCall, grant: ClientCall, releases: Sequence[ClientCall]) -> AnomalyExample:
+    lock = "the lock" if grant.key is None else f"lock {format_name(grant.key, 24)}"
     summary = f"{holder.client} held {lock}. {later(holder, grant)} {grant.client} was given it as well."
     ending = f", while {holder.client} holds it."
     # A release of somebody else that succeeded between the two grants may have freed the lock.
@@ -61,10 +61,10 @@ def _make_example(holder: Call, grant: Call, releases: Sequence[Call]) -> Exampl
     foreign = [release for release in releases[first : first + HOLDERS_MAX] if _may_free(release, holder, grant)][:1]
     calls = tuple(sorted((holder, *foreign, grant), key=lambda call: call.index))
     endings = {release.index: f", although {holder.client} holds it, and succeeds." for release in foreign}
-    return Example(calls, grant, summary, ending, endings=endings)
+    return AnomalyExample(calls, grant, summary, ending, endings=endings)
 
 
-def _may_free(release: Call, holder: Call, grant: Call) -> bool:
+def _may_free(release: ClientCall, holder: ClientCall, grant: ClientCall) -> bool:
     """Whether a release can have taken effect between two grants, also by their versions."""
     if release.index > grant.response or release.argument in (holder.result, grant.result):
         return False

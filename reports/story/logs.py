@@ -38,7 +38,7 @@ import msgspec
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history.op import LEADER_SEEN, Op, Version
 from splitbrain.reports.story.structure import LogLine
-from splitbrain.reports.text import inert
+from splitbrain.reports.text import sanitize
 
 BYTES_MAX: Final = 64 << 20
 TEXT_MAX: Final = 300
@@ -101,7 +101,7 @@ class LogEvent:
 
 
 @dataclass(frozen=True)
-class Line:
+class TimedLogLine:
     """A log line with a timestamp. `kind` is "event", "error", or "" for an ordinary line."""
 
     time_ns: int
@@ -150,7 +150,7 @@ def read_events(
         is_error = (file, number) in errors
         if not (matches or is_error) or (time_ns := _parse_time_ns(line, origin)) is None:
             continue
-        log = LogLine(node, file, number, inert(_find_message(message), TEXT_MAX))
+        log = LogLine(node, file, number, sanitize(_find_message(message), TEXT_MAX))
         if is_error:
             events.append(LogEvent(time_ns, node, "error", log))
         events += (_make_event(time_ns, node, kind, log, match.groupdict()) for kind, match in matches)
@@ -165,13 +165,13 @@ def find_seen_leaders(fault_events: Iterable[Op]) -> list[LogEvent]:
             continue
         time_ns = (op.time or 0) if elections else -1
         is_inferred = op.value.get("known_by") in ("traffic", "answers")
-        elections.append(LogEvent(time_ns, inert(op.value["node"], 40), "elected", None, is_inferred=is_inferred))
+        elections.append(LogEvent(time_ns, sanitize(op.value["node"], 40), "elected", None, is_inferred=is_inferred))
     return elections
 
 
 def read_lines(
     nodes: Path, events: Iterable[LogEvent], origin: Origin | None, about_ns: int, skipped: Container[str] = ()
-) -> list[Line]:
+) -> list[TimedLogLine]:
     """Return the LINES_MAX log lines nearest to `about_ns`, by time, with `events` marked.
 
     `nodes`, `origin` and `skipped` are as for `read_events`.
@@ -183,7 +183,7 @@ def read_lines(
         if event.log is not None:
             kinds[event.log.file, event.log.line] = "error" if event.kind == "error" else "event"
     lines = [
-        Line(time_ns, LogLine(node, file, number, inert(message, TEXT_MAX)), kinds.get((file, number), ""))
+        TimedLogLine(time_ns, LogLine(node, file, number, sanitize(message, TEXT_MAX)), kinds.get((file, number), ""))
         for node, file, number, line, message in _scan_logs(nodes, skipped)
         if (time_ns := _parse_time_ns(line, origin)) is not None
     ]

@@ -10,11 +10,11 @@ from dataclasses import replace
 
 from splitbrain.harness.history import Operations
 from splitbrain.harness.history.operations import Interner
-from splitbrain.reports.story.calls import Call
-from splitbrain.reports.story.examples import Example, calls_by_key
+from splitbrain.reports.story.calls import ClientCall
+from splitbrain.reports.story.examples import AnomalyExample, calls_by_key
 
 
-def narrow_loss(operations: Operations, example: Example) -> Example:
+def narrow_loss(operations: Operations, example: AnomalyExample) -> AnomalyExample:
     """Add the operations just before and after the loss to an example of a lost element; return any other as it is."""
     missed = example.missed
     if missed is None or missed.f not in ("add", "enqueue") or example.decisive.f not in ("read", "dequeue"):
@@ -40,7 +40,7 @@ def narrow_loss(operations: Operations, example: Example) -> Example:
     return replace(example, calls=shown, endings=endings, last_sight=last_sight, first_sign=first_sign)
 
 
-def _bracket_in_set(add: Call, calls: Sequence[Call]) -> tuple[Call | None, Call | None]:
+def _bracket_in_set(add: ClientCall, calls: Sequence[ClientCall]) -> tuple[ClientCall | None, ClientCall | None]:
     """The last read that has the element, and the first read after that."""
     last_sight = None
     first_sign = None
@@ -54,7 +54,9 @@ def _bracket_in_set(add: Call, calls: Sequence[Call]) -> tuple[Call | None, Call
     return last_sight, first_sign
 
 
-def _bracket_in_queue(lost: Call, calls: Sequence[Call], between: Sequence[Call]) -> tuple[Call | None, Call | None]:
+def _bracket_in_queue(
+    lost: ClientCall, calls: Sequence[ClientCall], between: Sequence[ClientCall]
+) -> tuple[ClientCall | None, ClientCall | None]:
     """The last dequeue of an element that was enqueued before the lost one, and the first of one enqueued after it."""
     enqueues = {Interner.token(call.argument): call for call in calls if call.f == lost.f}
     last_sight = None

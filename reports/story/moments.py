@@ -10,7 +10,7 @@ only those appear that relate to the operations (`relations.py`):
     5  15.20 s  n2 follows n4, and deletes 324 log entries, 1543 among them.
     6  15.22 s  p5 reads k8 from n4: nothing there.
 
-If there are more than seven lines, those with the lowest `Line.weight` are dropped. A fault whose end does not fit says
+If there are more than seven lines, those with the lowest weight are dropped. A fault whose end does not fit says
 how long it lasts.
 """
 
@@ -27,21 +27,21 @@ from splitbrain.harness.history.fault_families import CRASHING, PAUSING
 from splitbrain.harness.history.operations import OK
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.harness.history.upgrades import NEW, OLD
-from splitbrain.reports.story.calls import Call, call_of, sentence, value_of
-from splitbrain.reports.story.examples import Example, written_value
-from splitbrain.reports.story.faults import begin_text, end_text
+from splitbrain.reports.story.calls import ClientCall, read_call, sentence, value_of
+from splitbrain.reports.story.examples import AnomalyExample, written_value
+from splitbrain.reports.story.faults import describe_fault_end, describe_fault_start
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.nodes import role_at, trouble_at
 from splitbrain.reports.story.relations import EXPLAINS, POSSIBLE, TOUCHES, Relations, answer_ns
-from splitbrain.reports.story.structure import Form, LogLine, Moment, NodeRow, Span
-from splitbrain.reports.text import counted, pause_text
+from splitbrain.reports.story.structure import Form, LogLine, Moment, NodeRow, RoleSpan
+from splitbrain.reports.text import format_count, format_pause
 
 LINES_MAX: Final = 7
 WRITES: Final = frozenset({"write", "cas", "append", "add"})
 
 
 @dataclass(frozen=True)
-class Line:
+class _DraftMoment:
     """A line before it has a number.
 
     Attributes:
@@ -54,7 +54,7 @@ class Line:
     weight: int
     nodes: tuple[str, ...] = ()
     stop_ns: int | None = None
-    call: Call | None = None
+    call: ClientCall | None = None
     fault: str = ""
     decisive: bool = False
     log: LogLine | None = None
@@ -78,7 +78,7 @@ class Narrator:
     injected_ns: Mapping[str, int]
 
     @property
-    def example(self) -> Example:
+    def example(self) -> AnomalyExample:
         return self.relations.example
 
     def moments(self) -> tuple[Moment, ...]:
@@ -90,11 +90,11 @@ class Narrator:
         lines.sort(key=lambda line: (line.time_ns or 0, line.call is None, line.call.index if line.call else 0))
         return tuple(_make_moment(number, line) for number, line in enumerate(lines, 1))
 
-    def _operation_lines(self) -> Iterator[Line]:
+    def _operation_lines(self) -> Iterator[_DraftMoment]:
         for call in self.example.calls:
             decisive = call is self.example.decisive
             ending = self.example.ending if decisive else self.example.endings.get(call.index, "")
-            yield Line(
+            yield _DraftMoment(
                 time_ns=self._place_operation_ns(call),
                 form="operation",
                 text=sentence(call, ending, self.names.get(call.index, ""), self.example.keys),
@@ -105,7 +105,7 @@ class Narrator:
                 decisive=decisive,
             )
 
-    def _place_operation_ns(self, call: Call) -> int | None:
+    def _place_operation_ns(self, call: ClientCall) -> int | None:
         """An operation stands where it was sent. If it waited for its node or its leader, it stands at its answer."""
         if call.start_ns is None or call.stop_ns is None or call.status != "ok":
             return call.start_ns
@@ -124,7 +124,7 @@ class Narrator:
 
     # ── faults and servers ───────────────────────────────────────────────────────────────────────────────────────────
 
-    def _context_lines(self) -> Iterator[Line]:
+    def _context_lines(self) -> Iterator[_DraftMoment]:
         """Yield the faults, elections, deletions, upgrades and restarts that relate to the operations."""
         if any(call.start_ns is None for call in self.example.calls):
             return
@@ -132,24 +132,26 @@ class Narrator:
         for event, weight in relations.elections.items():
             yield self._election_line(event, weight)
         for fault, weight in relations.weigh_faults().items():
-            text = begin_text(fault, self.fault_summaries.get(fault.kind, ""))
-            yield Line(self._find_start_ns(fault), "fault", text, weight, fault.nodes, fault.stop_ns, fault=fault.fault)
+            text = describe_fault_start(fault, self.fault_summaries.get(fault.kind, ""))
+            yield _DraftMoment(
+                self._find_start_ns(fault), "fault", text, weight, fault.nodes, fault.stop_ns, fault=fault.fault
+            )
         if relations.deletion is not None and self._value:
             yield self._deletion_line(relations.deletion)
         elif (rollback := relations.rollback) is not None:
             text = f"{rollback.node} rolls its log back."
-            yield Line(rollback.time_ns, "deletion", text, EXPLAINS, (rollback.node,), log=rollback.log)
+            yield _DraftMoment(rollback.time_ns, "deletion", text, EXPLAINS, (rollback.node,), log=rollback.log)
         for row in relations.upgrades:
             old, new = row.versions
             text = f"{row.node} is upgraded from version {old.version} to {new.version}."
             if (old.version, new.version) == (OLD, NEW):
                 text = f"{row.node} is upgraded, and starts the new version on its old files."
-            yield Line(new.start_ns, "upgrade", text, TOUCHES, (row.node,))
+            yield _DraftMoment(new.start_ns, "upgrade", text, TOUCHES, (row.node,))
         if (restart := relations.restart) is not None:
             text = f"{restart.node} starts again."
-            yield Line(restart.time_ns, "restart", text, POSSIBLE, (restart.node,), log=restart.log)
+            yield _DraftMoment(restart.time_ns, "restart", text, POSSIBLE, (restart.node,), log=restart.log)
 
-    def _add_ends(self, context: Sequence[Line], room: int) -> list[Line]:
+    def _add_ends(self, context: Sequence[_DraftMoment], room: int) -> list[_DraftMoment]:
         """Say when each fault ends, if that is before the last operation. Otherwise, a dead node would answer."""
         faults = {fault.fault: fault for fault in self.relations.faults}
         end_ns = max(self._place_operation_ns(call) or 0 for call in self.example.calls)
@@ -159,10 +161,10 @@ class Narrator:
                 lines.append(line)
             elif room > 0:
                 room -= 1
-                text = end_text(faults[line.fault])
-                lines += [line, Line(line.stop_ns, "lifted", text, line.weight, line.nodes, fault=line.fault)]
+                text = describe_fault_end(faults[line.fault])
+                lines += [line, _DraftMoment(line.stop_ns, "lifted", text, line.weight, line.nodes, fault=line.fault)]
             else:
-                length = pause_text(line.stop_ns - (line.time_ns or 0))
+                length = format_pause(line.stop_ns - (line.time_ns or 0))
                 lines.append(replace(line, text=f"{line.text[:-1]}, for {length}."))
         return lines
 
@@ -192,7 +194,7 @@ class Narrator:
             return value_of(origin.result)
         return value_of(written_value(origin)) if origin.f in ("write", "cas") else ""
 
-    def _election_line(self, event: LogEvent, weight: int) -> Line:
+    def _election_line(self, event: LogEvent, weight: int) -> _DraftMoment:
         before = self._leader_before(event)
         hit = before is not None and trouble_at(before, event.time_ns) is not None
         text = f"The others elect {event.node}" if hit else f"{event.node} is elected"
@@ -205,7 +207,7 @@ class Narrator:
             text += f", whose log lacks {self._value}"
         aftermath = "" if before is None or event.is_inferred else self._describe_old_leader(before, event)
         nodes = (event.node,) if before is None else (event.node, before.node)
-        return Line(event.time_ns, "election", f"{text}.{aftermath}", weight, nodes, log=event.log)
+        return _DraftMoment(event.time_ns, "election", f"{text}.{aftermath}", weight, nodes, log=event.log)
 
     def _leader_before(self, election: LogEvent) -> NodeRow | None:
         """Return the row of the node that was leading just before this election."""
@@ -222,12 +224,12 @@ class Narrator:
             return ""
         changes, reads, noun = served(self.operations, row.node, role)
         if changes:
-            return f' {row.node} still says "done" to {counted(changes, noun)}.'
-        return f" {row.node} still answers {counted(reads, 'read')}." if reads else ""
+            return f' {row.node} still says "done" to {format_count(changes, noun)}.'
+        return f" {row.node} still answers {format_count(reads, 'read')}." if reads else ""
 
     # ── what a server deleted ────────────────────────────────────────────────────────────────────────────────────────
 
-    def _deletion_line(self, event: LogEvent) -> Line:
+    def _deletion_line(self, event: LogEvent) -> _DraftMoment:
         leader = ""
         for other in self.relations.events:
             if other.node == event.node and other.kind == "following" and other.time_ns <= event.time_ns:
@@ -235,8 +237,8 @@ class Narrator:
         follows = f"{event.node} follows {leader}, and" if leader else event.node
         value = self._value
         which = f"{value} among them" if event.count > 1 else f"that of {value}"
-        text = f"{follows} deletes {counted(event.count, 'log entry', 'log entries')}, {which}."
-        return Line(event.time_ns, "deletion", text, 90, (event.node,), log=event.log)
+        text = f"{follows} deletes {format_count(event.count, 'log entry', 'log entries')}, {which}."
+        return _DraftMoment(event.time_ns, "deletion", text, 90, (event.node,), log=event.log)
 
 
 def deleted_changes(operations: Operations, events: Iterable[LogEvent]) -> set[int]:
@@ -253,7 +255,7 @@ def deleted_changes(operations: Operations, events: Iterable[LogEvent]) -> set[i
     return deleted
 
 
-def served(operations: Operations, node: str, role: Span) -> tuple[int, int, str]:
+def served(operations: Operations, node: str, role: RoleSpan) -> tuple[int, int, str]:
     """Return (writes, reads, the noun for those writes) that a `node` served during its `role` as replaced leader.
 
     One of the `operations` counts if it was sent in that time. If it has a version, that must be of the node's
@@ -267,7 +269,7 @@ def served(operations: Operations, node: str, role: Span) -> tuple[int, int, str
         & (operations.invoke_ns >= role.start_ns)
         & (operations.invoke_ns <= role.stop_ns)
     )
-    calls = [call_of(operations, int(row)) for row in rows]
+    calls = [read_call(operations, int(row)) for row in rows]
     changes = [call for call in calls if not call.is_read]
     if role.generation:
         changes = [call for call in changes if call.version is None or call.version[0] == role.generation]
@@ -276,7 +278,7 @@ def served(operations: Operations, node: str, role: Span) -> tuple[int, int, str
     return len(changes), sum(call.is_read for call in calls), noun
 
 
-def _make_moment(number: int, line: Line) -> Moment:
+def _make_moment(number: int, line: _DraftMoment) -> Moment:
     return Moment(
         number=number,
         time_ns=line.time_ns,

@@ -19,8 +19,8 @@ from splitbrain.harness.history.result import FaultProof
 from splitbrain.harness.history.upgrades import UPGRADE, NodeUpgrade
 from splitbrain.reports.story.faults import sides_of
 from splitbrain.reports.story.logs import LogEvent
-from splitbrain.reports.story.structure import Mark, NodeRow, Span, State, Trouble, VersionSpan
-from splitbrain.reports.text import inert
+from splitbrain.reports.story.structure import FaultSpan, LogMark, NodeRow, RoleSpan, State, VersionSpan
+from splitbrain.reports.text import sanitize
 
 _STATE_AFTER: Final[dict[str, State]] = {
     "elected": "leader",
@@ -38,10 +38,10 @@ def condition_of(fault: FaultProof) -> str:
         return "paused"
     if fault.kind in CRASHING and not fault.program:
         return "off"
-    return "cut off" if fault.kind == "partition" and sides_of(fault) else inert(fault.kind, 24)
+    return "cut off" if fault.kind == "partition" and sides_of(fault) else sanitize(fault.kind, 24)
 
 
-def node_rows(
+def build_node_rows(
     names: Iterable[str],
     events: Sequence[LogEvent],
     faults: Sequence[FaultProof],
@@ -61,15 +61,15 @@ def node_rows(
     for name in names:
         own = [event for event in events if event.node == name]
         troubles = tuple(
-            Trouble(condition_of(fault), fault.start_ns, fault.stop_ns, inert(fault.fault, 60))
+            FaultSpan(condition_of(fault), fault.start_ns, fault.stop_ns, sanitize(fault.fault, 60))
             for fault in faults
             if fault.proven and name in fault.nodes
         )
         upgrade = upgrades.get(name)
         if upgrade is not None and upgrade.stopping_ns is not None:
-            troubles += (Trouble("off", upgrade.stopping_ns, upgrade.started_ns, UPGRADE),)
+            troubles += (FaultSpan("off", upgrade.stopping_ns, upgrade.started_ns, UPGRADE),)
         marks = tuple(
-            Mark(MARKS[event.kind], event.time_ns, event.count, event.log) for event in own if event.kind in MARKS
+            LogMark(MARKS[event.kind], event.time_ns, event.count, event.log) for event in own if event.kind in MARKS
         )
         roles = _find_roles(_with_restarts(name, own, troubles), troubles, end_ns)
         others = [event for event in events if event.node != name]
@@ -103,7 +103,7 @@ def with_fault_starts(row: NodeRow, starts_ns: Mapping[str, int]) -> NodeRow:
     return replace(row, roles=tuple(roles), troubles=tuple(troubles))
 
 
-def role_at(row: NodeRow | None, time_ns: int) -> Span | None:
+def role_at(row: NodeRow | None, time_ns: int) -> RoleSpan | None:
     """The role of a node at a moment; None when it is unknown, or the node was off."""
     for span in row.roles if row else ():
         if span.start_ns <= time_ns < span.stop_ns:
@@ -111,7 +111,7 @@ def role_at(row: NodeRow | None, time_ns: int) -> Span | None:
     return None
 
 
-def trouble_at(row: NodeRow | None, time_ns: int) -> Trouble | None:
+def trouble_at(row: NodeRow | None, time_ns: int) -> FaultSpan | None:
     """Return the first fault that affected a node at this time."""
     for trouble in row.troubles if row else ():
         if trouble.start_ns <= time_ns and (trouble.stop_ns is None or time_ns <= trouble.stop_ns):
@@ -120,17 +120,19 @@ def trouble_at(row: NodeRow | None, time_ns: int) -> Trouble | None:
 
 
 def _find_versions(upgrade: NodeUpgrade, end_ns: int) -> tuple[VersionSpan, ...]:
-    old = VersionSpan(version=inert(upgrade.old, 60), start_ns=0, stop_ns=upgrade.started_ns or end_ns, is_proven=True)
+    old = VersionSpan(
+        version=sanitize(upgrade.old, 60), start_ns=0, stop_ns=upgrade.started_ns or end_ns, is_proven=True
+    )
     if upgrade.started_ns is None:
         return (old,)
     has_answered = upgrade.step != "started"
     new = VersionSpan(
-        version=inert(upgrade.new, 60), start_ns=upgrade.started_ns, stop_ns=end_ns, is_proven=has_answered
+        version=sanitize(upgrade.new, 60), start_ns=upgrade.started_ns, stop_ns=end_ns, is_proven=has_answered
     )
     return old, new
 
 
-def _with_restarts(node: str, events: Sequence[LogEvent], troubles: Sequence[Trouble]) -> Sequence[LogEvent]:
+def _with_restarts(node: str, events: Sequence[LogEvent], troubles: Sequence[FaultSpan]) -> Sequence[LogEvent]:
     """Add an event "up" for each restart, if the log has events but announces no start. Or the node would stay dead."""
     if not events or any(event.kind == "up" for event in events):
         return events
@@ -139,7 +141,7 @@ def _with_restarts(node: str, events: Sequence[LogEvent], troubles: Sequence[Tro
     return sorted([*events, *restarts], key=lambda event: event.time_ns)
 
 
-def _find_roles(events: Sequence[LogEvent], troubles: Sequence[Trouble], end_ns: int) -> Iterator[Span]:
+def _find_roles(events: Sequence[LogEvent], troubles: Sequence[FaultSpan], end_ns: int) -> Iterator[RoleSpan]:
     """Yield the spans of leading and following, according to the node's own log."""
     state: State | None = None
     since_ns = 0
@@ -153,7 +155,7 @@ def _find_roles(events: Sequence[LogEvent], troubles: Sequence[Trouble], end_ns:
         elif state == "leader":
             until_ns = _end_of_leadership(troubles, since_ns, until_ns)
         if state is not None and until_ns > max(0, since_ns):
-            yield Span(state, max(0, since_ns), until_ns, generation)
+            yield RoleSpan(state, max(0, since_ns), until_ns, generation)
         state = _STATE_AFTER[event.kind]
         since_ns = event.time_ns
         generation = event.generation or (generation if event.kind == "deposed" else 0)
@@ -162,10 +164,10 @@ def _find_roles(events: Sequence[LogEvent], troubles: Sequence[Trouble], end_ns:
     if state == "leader":
         until_ns = _end_of_leadership(troubles, since_ns, until_ns)
     if state is not None and until_ns > max(0, since_ns):
-        yield Span(state, max(0, since_ns), until_ns, generation)
+        yield RoleSpan(state, max(0, since_ns), until_ns, generation)
 
 
-def _end_of_leadership(troubles: Sequence[Trouble], since_ns: int, until_ns: int) -> int:
+def _end_of_leadership(troubles: Sequence[FaultSpan], since_ns: int, until_ns: int) -> int:
     """When a leader was first turned off, or else `until_ns`. Not every product's log announces a restart."""
     off_ns = [
         trouble.start_ns
@@ -175,7 +177,7 @@ def _end_of_leadership(troubles: Sequence[Trouble], since_ns: int, until_ns: int
     return min(off_ns, default=until_ns)
 
 
-def _end_of_process(troubles: Sequence[Trouble], since_ns: int, started_ns: int) -> int:
+def _end_of_process(troubles: Sequence[FaultSpan], since_ns: int, started_ns: int) -> int:
     """When the process that ran from `since_ns` on ended, at the latest when the next one started."""
     ended_ns = [
         max(since_ns, trouble.start_ns)
@@ -187,7 +189,7 @@ def _end_of_process(troubles: Sequence[Trouble], since_ns: int, started_ns: int)
     return max(ended_ns, default=started_ns)
 
 
-def _split_replaced(spans: Iterable[Span], others: Sequence[LogEvent], *, has_log: bool) -> Iterator[Span]:
+def _split_replaced(spans: Iterable[RoleSpan], others: Sequence[LogEvent], *, has_log: bool) -> Iterator[RoleSpan]:
     """Split each leader's span at the election of a newer leader. The second part is "replaced"."""
     for span in spans:
         newer_ns = [
@@ -200,6 +202,6 @@ def _split_replaced(spans: Iterable[Span], others: Sequence[LogEvent], *, has_lo
         if span.state != "leader" or not newer_ns:
             yield span
             continue
-        yield Span("leader", span.start_ns, newer_ns[0], span.generation)
+        yield RoleSpan("leader", span.start_ns, newer_ns[0], span.generation)
         # Without a log, nothing says when a leader learned of its successor.
-        yield Span("replaced" if has_log else "follower", newer_ns[0], span.stop_ns, span.generation)
+        yield RoleSpan("replaced" if has_log else "follower", newer_ns[0], span.stop_ns, span.generation)

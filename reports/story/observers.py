@@ -16,12 +16,12 @@ from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history import Operations
 from splitbrain.harness.history.functions import WRITES
 from splitbrain.harness.history.operations import OK
-from splitbrain.reports.rows import dependencies, forcing_readers, rows_of
-from splitbrain.reports.story.calls import Call, call_of, whole_steps
-from splitbrain.reports.story.examples import CALLS_MAX, ROWS_MAX, Example, calls_by_key, written_value
+from splitbrain.reports.rows import find_forcing_readers, find_rows, list_dependencies
+from splitbrain.reports.story.calls import ClientCall, read_call, whole_steps
+from splitbrain.reports.story.examples import CALLS_MAX, ROWS_MAX, AnomalyExample, calls_by_key, written_value
 
 
-def add_observers(operations: Operations, example: Example) -> Example:
+def add_observers(operations: Operations, example: AnomalyExample) -> AnomalyExample:
     """Return the example with these operations, as far as it has room for them."""
     if example.fault:
         return example
@@ -33,7 +33,7 @@ def add_observers(operations: Operations, example: Example) -> Example:
     return replace(example, calls=tuple(calls[index] for index in sorted(calls)))
 
 
-def _find_reads_of_unanswered(operations: Operations, example: Example) -> Iterator[Call]:
+def _find_reads_of_unanswered(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
     shown = [call.result for call in example.calls if call.f == "read"]
     for change in example.calls:
         is_unanswered = change.f == "cas" and change.status not in ("ok", "fail")
@@ -44,7 +44,7 @@ def _find_reads_of_unanswered(operations: Operations, example: Example) -> Itera
             yield from [read for read in reads if read.result == written_value(change)][:1]
 
 
-def _find_last_change(operations: Operations, example: Example) -> Iterator[Call]:
+def _find_last_change(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
     """A search for an order may blame one answer alone, because it begins with the state that others left."""
     anomaly = example.anomaly
     if anomaly is None or anomaly.rule != "no-order" or len(example.calls) > 1:
@@ -54,15 +54,15 @@ def _find_last_change(operations: Operations, example: Example) -> Iterator[Call
         yield from [change for change in changes if change.response < example.decisive.index][-1:]
 
 
-def _find_reads_of_order(operations: Operations, example: Example) -> Iterator[Call]:
+def _find_reads_of_order(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
     """Yield the reads that put two writers of a cycle, or two appends of one transaction, into their order."""
     anomaly = example.anomaly
     if anomaly is None or not anomaly.rule.startswith("txn-"):
         return
-    for row in rows_of(operations, forcing_readers(anomaly).values()):
-        yield call_of(operations, row)
+    for row in find_rows(operations, find_forcing_readers(anomaly).values()):
+        yield read_call(operations, row)
     calls = {call.index: call for call in example.calls}
-    for source, target, kind, key in dependencies(anomaly):
+    for source, target, kind, key in list_dependencies(anomaly):
         if kind == "ww" and source in calls and target in calls:
             yield from _find_list(operations, key, _list_appends(calls[source], key), _list_appends(calls[target], key))
     if anomaly.name == "write-order":
@@ -70,23 +70,23 @@ def _find_reads_of_order(operations: Operations, example: Example) -> Iterator[C
         yield from _find_list(operations, anomaly.key, appends[1:], appends[:-1])
 
 
-def _find_older_writes(operations: Operations, example: Example) -> Iterator[Call]:
+def _find_older_writes(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
     """Yield the writes that a proof has put before those of its cycle. A read that missed the latter returned one."""
     anomaly = example.anomaly
     if anomaly is None or anomaly.rule != "txn-proof":
         return
     decisions = anomaly.certificate.get("proof", {}).get("decisions", ())
     older = [one["first"] for one in decisions if one["then"] in anomaly.ops and one["key"] in example.keys]
-    yield from (call_of(operations, row) for row in rows_of(operations, older))
+    yield from (read_call(operations, row) for row in find_rows(operations, older))
 
 
-def _list_appends(call: Call, key: Any) -> list[Any]:
+def _list_appends(call: ClientCall, key: Any) -> list[Any]:
     return [value for f, step_key, value in whole_steps(call.argument) if f == "append" and step_key == key]
 
 
-def _find_list(operations: Operations, key: Any, firsts: list[Any], seconds: list[Any]) -> list[Call]:
+def _find_list(operations: Operations, key: Any, firsts: list[Any], seconds: list[Any]) -> list[ClientCall]:
     """Return a read of a list with one of `firsts` before one of `seconds`; or else one that lacks the latter."""
-    lacking: list[Call] = []
+    lacking: list[ClientCall] = []
     if not firsts or not seconds:
         return lacking
     for row in with_checkpoints(range(min(len(operations), ROWS_MAX))):
@@ -99,7 +99,7 @@ def _find_list(operations: Operations, key: Any, firsts: list[Any], seconds: lis
             if place is None:
                 continue
             if any(second in elements[place + 1 :] for second in seconds):
-                return [call_of(operations, row)]
+                return [read_call(operations, row)]
             if not lacking and any(second not in elements for second in seconds):
-                lacking = [call_of(operations, row)]
+                lacking = [read_call(operations, row)]
     return lacking

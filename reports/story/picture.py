@@ -23,8 +23,8 @@ import msgspec
 from rich.cells import cell_len
 from rich.text import Text
 
-from splitbrain.reports.story.structure import NodeRow, Shown, Story
-from splitbrain.reports.text import pause_text
+from splitbrain.reports.story.structure import NodeRow, Story, StoryOperation
+from splitbrain.reports.text import format_pause
 
 NAME_WIDTH_MAX: Final = 8
 NODES_MAX = 3
@@ -72,7 +72,7 @@ ASCII: Final = Signs("=", ":", "-", "|", "-", "|", "x", ">", "|", "#", "-", "-")
 
 
 @dataclass
-class _Line:
+class _TextRow:
     """One row of cells, each with a style."""
 
     name: str
@@ -195,10 +195,10 @@ def draw_run(story: Story, end_ns: int, width: int, signs: Signs = UNICODE) -> l
     )
     columns = width - name_width - 3
     axis = Axis((0, end_ns), (0, columns - 1))
-    ruler = _Line("time", columns)
+    ruler = _TextRow("time", columns)
     ruler.fill(0, columns, signs.ruler, "time")
     ruler.write(0, "0 s", "time")
-    end = f" {pause_text(end_ns)}"
+    end = f" {format_pause(end_ns)}"
     ruler.write(columns - len(end), end, "time")
     rows = [msgspec.structs.replace(row, marks=()) for row in rows]  # hide harmless deletions
     lines = [ruler, *(_draw_node(row, axis, signs) for row in rows), *_draw_faults(hit, axis, signs)]
@@ -224,9 +224,9 @@ def _fault_row_names(nodes: Sequence[NodeRow]) -> list[str]:
     ]
 
 
-def _draw_ruler(story: Story, axis: Axis, signs: Signs, timed: bool) -> _Line:
+def _draw_ruler(story: Story, axis: Axis, signs: Signs, timed: bool) -> _TextRow:
     """Draw the numbers of the moments, with the durations between them."""
-    line = _Line("time" if timed else "", axis.columns[-1] + 1)
+    line = _TextRow("time" if timed else "", axis.columns[-1] + 1)
     line.fill(0, line.width, signs.ruler, "time")
     numbers: dict[int, str] = {}
     for moment in story.moments:
@@ -236,15 +236,15 @@ def _draw_ruler(story: Story, axis: Axis, signs: Signs, timed: bool) -> _Line:
     for column, number in numbers.items():
         line.write(column, number, "bold")
     for (start, stop), (left, right) in zip(pairwise(axis.times), pairwise(axis.columns), strict=True):
-        length = f" {pause_text(stop - start)} " if timed else ""
+        length = f" {format_pause(stop - start)} " if timed else ""
         if length and len(length) < right - left - 1:
             line.write(left + 1 + (right - left - 1 - len(length)) // 2, length, "time")
     return line
 
 
-def _draw_node(row: NodeRow, axis: Axis, signs: Signs) -> _Line:
+def _draw_node(row: NodeRow, axis: Axis, signs: Signs) -> _TextRow:
     """Draw a node's roles, its downtime and its deletions."""
-    line = _Line(row.node, axis.columns[-1] + 1)
+    line = _TextRow(row.node, axis.columns[-1] + 1)
     first = axis.times[0]
     last = axis.times[-1]
     labels = {"leader": " leader ", "replaced": " still acts as leader ", "follower": ""}
@@ -273,7 +273,7 @@ def _draw_node(row: NodeRow, axis: Axis, signs: Signs) -> _Line:
     return line
 
 
-def span_of(operation: Shown, timed: bool) -> tuple[int, int | None]:
+def span_of(operation: StoryOperation, timed: bool) -> tuple[int, int | None]:
     """Return an operation's (start, stop) in nanoseconds if `timed`, else as event indices."""
     if timed:
         assert operation.start_ns is not None
@@ -281,9 +281,9 @@ def span_of(operation: Shown, timed: bool) -> tuple[int, int | None]:
     return operation.start_event, operation.stop_event
 
 
-def _draw_client(name: str, operations: Sequence[Shown], axis: Axis, signs: Signs, timed: bool) -> _Line:
+def _draw_client(name: str, operations: Sequence[StoryOperation], axis: Axis, signs: Signs, timed: bool) -> _TextRow:
     """The operations of one client, each with its text beside it where there is room."""
-    line = _Line(name, axis.columns[-1] + 1)
+    line = _TextRow(name, axis.columns[-1] + 1)
     bars: list[tuple[int, int, str, str]] = []
     for operation in operations:
         if operation.client != name:
@@ -308,9 +308,9 @@ def _draw_client(name: str, operations: Sequence[Shown], axis: Axis, signs: Sign
     return line
 
 
-def _draw_faults(nodes: Sequence[NodeRow], axis: Axis, signs: Signs) -> list[_Line]:
+def _draw_faults(nodes: Sequence[NodeRow], axis: Axis, signs: Signs) -> list[_TextRow]:
     """Draw a row for each kind of fault that hit these nodes, except those shown in the nodes' own rows."""
-    lines: dict[str, _Line] = {}
+    lines: dict[str, _TextRow] = {}
     first = axis.times[0]
     last = axis.times[-1]
     for row in nodes:
@@ -319,6 +319,6 @@ def _draw_faults(nodes: Sequence[NodeRow], axis: Axis, signs: Signs) -> list[_Li
             if trouble.condition in IN_ROW or trouble.start_ns > last or stop_ns < first:
                 continue
             name = "cut" if trouble.condition == "cut off" else trouble.condition
-            line = lines.setdefault(name, _Line(name, axis.columns[-1] + 1))
+            line = lines.setdefault(name, _TextRow(name, axis.columns[-1] + 1))
             line.fill(axis.column(trouble.start_ns), axis.column(stop_ns) + 1, signs.fault, "fault")
     return list(lines.values())[:FAULTS_MAX]

@@ -10,12 +10,14 @@ import numpy as np
 from splitbrain.harness.history import History
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.harness.history.verdict import Anomaly
-from splitbrain.reports.story.calls import Call, call_of
-from splitbrain.reports.story.examples import ROWS_MAX, Example
-from splitbrain.reports.text import counted, inert
+from splitbrain.reports.story.calls import ClientCall, read_call
+from splitbrain.reports.story.examples import ROWS_MAX, AnomalyExample
+from splitbrain.reports.text import format_count, sanitize
 
 
-def slow_recoveries(history: History, anomalies: Sequence[Anomaly], faults: Sequence[FaultProof]) -> Iterator[Example]:
+def slow_recoveries(
+    history: History, anomalies: Sequence[Anomaly], faults: Sequence[FaultProof]
+) -> Iterator[AnomalyExample]:
     """For each anomaly that names a lifted fault: the first failure after it, and the first success if there is one."""
     lifted_ns = {fault.fault: fault.stop_ns for fault in faults if fault.stop_ns is not None}
     for anomaly in anomalies:
@@ -25,19 +27,19 @@ def slow_recoveries(history: History, anomalies: Sequence[Anomaly], faults: Sequ
         calls = _list_until_success(history, lifted_ns[fault])
         if not calls:
             continue
-        summary = inert(anomaly.sentence, 600) + _describe_failures(history, calls)
+        summary = sanitize(anomaly.sentence, 600) + _describe_failures(history, calls)
         ends = (calls[0], calls[-1]) if len(calls) > 1 else (calls[0],)
         shown = tuple(sorted(ends, key=lambda call: call.index))
-        yield Example(calls=shown, decisive=calls[-1], summary=summary, fault=fault)
+        yield AnomalyExample(calls=shown, decisive=calls[-1], summary=summary, fault=fault)
 
 
-def _list_until_success(history: History, since_ns: int) -> list[Call]:
+def _list_until_success(history: History, since_ns: int) -> list[ClientCall]:
     """The operations that were sent from then on, in the order of their answers, up to the first success."""
     rows = np.flatnonzero(history.operations.invoke_ns >= since_ns)[:ROWS_MAX]
     completions = history.operations.completion[rows]
     calls = []
     for row in rows[np.argsort(completions)].tolist():
-        call = call_of(history.operations, row)
+        call = read_call(history.operations, row)
         if call.end is not None:
             calls.append(call)
         if call.status == "ok":
@@ -45,10 +47,10 @@ def _list_until_success(history: History, since_ns: int) -> list[Call]:
     return calls
 
 
-def _describe_failures(history: History, calls: Sequence[Call]) -> str:
+def _describe_failures(history: History, calls: Sequence[ClientCall]) -> str:
     errors = Counter(history.events[call.end].error for call in calls if call.status != "ok" and call.end is not None)
     if not errors:
         return ""
     error, count = errors.most_common(1)[0]
-    which = f', {count:,} of them with "{inert(error, 80)}"' if error else ""
-    return f" Meanwhile {counted(errors.total(), 'operation')} did not succeed{which}."
+    which = f', {count:,} of them with "{sanitize(error, 80)}"' if error else ""
+    return f" Meanwhile {format_count(errors.total(), 'operation')} did not succeed{which}."

@@ -26,8 +26,8 @@ from typing import Final
 
 from splitbrain.harness.history.fault_families import CRASHING, PAUSING
 from splitbrain.harness.history.result import FaultProof
-from splitbrain.reports.story.calls import Call
-from splitbrain.reports.story.examples import Example
+from splitbrain.reports.story.calls import ClientCall
+from splitbrain.reports.story.examples import AnomalyExample
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.nodes import role_at
 from splitbrain.reports.story.structure import NodeRow
@@ -53,14 +53,14 @@ class Relations:
         needed_faults: As in `Known`.
     """
 
-    example: Example
+    example: AnomalyExample
     faults: Sequence[FaultProof]
     events: Sequence[LogEvent]
     nodes: Mapping[str, NodeRow]
     needed_faults: Sequence[str] | None = None
 
     @cached_property
-    def last(self) -> Call:
+    def last(self) -> ClientCall:
         """The operation by whose end the damage was done."""
         decisive = self.example.decisive
         if not any(call.f == "cas" and call.status not in ("ok", "fail") for call in self.example.calls):
@@ -78,7 +78,7 @@ class Relations:
         return answer_ns(self.last)
 
     @cached_property
-    def calls(self) -> list[Call]:
+    def calls(self) -> list[ClientCall]:
         """The operations that are narrated: from the origin, or the last sight of what was lost, to the last one."""
         is_cycle = self.last.f == "txn" and self.example.missed is None
         first = self.example.last_sight or self.origin
@@ -88,7 +88,7 @@ class Relations:
         return [call for call in since if (call.start_ns or 0) <= self.end_ns]
 
     @cached_property
-    def origin(self) -> Call | None:
+    def origin(self) -> ClientCall | None:
         """The operation that made or showed the state which the last one contradicts."""
         earlier = [call for call in self.example.calls if call.status == "ok" and call.response < self.last.response]
         return self.example.missed or max(earlier, key=answer_ns, default=None)
@@ -225,7 +225,7 @@ class Relations:
             later = [event for event in self._all_elections if fault.start_ns <= event.time_ns <= until_ns]
             yield from [event for event in later if event.node not in fault.nodes][:1]
 
-    def find_leader(self, call: Call) -> LogEvent | None:
+    def find_leader(self, call: ClientCall) -> LogEvent | None:
         """The election of the leader that served an operation: its own node, the one that this follows, or the last."""
         time_ns = answer_ns(call)
         earlier = [event for event in self._all_elections if event.time_ns <= time_ns]
@@ -352,12 +352,12 @@ class Relations:
         return away + restarts[:1] + (unseating or stops)[:1]
 
 
-def answer_ns(call: Call) -> int:
+def answer_ns(call: ClientCall) -> int:
     """When an operation was answered; without an answer, when it was sent."""
     return call.stop_ns or call.start_ns or 0
 
 
-def deletion_of(change: Call, events: Iterable[LogEvent]) -> LogEvent | None:
+def deletion_of(change: ClientCall, events: Iterable[LogEvent]) -> LogEvent | None:
     """The log event by which the node that acknowledged a change deleted it; None when no log shows that."""
     if change.version is None or change.stop_ns is None:
         return None
@@ -369,7 +369,7 @@ def deletion_of(change: Call, events: Iterable[LogEvent]) -> LogEvent | None:
     return None
 
 
-def _span_ns(call: Call) -> tuple[int, int]:
+def _span_ns(call: ClientCall) -> tuple[int, int]:
     return call.start_ns or 0, answer_ns(call)
 
 
@@ -377,7 +377,7 @@ def _overlaps(fault: FaultProof, start_ns: int, stop_ns: int) -> bool:
     return fault.start_ns <= stop_ns and (fault.stop_ns is None or fault.stop_ns >= start_ns)
 
 
-def _touches(fault: FaultProof, call: Call) -> bool:
+def _touches(fault: FaultProof, call: ClientCall) -> bool:
     """Whether a fault hit an operation's node while it ran, or hit the leader that it waited for."""
     start_ns, stop_ns = _span_ns(call)
     if not _overlaps(fault, start_ns, stop_ns):

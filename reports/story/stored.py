@@ -19,17 +19,17 @@ from splitbrain.harness.history.result import Result
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.plan import Setting
+from splitbrain.reports.story.build import StorySources
 from splitbrain.reports.story.logs import (
     COMMON_EVENTS,
-    Line,
     Origin,
+    TimedLogLine,
     find_seen_leaders,
     read_events,
     read_lines,
     read_origin,
 )
-from splitbrain.reports.story.tell import Known
-from splitbrain.reports.summary import findings
+from splitbrain.reports.summary import list_findings
 
 NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
 
@@ -40,7 +40,7 @@ class Tried(msgspec.Struct, frozen=True, kw_only=True):
     """The content of the file TRIED, which the reduction of a finding leaves.
 
     Attributes:
-        sentences, faults: as `Known.tried` and `Known.needed_faults`.
+        sentences, faults: as `StorySources.tried` and `StorySources.needed_faults`.
     """
 
     sentences: tuple[str, ...] = ()
@@ -58,13 +58,13 @@ class Stored(NamedTuple):
         wrong: nodes whose clock was changed, so that their log timestamps cannot be trusted.
     """
 
-    known: Known
+    known: StorySources
     trouble: str
     nodes: Path
     origin: Origin | None
     wrong: Collection[str]
 
-    def lines(self, about_ns: int) -> list[Line]:
+    def lines(self, about_ns: int) -> list[TimedLogLine]:
         """Return the servers' log lines by time. If there are too many, keep those nearest to `about_ns`."""
         return read_lines(self.nodes, self.known.events, self.origin, about_ns, self.wrong)
 
@@ -85,11 +85,11 @@ def read_stored(
         patterns: Which lines of the nodes' logs are events, by event (`reports/story/logs.py`).
         promises: The system's promises; None when it makes none.
         options: The system's options, under its own names.
-        fault_summaries: As in `Known`.
+        fault_summaries: As in `StorySources`.
     """
     errors = {
         (str(anomaly.certificate.get("file")), int(anomaly.certificate.get("line", 0)))
-        for anomaly in (finding.anomaly for finding in findings(result))
+        for anomaly in (finding.anomaly for finding in list_findings(result))
         if anomaly.rule == "log-pattern"
     }
     # The simulation stamps logs with its global clock. Elsewhere, a clock fault falsifies the timestamps, and the
@@ -107,7 +107,7 @@ def read_stored(
     history, trouble = _try_read_history(run.history_path)
     if history is not None and not any(event.kind == "elected" for event in events):
         events = sorted([*events, *find_seen_leaders(history.fault_events)], key=lambda event: event.time_ns)
-    known = Known(history, events, promises, options, _read_lost_writes(run, result), fault_summaries)
+    known = StorySources(history, events, promises, options, _read_lost_writes(run, result), fault_summaries)
     with suppress(msgspec.MsgspecError):
         tried = msgspec.json.decode(run.read_optional(TRIED), type=Tried)
         known = replace(known, tried=tried.sentences, needed_faults=tried.faults)

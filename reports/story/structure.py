@@ -17,7 +17,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from splitbrain.reports.text import json_text
+from splitbrain.reports.text import format_json
 
 Form = Literal["fault", "lifted", "election", "step-down", "deletion", "restart", "upgrade", "operation"]
 State = Literal["leader", "replaced", "follower"]
@@ -64,7 +64,7 @@ class Moment(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     log: LogLine | None = None
 
 
-class Shown(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+class StoryOperation(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """An operation of the example.
 
     Attributes:
@@ -94,7 +94,7 @@ class Shown(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     lines: tuple[int, ...] = ()
 
 
-class Link(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+class CycleLink(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """Why one transaction comes before another, in a cycle.
 
     Attributes:
@@ -110,7 +110,7 @@ class Link(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     key: Any = None
 
 
-class Span(msgspec.Struct, frozen=True, omit_defaults=True):
+class RoleSpan(msgspec.Struct, frozen=True, omit_defaults=True):
     """An interval in which a node had a role.
 
     Attributes:
@@ -125,7 +125,7 @@ class Span(msgspec.Struct, frozen=True, omit_defaults=True):
     generation: int = 0
 
 
-class Trouble(msgspec.Struct, frozen=True, omit_defaults=True):
+class FaultSpan(msgspec.Struct, frozen=True, omit_defaults=True):
     """An interval in which a proven fault hit a node.
 
     Attributes:
@@ -139,7 +139,7 @@ class Trouble(msgspec.Struct, frozen=True, omit_defaults=True):
     fault: str
 
 
-class Mark(msgspec.Struct, frozen=True, omit_defaults=True):
+class LogMark(msgspec.Struct, frozen=True, omit_defaults=True):
     """An event in a node's log.
 
     Attributes:
@@ -178,9 +178,9 @@ class NodeRow(msgspec.Struct, frozen=True, omit_defaults=True):
     """
 
     node: str
-    roles: tuple[Span, ...] = ()
-    troubles: tuple[Trouble, ...] = ()
-    marks: tuple[Mark, ...] = ()
+    roles: tuple[RoleSpan, ...] = ()
+    troubles: tuple[FaultSpan, ...] = ()
+    marks: tuple[LogMark, ...] = ()
     place: int = 0
     versions: tuple[VersionSpan, ...] = ()
 
@@ -201,7 +201,7 @@ class Why(msgspec.Struct, frozen=True, omit_defaults=True):
     remedy: str = ""
 
 
-class Part(msgspec.Struct, frozen=True, omit_defaults=True):
+class GroupPart(msgspec.Struct, frozen=True, omit_defaults=True):
     """The anomalies of a group that happened under the same circumstances.
 
     Attributes:
@@ -216,7 +216,7 @@ class Part(msgspec.Struct, frozen=True, omit_defaults=True):
     stop_ns: int | None = None
 
 
-class Group(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+class AnomalyGroup(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """Anomalies of one kind: what a reader would treat as one finding.
 
     Attributes:
@@ -247,12 +247,12 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     cause: str = ""
     more: str = ""
     keys: tuple[Any, ...] = ()
-    parts: tuple[Part, ...] = ()
+    parts: tuple[GroupPart, ...] = ()
     ops: tuple[int, ...] = ()
     density: tuple[int, ...] = ()
 
 
-class Passed(msgspec.Struct, frozen=True):
+class PassedCheck(msgspec.Struct, frozen=True):
     """Something that was looked for and not found.
 
     Attributes:
@@ -287,15 +287,15 @@ class Story(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     summary: str = ""
     moments: tuple[Moment, ...] = ()
     conclusion: str = ""
-    operations: tuple[Shown, ...] = ()
-    links: tuple[Link, ...] = ()
+    operations: tuple[StoryOperation, ...] = ()
+    links: tuple[CycleLink, ...] = ()
     nodes: tuple[NodeRow, ...] = ()
     why: Why | None = None
     tried: tuple[str, ...] = ()
-    groups: tuple[Group, ...] = ()
-    tested: tuple[Passed, ...] = ()
+    groups: tuple[AnomalyGroup, ...] = ()
+    tested: tuple[PassedCheck, ...] = ()
     untested: tuple[str, ...] = ()
 
     def to_json(self) -> bytes:
         """Canonical JSON: equal runs give equal bytes."""
-        return msgspec.json.format(json_text(self).encode(), indent=1)
+        return msgspec.json.format(format_json(self).encode(), indent=1)

@@ -16,13 +16,13 @@ from splitbrain.harness.plan import Setting
 from splitbrain.reports.levels import TRANSACTIONS
 from splitbrain.reports.promised import find_declared
 from splitbrain.reports.story.structure import Why
-from splitbrain.reports.text import inert
+from splitbrain.reports.text import sanitize
 
 MISSING_AT_THE_END: Final = ("lost-element", "lost-append", "lost-increment", "lost")
 """Anomalies in which the last read lacks something. It is lost, unless that read was stale."""
 
 
-def why_found(
+def explain_anomaly(
     promises: Promises, options: Mapping[str, Setting], faults: Collection[str], anomaly: str, broken: Sequence[str]
 ) -> Why | None:
     """Say whether the system promises that an anomaly does not happen; None if it does not say.
@@ -39,13 +39,13 @@ def why_found(
         return None
     if guarantee == TRANSACTIONS:
         guarantee = _name_level(broken)
-    reason = why(promises, options, faults, guarantee, anomaly)
+    reason = explain_promise(promises, options, faults, guarantee, anomaly)
     if "fenced-lock" in broken and guarantee != "fenced-lock" and reason and reason.promised:
         return None  # a lock needs linearizability, but also leases and tokens, which nobody has promised
     return reason
 
 
-def why(
+def explain_promise(
     promises: Promises, options: Mapping[str, Setting], faults: Collection[str], guarantee: str, anomaly: str = ""
 ) -> Why | None:
     """The reason, None when the system does not give one.
@@ -66,15 +66,15 @@ def why(
         promise = promises.promise(configuration, known, guarantee, anomaly)
         if not promise.holds:
             return None  # the promises do not cover this fault
-    reason = inert(promise.reason, 300)
+    reason = sanitize(promise.reason, 300)
     if promise.holds:
         return Why(True, "This is a bug: the configuration promises it.", reason)
     option = promising_option(promises, configuration, happened, guarantee, anomaly)
     if option is None:
         return Why(False, f"This configuration does not promise it: {reason}.", reason)
     name, value = option
-    now = inert(option_text(name, configuration[name]), 80)
-    better = inert(option_text(name, value), 80)
+    now = sanitize(option_text(name, configuration[name]), 80)
+    better = sanitize(option_text(name, value), 80)
     return Why(False, f"With {now}, {reason}.", reason, now, better)
 
 
@@ -91,9 +91,9 @@ def _why_missing(
     promises: Promises, options: Mapping[str, Setting], faults: Collection[str], broken: Sequence[str]
 ) -> Why | None:
     """Where only stale reads are allowed, there is no reason: they excuse no loss, but the last read may be one."""
-    durable = why(promises, options, faults, "durability")
+    durable = explain_promise(promises, options, faults, "durability")
     if durable is None or not durable.promised:
         return durable
     guarantee = find_declared(promises, broken)
-    fresh = why(promises, options, faults, guarantee, "stale-read") if guarantee else None
+    fresh = explain_promise(promises, options, faults, guarantee, "stale-read") if guarantee else None
     return durable if fresh and fresh.promised else None

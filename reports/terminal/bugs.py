@@ -17,10 +17,10 @@ from math import inf
 import msgspec
 
 from splitbrain.reports.intervals import median_interval, share_below
-from splitbrain.reports.text import count_text, counted, inert
+from splitbrain.reports.text import format_count, format_number, sanitize
 
 
-class Witness(msgspec.Struct, frozen=True):
+class BugWitness(msgspec.Struct, frozen=True):
     """The smallest anomaly found: its sentence, its number of operations, and the command that reproduces it."""
 
     checker: str
@@ -50,7 +50,7 @@ class BugRow(msgspec.Struct, frozen=True, kw_only=True):
     given_up: int
     limit: int
     checkers: dict[str, int] = msgspec.field(default_factory=dict)
-    witness: Witness | None = None
+    witness: BugWitness | None = None
 
 
 class CorrectRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,7 +59,7 @@ class CorrectRow(msgspec.Struct, frozen=True, kw_only=True):
     setting: str
     workload: str
     outcomes: dict[str, int]
-    alarms: tuple[Witness, ...] = ()
+    alarms: tuple[BugWitness, ...] = ()
 
 
 class BugsReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -97,14 +97,14 @@ def bug_lines(row: BugRow, width: int = 100) -> Iterator[str]:
     """One bug, in two to four lines."""
     searches = len(row.runs) + row.given_up
     if not row.runs:
-        yield f"{row.name:<28} NOT FOUND in {counted(searches, 'search', 'searches')} of {row.limit} runs"
+        yield f"{row.name:<28} NOT FOUND in {format_count(searches, 'search', 'searches')} of {row.limit} runs"
         yield from _wrap(row.safeguard, width)
         return
     needed = _format_median(row)
     by = _list_checkers(row)
     yield f"{row.name:<28} {len(row.runs)}/{searches} found   runs {needed:<12} {by} on {row.workload}"
     if row.witness is not None:
-        yield from _wrap(inert(row.witness.sentence, 400), width)
+        yield from _wrap(sanitize(row.witness.sentence, 400), width)
 
 
 def correct_lines(report: BugsReport, width: int = 100) -> Iterator[str]:
@@ -112,16 +112,17 @@ def correct_lines(report: BugsReport, width: int = 100) -> Iterator[str]:
     for row in report.correct:
         yield f"  correct store, {row.setting:<32} {_format_outcomes(row)}"
         for alarm in row.alarms:
-            yield from _wrap(f"FALSE ALARM or bug: {inert(alarm.sentence, 400)}", width)
+            yield from _wrap(f"FALSE ALARM or bug: {sanitize(alarm.sentence, 400)}", width)
             yield f"    {alarm.repeat}"
     if report.correct:
         yield (
-            f"{counted(report.alarms, 'violation')} of the correct store in {counted(report.clean, 'clean run')}:"
+            f"{format_count(report.alarms, 'violation')} of the correct store "
+            f"in {format_count(report.clean, 'clean run')}:"
             f" the true rate is below {share_below(report.bound)} with 95 % confidence"
         )
     found = len(report.bugs) - len(report.missed)
     missed = f"; not found: {', '.join(report.missed)}" if report.missed else ""
-    yield f"{found} of {counted(len(report.bugs), 'planted bug')} found{missed}"
+    yield f"{found} of {format_count(len(report.bugs), 'planted bug')} found{missed}"
 
 
 def render_bugs_markdown(report: BugsReport) -> str:
@@ -144,11 +145,11 @@ def _markdown_row(row: BugRow) -> str:
     by = _list_checkers(row) or "none"
     size = "–" if row.witness is None else str(row.witness.operations)
     cells = (f"`{row.name}`", row.safeguard, row.made_by, row.workload, by, needed, size)
-    return "| " + " | ".join(inert(cell, 400).replace("|", "\\|") for cell in cells) + " |"
+    return "| " + " | ".join(sanitize(cell, 400).replace("|", "\\|") for cell in cells) + " |"
 
 
 def _format_outcomes(row: CorrectRow) -> str:
-    return ", ".join(f"{count_text(number)} {outcome}" for outcome, number in sorted(row.outcomes.items()))
+    return ", ".join(f"{format_number(number)} {outcome}" for outcome, number in sorted(row.outcomes.items()))
 
 
 def _format_median(row: BugRow) -> str:

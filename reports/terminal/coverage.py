@@ -15,14 +15,14 @@ from typing import Final, NamedTuple
 
 from splitbrain.harness.history.circumstances import PHASES
 from splitbrain.harness.history.result import FaultHits, FaultProof, Result
-from splitbrain.reports.text import count_text, inert
+from splitbrain.reports.text import format_number, sanitize
 
 KINDS_MAX: Final = 40
 FIGURES: Final = ("first success", "recovery", "longest outage", "dip")
 """The column headings for `figures_of`."""
 
 
-class Line(NamedTuple):
+class CoverageLine(NamedTuple):
     """One kind of fault, with the circumstances that it hit and those that it never hit."""
 
     kind: str
@@ -30,7 +30,7 @@ class Line(NamedTuple):
     never: str
 
 
-class Row(NamedTuple):
+class CoverageRow(NamedTuple):
     """One kind and role. Each phase's cell holds a count, "never", or "" if the combination is impossible."""
 
     kind: str
@@ -38,11 +38,11 @@ class Row(NamedTuple):
     cells: tuple[str, ...]
 
 
-def coverage_lines(result: Result) -> list[Line]:
+def coverage_lines(result: Result) -> list[CoverageLine]:
     """One line for each kind of fault."""
     return [
-        Line(
-            inert(kind, 24),
+        CoverageLine(
+            sanitize(kind, 24),
             "; ".join(
                 _describe_role(role, cells, struck=True) for role, cells in roles if any(cell.count for cell in cells)
             ),
@@ -56,10 +56,10 @@ def coverage_lines(result: Result) -> list[Line]:
     ]
 
 
-def coverage_rows(result: Result) -> list[Row]:
+def coverage_rows(result: Result) -> list[CoverageRow]:
     """The table, kind by kind and role by role; its columns are PHASES."""
     return [
-        Row(inert(kind, 24), inert(role, 24), tuple(_format_cell(cells, phase) for phase in PHASES))
+        CoverageRow(sanitize(kind, 24), sanitize(role, 24), tuple(_format_cell(cells, phase) for phase in PHASES))
         for kind, roles in _group_by_kind(result.coverage)
         for role, cells in roles
     ]
@@ -73,8 +73,8 @@ def coverage_summary(result: Result) -> str:
 
 def circumstance_of(fault: FaultProof) -> str:
     """Describe the roles that a fault hit and the cluster's phase: "leader, follower; steady"."""
-    roles = ", ".join(dict.fromkeys(inert(role, 20) for role in fault.roles))
-    return f"{roles or 'no node'}; {inert(fault.phase, 20)}" if fault.phase else ""
+    roles = ", ".join(dict.fromkeys(sanitize(role, 20) for role in fault.roles))
+    return f"{roles or 'no node'}; {sanitize(fault.phase, 20)}" if fault.phase else ""
 
 
 def figures_of(fault: FaultProof) -> tuple[str, ...]:
@@ -97,10 +97,10 @@ def _describe_role(role: str, cells: Iterable[FaultHits], *, struck: bool) -> st
     if not struck:
         phases = [] if len(chosen) == len(all_cells) else [cell.phase for cell in chosen]
     else:
-        phases = [f"{count_text(cell.count)} {cell.phase}" for cell in chosen]
-    return f"{inert(role, 24)} {', '.join(inert(phase, 40) for phase in phases)}".strip()
+        phases = [f"{format_number(cell.count)} {cell.phase}" for cell in chosen]
+    return f"{sanitize(role, 24)} {', '.join(sanitize(phase, 40) for phase in phases)}".strip()
 
 
 def _format_cell(cells: Iterable[FaultHits], phase: str) -> str:
     counts = [cell.count for cell in cells if cell.phase == phase]
-    return "" if not counts else count_text(counts[0]) if counts[0] else "never"
+    return "" if not counts else format_number(counts[0]) if counts[0] else "never"

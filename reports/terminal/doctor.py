@@ -12,7 +12,7 @@ from rich.text import Text
 
 from splitbrain.reports.summary import ANSWER_GLYPHS
 from splitbrain.reports.terminal.console import screen
-from splitbrain.reports.text import inert, plain
+from splitbrain.reports.text import sanitize, to_ascii
 
 if TYPE_CHECKING:
     from splitbrain.harness.environments.doctor import Diagnosis
@@ -28,7 +28,7 @@ def print_overview(diagnoses: Sequence[Diagnosis], console: Console | None = Non
     by_environment = defaultdict(list)
     for diagnosis in diagnoses:
         by_environment[diagnosis.environment].append(diagnosis)
-    table = _Table(console or screen(), list(by_environment), OVERVIEW_LINES)
+    table = _DoctorTable(console or screen(), list(by_environment), OVERVIEW_LINES)
     for environment, own in by_environment.items():
         obstacles = [diagnosis for diagnosis in own if diagnosis.is_obstacle]
         if obstacles:
@@ -47,7 +47,7 @@ def print_overview(diagnoses: Sequence[Diagnosis], console: Console | None = Non
 def print_details(diagnoses: Sequence[Diagnosis], console: Console | None = None) -> None:
     """Print every check of one environment. Faults share a row if the same holds for them."""
     checks = [diagnosis for diagnosis in diagnoses if diagnosis.kind != "fault"]
-    table = _Table(console or screen(), ["faults", *(check.capability for check in checks)], lines_max=None)
+    table = _DoctorTable(console or screen(), ["faults", *(check.capability for check in checks)], lines_max=None)
     for check in checks:
         table.add(check.capability, check.detail, available=check.available, remedy=check.remedy)
     alike = defaultdict(list)
@@ -59,7 +59,7 @@ def print_details(diagnoses: Sequence[Diagnosis], console: Console | None = None
         table.add("faults", f"{listed}: {detail}" if detail else listed, available=available, remedy=remedy)
 
 
-class _Table:
+class _DoctorTable:
     """Rows of a sign, a label and a text that wraps below itself."""
 
     def __init__(self, console: Console, labels: Sequence[str], lines_max: int | None) -> None:
@@ -71,7 +71,7 @@ class _Table:
 
     def add(self, label: str, text: str, *, available: bool, remedy: str = "") -> None:
         sign = ANSWER_GLYPHS["valid" if available else "invalid"][0 if self._is_unicode else 1]
-        lines = self._wrap(f"{sign} {inert(label, 60):<{self._label_width}}  ", text)
+        lines = self._wrap(f"{sign} {sanitize(label, 60):<{self._label_width}}  ", text)
         lines[0].stylize("bold green" if available else "bold red", 0, len(sign))
         if remedy and not available:
             lines += self._wrap(self._indent + ("→ " if self._is_unicode else "> "), remedy, "yellow")
@@ -81,9 +81,9 @@ class _Table:
         self._print(self._wrap(self._indent, text, "dim"))
 
     def _wrap(self, lead: str, text: str, style: str = "") -> list[Text]:
-        text = inert(text, 1000)
+        text = sanitize(text, 1000)
         pieces = textwrap.wrap(
-            text if self._is_unicode else plain(text),
+            text if self._is_unicode else to_ascii(text),
             min(self.console.width, WIDEST),
             initial_indent=lead,
             subsequent_indent=self._indent,

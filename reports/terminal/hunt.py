@@ -11,7 +11,7 @@ from typing import Final
 from splitbrain.reports.hunt import Finding, HuntReport, name_anomalies
 from splitbrain.reports.terminal.console import screen
 from splitbrain.reports.terminal.report import WIDEST
-from splitbrain.reports.text import counted, inert
+from splitbrain.reports.text import format_count, sanitize
 
 NARROWEST: Final = 40
 LABEL_WIDTH: Final = 10
@@ -29,7 +29,7 @@ def format_summary(report: HuntReport) -> str:
     for findings in report.group_findings():
         lines += _describe_round(findings)
     for problem in report.problems:
-        others = f" (and {counted(problem.rounds - 1, 'more round')})" if problem.rounds > 1 else ""
+        others = f" (and {format_count(problem.rounds - 1, 'more round')})" if problem.rounds > 1 else ""
         lines += _wrap_all("no verdict", [f"Round {problem.round}{others}, {problem.outcome}: {problem.reason}"])
         if problem.run:
             lines.append(_label("its logs", problem.run))
@@ -49,7 +49,7 @@ def wrap(lead: str, text: str) -> list[str]:
     width = max(NARROWEST, min(screen().width, WIDEST))
     indent = " " * len(lead)
     return textwrap.wrap(
-        inert(text, TEXT_MAX),
+        sanitize(text, TEXT_MAX),
         width,
         initial_indent=lead,
         subsequent_indent=indent,

@@ -33,7 +33,7 @@ from splitbrain.harness.history.op import NEMESIS, Op, process_name
 from splitbrain.harness.history.upgrades import UPGRADE
 from splitbrain.harness.plan import Plan
 from splitbrain.reports.terminal.console import screen
-from splitbrain.reports.text import count_text, counted, duration_text, inert
+from splitbrain.reports.text import format_count, format_duration, format_number, sanitize
 
 PHASES: Final = (
     "provision", "set up", "main", "heal", "recover", "quiet", "final reads", "collect logs", "tear down", "judge",
@@ -57,7 +57,7 @@ _CLOCK: Final = 12
 """The cells beside the phases: _FRAME for the panel's border, _CLOCK for the spinner and the time."""
 
 
-class _Window(NamedTuple):
+class _FaultWindow(NamedTuple):
     """The interval in which a fault was active. `stop_ns` is None while it still is."""
 
     text: str
@@ -86,7 +86,7 @@ class LivePanel:
         self._plan = plan
         self._now_ns = now_ns
         self._quiet = quiet
-        self._header = tuple(inert(line, 2000) for line in header)
+        self._header = tuple(sanitize(line, 2000) for line in header)
         self._console = console or screen(stderr=True)
         self._unicode = "utf" in self._console.encoding.lower()
         self._live: Live | None = None
@@ -96,7 +96,7 @@ class LivePanel:
         self._spinner = Spinner("dots" if self._unicode else "line", style="cyan")
         self.counts = {"ok": 0, "fail": 0, "info": 0}
         self.faults: dict[str, str] = {}
-        self._windows: dict[str, _Window] = {}
+        self._windows: dict[str, _FaultWindow] = {}
         self._log_lines: dict[str, str] = {}
         self._history_origin_ns = self._origin_ns
         self._started: dict[int | str, Op] = {}
@@ -132,7 +132,7 @@ class LivePanel:
 
     def phase(self, name: str) -> None:
         """A phase of the run begins."""
-        self._phase, self._phase_ns, self._news = inert(name, 40), self._now_ns(), ("", "")
+        self._phase, self._phase_ns, self._news = sanitize(name, 40), self._now_ns(), ("", "")
         if self._phase not in self._phases:
             self._phases.append(self._phase)
         if not self._quiet and self._live is None:
@@ -141,13 +141,13 @@ class LivePanel:
     def news(self, step: str, line: str) -> None:
         """Show a setup step and its latest line of output. Safe to call from any thread."""
         before = self._news[0]
-        self._news = (inert(step, 200), inert(line, 200))
+        self._news = (sanitize(step, 200), sanitize(line, 200))
         if self._news[0] != before and not self._quiet and self._live is None:
             self._print(f"{'':10}{self._news[0]}")
 
     def logged(self, node: str, line: str) -> None:
         """Show the last line of a node's log; from any thread."""
-        self._log_lines[node] = inert(line, 200)
+        self._log_lines[node] = sanitize(line, 200)
 
     def warn(self, text: str) -> None:
         """Print a warning above the panel; from any thread.
@@ -155,11 +155,11 @@ class LivePanel:
         Without a panel it is left to the log, unless it comes while provisioning: it then concerns what is tested.
         """
         if self._live is not None or self._phase == "provision":
-            self._print(inert(text, 400), "yellow")
+            self._print(sanitize(text, 400), "yellow")
 
     def say(self, text: str) -> None:
         """Print a line in response to a key, above the panel if there is one."""
-        self._print(inert(text, 400))
+        self._print(sanitize(text, 400))
 
     def next_checker(self) -> None:
         """Clear the progress text for the next checker."""
@@ -167,7 +167,7 @@ class LivePanel:
 
     def progress(self, text: str) -> None:
         """Show a checker's progress. Its first message stays, with the latest below it. May be called often."""
-        self._news = (self._news[0], inert(text, 200)) if self._news[0] else (inert(text, 200), "")
+        self._news = (self._news[0], sanitize(text, 200)) if self._news[0] else (sanitize(text, 200), "")
 
     def event(self, op: Op) -> None:
         """An event was recorded. Called for every one, so it only counts."""
@@ -206,7 +206,7 @@ class LivePanel:
         """Print a line when a node has been started in its new version."""
         if self._quiet or not isinstance(op.value, dict) or op.value.get("step") != "started":
             return
-        text = inert(f"{op.value.get('node')} starts version {op.value.get('version')}", 100)
+        text = sanitize(f"{op.value.get('node')} starts version {op.value.get('version')}", 100)
         self._print(f"{self.elapsed_ns / 1e9:6.1f} s  {UPGRADE:<12}  {text}")
 
     def _track_fault(self, op: Op) -> None:
@@ -215,13 +215,13 @@ class LivePanel:
             return
         verb, _, kind = op.f.partition("-")
         value: dict[str, Any] = op.value if isinstance(op.value, dict) else {}
-        name = inert(str(value.get("fault") or ""), 40)
+        name = sanitize(str(value.get("fault") or ""), 40)
         if verb == "start" and name:
             nodes = tuple(map(str, value.get("nodes") or ()))
             where = value.get("detail") or " ".join(nodes)
-            text = f"{inert(kind, 24)} {inert(str(where), 60)}".strip()
+            text = f"{sanitize(kind, 24)} {sanitize(str(where), 60)}".strip()
             self.faults = {**self.faults, name: text}
-            self._windows = {**self._windows, name: _Window(text, inert(kind, 24), nodes, op.time or 0)}
+            self._windows = {**self._windows, name: _FaultWindow(text, sanitize(kind, 24), nodes, op.time or 0)}
         elif verb == "stop" and op.type == "ok":
             self.faults = {fault: text for fault, text in self.faults.items() if fault != name}
             if name in self._windows:
@@ -259,12 +259,12 @@ class LivePanel:
         parts = [f"{self.elapsed_ns / 1e9:6.1f} s  {self._phase or 'start':<12}"]
         if total != self._shown_total:
             parts += [
-                *([f"{count_text(self.rate())} ops/s"] if self._phase == "main" else []),
-                ", ".join(f"{count_text(number)} {kind}" for kind, number in self.counts.items()),
+                *([f"{format_number(self.rate())} ops/s"] if self._phase == "main" else []),
+                ", ".join(f"{format_number(number)} {kind}" for kind, number in self.counts.items()),
                 f"{len(self._started)} in flight",
             ]
         if latency and total != self._shown_total:
-            parts.append(f"p50 {duration_text(latency[0])}, p99 {duration_text(latency[1])}")
+            parts.append(f"p50 {format_duration(latency[0])}, p99 {format_duration(latency[1])}")
         if self.faults:
             parts.append(f"faults: {', '.join(self.faults.values())}")
         return "  ".join(parts).rstrip()
@@ -309,17 +309,17 @@ class LivePanel:
     def _counts_row(self) -> Text:
         line = Text(no_wrap=True, overflow="ellipsis")
         for kind, style in (("ok", "bold blue"), ("fail", "bold magenta"), ("info", "bold yellow")):
-            line.append(f"{count_text(self.counts[kind])} ", style).append(f"{kind}   ")
+            line.append(f"{format_number(self.counts[kind])} ", style).append(f"{kind}   ")
         return line.append(f"{len(self._started)} in flight", "dim")
 
     def _latency_row(self) -> Text:
         latency = self.latency_ns()
         seconds = list(self._seconds)[:-1]
         line = Text(no_wrap=True, overflow="ellipsis")
-        line.append(f"{count_text(self.rate())} ", "bold").append("ops/s   ")
+        line.append(f"{format_number(self.rate())} ", "bold").append("ops/s   ")
         if latency:
-            line.append("p50 ", "dim").append(f"{duration_text(latency[0])}   ")
-            line.append("p99 ", "dim").append(f"{duration_text(latency[1])}   ")
+            line.append("p50 ", "dim").append(f"{format_duration(latency[0])}   ")
+            line.append("p99 ", "dim").append(f"{format_duration(latency[1])}   ")
         highest = max(seconds, default=0)
         if highest > 0 and self._unicode:
             line.append("".join(_SPARKS[round(count / highest * 7)] for count in seconds), "blue")
@@ -331,7 +331,7 @@ class LivePanel:
         started = list(self._started.values())
         ages = sorted(((now_ns - (op.time or 0), op) for op in started), key=lambda pair: -pair[0])
         return [
-            (op.process, f"{inert(process_name(op.process), 20)} {_call_text(op)} {duration_text(max(0, age_ns))}")
+            (op.process, f"{sanitize(process_name(op.process), 20)} {_call_text(op)} {format_duration(max(0, age_ns))}")
             for age_ns, op in ages
         ]
 
@@ -367,7 +367,7 @@ class LivePanel:
             row.append(" " * max(1, 15 - len(row)) + self._log_lines.get(node, ""), "dim")
         return list(rows.values())
 
-    def _window_row(self, window: _Window, now_ns: int, cells: int, room: int) -> Text:
+    def _window_row(self, window: _FaultWindow, now_ns: int, cells: int, room: int) -> Text:
         """Draw a fault's name and its timeline over the last minute. The present is on the right."""
         cell_ns = _STRIP_S * SECOND_NS / cells
         first = max(0, cells - 1 - int((now_ns - window.start_ns) / cell_ns))
@@ -379,7 +379,7 @@ class LivePanel:
 
 def _call_text(op: Op) -> str:
     """Format an operation briefly: "write k8"."""
-    return inert(op.f if op.key is None else f"{op.f} {op.key}", 24)
+    return sanitize(op.f if op.key is None else f"{op.f} {op.key}", 24)
 
 
 def title_text(plan: Plan) -> str:
@@ -389,10 +389,10 @@ def title_text(plan: Plan) -> str:
         faults += ", and a rolling upgrade"
     parts = (
         f"{short_name(plan.system)} / {plan.workload} on {plan.on}",
-        counted(plan.nodes, "node"),
-        counted(plan.concurrency, "client"),
+        format_count(plan.nodes, "node"),
+        format_count(plan.concurrency, "client"),
         f"{plan.rate:g} ops/s for {plan.time_limit_s:g} s",
         faults,
         f"seed {plan.seed}",
     )
-    return inert("   ".join(parts), 400)
+    return sanitize("   ".join(parts), 400)

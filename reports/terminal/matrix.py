@@ -22,7 +22,7 @@ from rich.text import Text
 from splitbrain.harness.interfaces.matrix.table import STATE_WORDS, MatrixRow, MatrixTable, Observation, State
 from splitbrain.reports.terminal.console import screen
 from splitbrain.reports.terminal.report import shown_path
-from splitbrain.reports.text import counted, inert
+from splitbrain.reports.text import format_count, sanitize
 
 STYLES: Final[dict[State, str]] = {
     "held": "green",
@@ -71,7 +71,7 @@ def mark(observation: Observation) -> str:
 
 def label(row: MatrixRow, table: MatrixTable) -> str:
     """Return a row's name, or else its non-default options."""
-    return inert(row.cell.name or row.cell.described(table.usual), 200)
+    return sanitize(row.cell.name or row.cell.described(table.usual), 200)
 
 
 def _build_grid(table: MatrixTable) -> Grid:
@@ -107,9 +107,9 @@ def _statement_lines(table: MatrixTable) -> Iterator[Text]:
     for statement in table.statements:
         sign, style = ("✓", "green") if statement.shown else ("–", "yellow")
         yield Text.assemble(
-            (f"{sign} ", style), inert(statement.sentence, 300), "" if statement.shown else "  (not shown)"
+            (f"{sign} ", style), sanitize(statement.sentence, 300), "" if statement.shown else "  (not shown)"
         )
-        yield Text(f"    {inert(statement.figures, 600)}", "dim")
+        yield Text(f"    {sanitize(statement.figures, 600)}", "dim")
 
 
 def _broken_lines(table: MatrixTable) -> Iterator[Text]:
@@ -122,7 +122,7 @@ def _broken_lines(table: MatrixTable) -> Iterator[Text]:
                 )
                 yield Text(f"  faults    {row.cell.format_faults()}")
                 yield Text(f"  promised  {result.promise.reason}")
-                yield Text(f"  seen      {inert(result.sentence, 600)}")
+                yield Text(f"  seen      {sanitize(result.sentence, 600)}")
                 yield _command_line("  repeat    ", result.repeat)
 
 
@@ -134,14 +134,14 @@ def _trouble_lines(table: MatrixTable) -> Iterator[Text]:
                 f"\n? {label(row, table)}, faults {row.cell.format_faults()}: {', '.join(undecided)} undecided",
                 "magenta",
             )
-            yield from (Text(f"    {inert(trouble, 400)}") for trouble in row.troubles[:3])
+            yield from (Text(f"    {sanitize(trouble, 400)}") for trouble in row.troubles[:3])
 
 
 def _summary_lines(table: MatrixTable, folder: Path | None) -> Iterator[Text]:
     if not table.runs:
         promised = [result.promise.holds for row in table.rows for result in row.observations]
         expected = f"{sum(promised)} guarantees must hold, {promised.count(False)} may break"
-        yield Text(f"\nNothing was run. {counted(len(table.rows), 'row')}: {expected}")
+        yield Text(f"\nNothing was run. {format_count(len(table.rows), 'row')}: {expected}")
         return
     counts = table.counts()
     line = Text("\n")
@@ -150,7 +150,7 @@ def _summary_lines(table: MatrixTable, folder: Path | None) -> Iterator[Text]:
         line.append("   ")
     line.rstrip()
     yield line
-    work = f"{counted(table.runs, 'run')} of {counted(len(table.rows), 'row')}"
+    work = f"{format_count(table.runs, 'run')} of {format_count(len(table.rows), 'row')}"
     yield Text(f"{work} in {table.seconds:.0f} s with {_format_processes(table.jobs)}", "dim")
     if folder is not None:
         yield _command_line("report  ", shown_path(folder / "matrix.html"))
@@ -162,6 +162,6 @@ def _format_processes(jobs: int) -> str:
 
 
 def _command_line(lead: str, text: str) -> Text:
-    line = Text.assemble((lead, "dim"), (inert(text, 2000), "cyan"))
+    line = Text.assemble((lead, "dim"), (sanitize(text, 2000), "cyan"))
     line.no_wrap = False  # don't insert line breaks, so that it can be copied
     return line

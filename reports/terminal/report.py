@@ -40,7 +40,7 @@ from splitbrain.reports.summary import (
     GLYPHS,
     facts,
     fault_summary,
-    findings,
+    list_findings,
     missing_recheck,
     outcomes,
     summary_of,
@@ -50,7 +50,7 @@ from splitbrain.reports.summary import (
 from splitbrain.reports.terminal.console import screen
 from splitbrain.reports.terminal.coverage import coverage_lines, coverage_summary
 from splitbrain.reports.terminal.staleness import staleness_lines
-from splitbrain.reports.text import inert, moment_text, name_text, plain
+from splitbrain.reports.text import format_moment, format_name, sanitize, to_ascii
 
 WIDEST: Final = 100
 """Wider lines are hard to read."""
@@ -94,7 +94,7 @@ def print_verdict(
     """
     console = console or screen()
     unicode = "utf" in console.encoding.lower()
-    block = _Block(result, story, min(console.width, WIDEST), unicode, run)
+    block = _ReportWriter(result, story, min(console.width, WIDEST), unicode, run)
     for line in [*(block.details() if details else ()), *block.lines(with_commands=with_commands)]:
         is_command = line.no_wrap is False  # commands stay intact for copying; other lines are cropped
         console.print(
@@ -113,12 +113,12 @@ def shown_path(path: Path) -> str:
 
 def story_text(story: Story, width: int = 80) -> str:
     """The story with its picture and its reason as plain text, for JUnit and Markdown."""
-    block = _Block(None, story, width, True, None)
+    block = _ReportWriter(None, story, width, True, None)
     parts = [block.moments(), [Text()], block.picture(), [Text()], block.log(), block.why(), block.tried()]
     return "\n".join(line.plain.rstrip() for part in parts for line in part).strip("\n")
 
 
-class _Block:
+class _ReportWriter:
     """Builds the lines; each is one `Text` that fits the width."""
 
     def __init__(self, result: Result | None, story: Story, width: int, unicode: bool, run: Run | None) -> None:
@@ -170,7 +170,7 @@ class _Block:
         first.append(
             f"  {self._truncate(self._encodable(self.story.headline), self.width - first.cell_len - 2)}", "bold"
         )
-        title = self._encodable(inert(result.title, 120))
+        title = self._encodable(sanitize(result.title, 120))
         parts = [self._encodable(part) for part in facts(result)]
         while parts and cell_len("   ".join([title, *parts])) > self.width:
             if cell_len(title) > 24:
@@ -192,7 +192,7 @@ class _Block:
         """The checkers that found something, and the weakest levels that they show to be broken."""
         assert self.result is not None
         verdicts = self.result.verdicts
-        text = ", ".join(inert(verdict.checker, 40) for verdict in verdicts if verdict.answer == "invalid")
+        text = ", ".join(sanitize(verdict.checker, 40) for verdict in verdicts if verdict.answer == "invalid")
         if text and (levels := weakest_broken(verdicts)):
             text += f"; weakest known broken: {', '.join(levels)}"
         return self._wrap_labelled("checker", text, most=2) if text else []
@@ -201,10 +201,10 @@ class _Block:
         """The object's possible states when the story begins, if a checker has computed them."""
         assert self.result is not None
         numbers = {moment.operation: moment.number for moment in self.story.moments}
-        for anomaly in (finding.anomaly for finding in findings(self.result)):
+        for anomaly in (finding.anomaly for finding in list_findings(self.result)):
             if anomaly.before and anomaly.ops and (number := numbers.get(min(anomaly.ops))):
-                name = "the state" if anomaly.key is None else name_text(anomaly.key, 24)
-                text = f"When line {number} begins, {name} can only be {inert(anomaly.before, 300)}."
+                name = "the state" if anomaly.key is None else format_name(anomaly.key, 24)
+                text = f"When line {number} begins, {name} can only be {sanitize(anomaly.before, 300)}."
                 return self._wrap_labelled("state", text, most=2)
         return []
 
@@ -224,7 +224,7 @@ class _Block:
         moments = self.story.moments
         starts = [moment.time_ns for moment in moments if moment.time_ns is not None]
         step_ns = max(1_000_000, (max(starts) - min(starts)) // 200) if starts else 0
-        times = ["" if moment.time_ns is None else moment_text(moment.time_ns, step_ns) for moment in moments]
+        times = ["" if moment.time_ns is None else format_moment(moment.time_ns, step_ns) for moment in moments]
         width = max(map(len, times), default=0)
         lines: list[Text] = []
         for moment, time in zip(moments, times, strict=True):
@@ -278,11 +278,11 @@ class _Block:
         """What an untested run lacks, its commonest errors, and what to change."""
         assert self.result is not None
         gaps = [gap for gap in self.result.gaps if not gap.is_tolerated]
-        yield from self._wrap_labelled("why", inert(" ".join(gap.detail for gap in gaps), 800), "yellow", most=4)
+        yield from self._wrap_labelled("why", sanitize(" ".join(gap.detail for gap in gaps), 800), "yellow", most=4)
         for index, error in enumerate(self.result.errors):
-            yield from self._wrap_labelled("errors" if index == 0 else "", inert(str(error), 200), most=1)
+            yield from self._wrap_labelled("errors" if index == 0 else "", sanitize(str(error), 200), most=1)
         advice = dict.fromkeys(gap.advice for gap in gaps)
-        yield from self._wrap_labelled("change", inert(" ".join(advice), 600), "bold", most=3)
+        yield from self._wrap_labelled("change", sanitize(" ".join(advice), 600), "bold", most=3)
 
     def why(self) -> list[Text]:
         """Say whether the configuration promises the broken guarantee."""
@@ -316,37 +316,37 @@ class _Block:
         assert self.result is not None
         for verdict in flat(self.result.verdicts):
             if verdict.answer == "invalid" and verdict.definition:
-                yield from self._wrap_labelled("judged", f"by {inert(verdict.definition, 600)}", most=2)
+                yield from self._wrap_labelled("judged", f"by {sanitize(verdict.definition, 600)}", most=2)
             if verdict.not_rechecked:
                 yield from self._wrap_labelled(
-                    "note", f"{inert(verdict.checker, 40)}: {missing_recheck(verdict)}", most=2
+                    "note", f"{sanitize(verdict.checker, 40)}: {missing_recheck(verdict)}", most=2
                 )
         if self.run is not None and (product := self.run.product()):
             yield from self._describe_product(product)
         if self.run is not None and (failures := self.run.client_failures()):
-            yield from self._wrap_labelled("clients", inert(failures, 600), "yellow", most=7)
+            yield from self._wrap_labelled("clients", sanitize(failures, 600), "yellow", most=7)
         if self.result.reason and not self._lacks_evidence():
-            yield from self._wrap_labelled("why", inert(self.result.reason, 600), "yellow", most=4)
+            yield from self._wrap_labelled("why", sanitize(self.result.reason, 600), "yellow", most=4)
         for note in self.result.notes:
-            yield from self._wrap_labelled("folder", inert(note, 300), most=2)
+            yield from self._wrap_labelled("folder", sanitize(note, 300), most=2)
         if self.result.truncated:
-            yield from self._wrap_labelled("note", inert(self.result.truncated, 300), "yellow", most=2)
+            yield from self._wrap_labelled("note", sanitize(self.result.truncated, 300), "yellow", most=2)
 
     def _describe_product(self, product: Mapping[str, str]) -> Iterator[Text]:
         """Name the versions and images that were tested, and say if one is not the official image."""
         named = " ".join(filter(None, (product.get("product"), product.get("version"))))
         if "image" in product:
             named += f", image {product['image']} ({product.get('digest', '')[-64:][:12]})"
-        yield from self._wrap_labelled("tested", inert(named, 300), most=2)
+        yield from self._wrap_labelled("tested", sanitize(named, 300), most=2)
         if "upgrade_image" in product:
             named = f"image {product['upgrade_image']} ({product.get('upgrade_digest', '')[-64:][:12]})"
             newer = [row.versions[1].version for row in self.story.nodes if len(row.versions) > 1]
             if newer and parse_version(newer[0]):
                 named = f"{newer[0]}, {named}"
-            yield from self._wrap_labelled("", inert(f"then {named}", 300), most=2)
+            yield from self._wrap_labelled("", sanitize(f"then {named}", 300), most=2)
         for name, subject in (("fall_back", "This"), ("upgrade_fall_back", "The second")):
             if name in product:
-                note = f"{subject} is our own build, because {inert(product[name], 300)}."
+                note = f"{subject} is our own build, because {sanitize(product[name], 300)}."
                 yield from self._wrap_labelled("image", note, "yellow", most=3)
 
     def commands(self, *, recheck: bool) -> Iterator[Text]:
@@ -354,13 +354,13 @@ class _Block:
         assert self.result is not None
         if self.run is None:
             return
-        path = shlex.quote(inert(shown_path(self.run.path), 1000))
+        path = shlex.quote(sanitize(shown_path(self.run.path), 1000))
         is_latest = (default_store() / "latest").resolve() == self.run.path.resolve()
         rows = [("splitbrain show --web" if is_latest else f"splitbrain show {path} --web", "the page")]
         if self.result.outcome == "violation" and not self.story.tried:
             rows.append(("splitbrain shrink" if is_latest else f"splitbrain shrink {path}", "smaller"))
         if fail_over := self._find_untried_fail_over():
-            system = shlex.quote(inert(str(self.result.plan["system"]), 100))
+            system = shlex.quote(sanitize(str(self.result.plan["system"]), 100))
             rows.append((f"splitbrain run {system} --faults {fail_over}", "change the leader"))
         if environment_traits(self.result.plan.get("on")).is_simulated:
             again = [(f"splitbrain replay {path}", "")]
@@ -394,16 +394,16 @@ class _Block:
     def details(self) -> Iterator[Text]:
         """Every checker with what it says, how operations ended, and the circumstances of the faults."""
         assert self.result is not None
-        yield from self._wrap(inert(self.result.headline, 600), " ")
+        yield from self._wrap(sanitize(self.result.headline, 600), " ")
         for verdict in worst_first(self.result.verdicts):
             glyph = ANSWER_GLYPHS[verdict.answer][0 if self.unicode else 1]
-            lead = f" {glyph} {inert(verdict.checker, 30)}  "
+            lead = f" {glyph} {sanitize(verdict.checker, 30)}  "
             lines = self._wrap(summary_of(verdict) or verdict.answer, lead, most=3)
             lines[0].stylize(_ANSWER_STYLES[verdict.answer], 0, len(lead))
             yield from lines
             if proof := next((anomaly for anomaly in verdict.anomalies if anomaly.before), None):
-                yield from self._wrap(inert(proof.sentence, 1000), "    ", most=9)
-                yield from self._wrap(f"Possible states before that: {inert(proof.before, 300)}.", "    ", most=3)
+                yield from self._wrap(sanitize(proof.sentence, 1000), "    ", most=9)
+                yield from self._wrap(f"Possible states before that: {sanitize(proof.before, 300)}.", "    ", most=3)
             yield from (
                 Text(f"    {self._truncate(self._encodable(line), self.width - 4)}")
                 for line in staleness_lines(verdict)
@@ -415,7 +415,7 @@ class _Block:
                 never = f"{' · ' if row.struck else ''}never: {row.never}" if row.never else ""
                 yield from self._wrap(f"{row.struck}{never}", f"   {row.kind}  ", most=3)
         if self.run is not None and (spans := self.run.durations()):
-            took = ", ".join(f"{inert(name, 30)} {seconds:.1f} s" for name, seconds in spans[:DURATIONS_MAX])
+            took = ", ".join(f"{sanitize(name, 30)} {seconds:.1f} s" for name, seconds in spans[:DURATIONS_MAX])
             yield from self._wrap(took, " took  ")
         yield Text()
 
@@ -438,7 +438,7 @@ class _Block:
         return [Text(piece, style) for piece in pieces or [lead]]
 
     def _encodable(self, text: str) -> str:
-        return text if self.unicode else plain(text)
+        return text if self.unicode else to_ascii(text)
 
     def _truncate(self, text: str, width: int) -> str:
         if cell_len(text) <= width:
@@ -451,17 +451,17 @@ def print_checkers(rows: Mapping[str, Sequence[Mapping[str, str]]], console: Con
     console = console or screen()
     width = min(console.width, WIDEST)
     for row in rows["checkers"]:
-        console.print(Text(inert(row["name"], 40), style="bold"))
+        console.print(Text(sanitize(row["name"], 40), style="bold"))
         about = " · ".join(filter(None, (row["role"], row["cost"], row["source"])))
         for text, style in ((row["summary"], ""), (about, "dim")):
-            for line in textwrap.wrap(inert(text, 400), width - 4):
+            for line in textwrap.wrap(sanitize(text, 400), width - 4):
                 console.print(Text(f"    {line}", style=style), no_wrap=True, overflow="crop")
     console.print()
     name_width = max(len(row["name"]) for row in rows["models"])
     for row in rows["models"]:
         text = row["summary"] or row["checkers"]
         first = f"  {row['name'].ljust(name_width)}  "
-        for number, line in enumerate(textwrap.wrap(inert(text, 400), width - len(first))):
+        for number, line in enumerate(textwrap.wrap(sanitize(text, 400), width - len(first))):
             console.print(Text((first if number == 0 else " " * len(first)) + line), no_wrap=True, overflow="crop")
-        for line in textwrap.wrap(inert(f"{row['cost']} · {row['source']}", 400), width - len(first)):
+        for line in textwrap.wrap(sanitize(f"{row['cost']} · {row['source']}", 400), width - len(first)):
             console.print(Text(" " * len(first) + line, style="dim"), no_wrap=True, overflow="crop")

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from splitbrain.harness.history.verdict import Verdict
-from splitbrain.reports.text import inert
+from splitbrain.reports.text import sanitize
 
 LINES_MAX: Final = 12
 _NAME_MAX: Final = 28
@@ -39,7 +39,7 @@ def _format_cells(part: Verdict) -> tuple[str, ...]:
     measures = part.measures
     times = [f"{measures[name]:.1f}" if name in measures else "" for name in ("delta_ms_p99", "delta_ms_max")]
     return (
-        inert(part.title, _NAME_MAX),
+        sanitize(part.title, _NAME_MAX),
         f"{counts['stale_reads']:,}",
         f"{counts['reads']:,}",
         f"{counts['stale_reads'] / counts['reads']:.1%}".replace("%", " %"),

@@ -25,11 +25,11 @@ from splitbrain.reports.html.page import FILTERS
 from splitbrain.reports.story.picture import draw
 from splitbrain.reports.summary import GLYPHS, facts, word
 from splitbrain.reports.terminal.comparison import format_comparison
-from splitbrain.reports.text import counted, inert, name_text
+from splitbrain.reports.text import format_count, format_name, sanitize
 from splitbrain.reports.viewer import tabs
-from splitbrain.reports.viewer.frame import WIDE, Frame, Sheet, bind, format_keys
+from splitbrain.reports.viewer.frame import WIDE, Sheet, TabScreen, bind, format_keys
 from splitbrain.reports.viewer.loaded import LoadedRun
-from splitbrain.reports.viewer.timeline import Window, draw_clients, draw_nodes, draw_ruler
+from splitbrain.reports.viewer.timeline import TimeWindow, draw_clients, draw_nodes, draw_ruler
 
 TABS: Final = ("Story", "Findings", "Operations", "Timeline", "Logs", "Faults", "Plan")
 LIST_LINES: Final = 12
@@ -53,7 +53,7 @@ class Commands:
     open_page: Callable[[Path], Path]
 
 
-class RunsScreen(Frame):
+class RunsScreen(TabScreen):
     """All runs of a store."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -78,11 +78,11 @@ class RunsScreen(Frame):
 
     def redraw(self) -> None:
         super().redraw()
-        runs = counted(sum(record.runs for record in self._records), "run")
-        urgent = counted(len(self._triage.of(*URGENT)), "finding needs", "findings need")
-        self.fill("title", Text(f" splitbrain   {runs}, {urgent} a look   {inert(str(self._store))}"))
+        runs = format_count(sum(record.runs for record in self._records), "run")
+        urgent = format_count(len(self._triage.of(*URGENT)), "finding needs", "findings need")
+        self.fill("title", Text(f" splitbrain   {runs}, {urgent} a look   {sanitize(str(self._store))}"))
         self.fill("tabs")
-        self.fill("picture", *(Text(inert(f" chosen: {one.headline}, {one.run}")) for one in self._chosen))
+        self.fill("picture", *(Text(sanitize(f" chosen: {one.headline}, {one.run}")) for one in self._chosen))
         keys = {"j k": "move", "⏎": "open", "x": "choose", "c": "compare", "/": "filter", "?": "keys", "q": "quit"}
         self.fill("keys", format_keys(keys.items()))
 
@@ -125,7 +125,7 @@ class RunsScreen(Frame):
             self.app.push_screen(Sheet(Text("\n").join(lines)))
 
 
-class RunScreen(Frame):
+class RunScreen(TabScreen):
     """One run. Operations and Timeline are two views of one list, so they share filter and cursor."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -167,7 +167,7 @@ class RunScreen(Frame):
             "Faults": tabs.list_faults(run),
             "Plan": tabs.list_plan(run),
         }
-        self._shown, self.tab, self._window = "Story", self._tabs["Story"], Window(run.end_ns)
+        self._shown, self.tab, self._window = "Story", self._tabs["Story"], TimeWindow(run.end_ns)
         self._culprits = list(dict.fromkeys(one.culprit for one in run.examples if one.culprit is not None))
         self._operations.move(self._culprits[0] if self._culprits else 0)
         self._select_log(self.tab.current)
@@ -181,7 +181,7 @@ class RunScreen(Frame):
         result = self._run.result
         verdict = f"{word(result)} {GLYPHS[result.outcome][0]}  {self._run.story.headline}"
         extra = [*facts(result), result.title] if self.app.size.width >= WIDE else facts(result)[:2]
-        self.fill("title", Text(inert(f" {'   '.join([verdict, *extra])}", 1000)))
+        self.fill("title", Text(sanitize(f" {'   '.join([verdict, *extra])}", 1000)))
         names = (
             (f" {place} {name} ", "bold blue reverse" if name == self._shown else "")
             for place, name in enumerate(TABS, 1)
@@ -295,7 +295,7 @@ class RunScreen(Frame):
         if self.tab is not self._operations:
             self.action_move(-1)
         elif (row := self.tab.number) is not None:
-            key = name_text(self._run.operations.keys[self._run.operations.key[row]], 120)
+            key = format_name(self._run.operations.keys[self._run.operations.key[row]], 120)
             self._toggle_filter(f"k:{key}" if key.isalnum() else f'k:"{key}"')
 
     def action_only_anomaly(self) -> None:
@@ -320,7 +320,7 @@ class RunScreen(Frame):
             self.action_zoom(6 * int(self._run.stop_ns[row] - self._run.start_ns[row]) / self._window.length_ns)
 
     def action_whole(self) -> None:
-        self._window = Window(self._run.end_ns)
+        self._window = TimeWindow(self._run.end_ns)
         self.redraw()
 
     def action_open_page(self) -> None:
@@ -335,7 +335,7 @@ class Viewer(App[None]):
 
     ENABLE_COMMAND_PALETTE = False
 
-    def __init__(self, first: Frame) -> None:
+    def __init__(self, first: TabScreen) -> None:
         super().__init__()
         self._first = first
 
@@ -346,7 +346,7 @@ class Viewer(App[None]):
     async def on_event(self, event: events.Event) -> None:
         """Give keys to the filter box while it is open, before any binding sees them."""
         frame = self.screen if isinstance(event, events.Key | events.Paste) else None
-        if not isinstance(frame, Frame) or frame.typed is None:
+        if not isinstance(frame, TabScreen) or frame.typed is None:
             await super().on_event(event)
         elif isinstance(event, events.Key):
             frame.edit_filter(event.key, (event.character or "") if event.is_printable else "")

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.history.op import process_name
 from splitbrain.reports.summary import fault_name
-from splitbrain.reports.text import name_text
+from splitbrain.reports.text import format_name
 from splitbrain.reports.viewer.loaded import LoadedRun
 
 Mask = NDArray[np.bool_]
@@ -89,7 +89,7 @@ def _select(run: LoadedRun, field: str, choice: str) -> Mask:
     match field:
         case "k" | "n" | "f":
             codes, names = named[field]
-            return _look_up(codes, (name_text(name, 120) == choice for name in names))
+            return _look_up(codes, (format_name(name, 120) == choice for name in names))
         case "p":
             return _look_up(operations.process, (choice in (str(name), f"p{name}") for name in operations.names))
         case "s":
@@ -114,7 +114,7 @@ def _select(run: LoadedRun, field: str, choice: str) -> Mask:
             return _select_by_anomaly(run, "" if field == "is" else choice)
     mask = _select(run, "v", choice) | _select(run, "err", choice)
     for codes, names in named.values():
-        mask |= _look_up(codes, (_contains(name_text(name, 120), [choice]) for name in names))
+        mask |= _look_up(codes, (_contains(format_name(name, 120), [choice]) for name in names))
     return mask | _look_up(
         operations.process, (_contains(str(process_name(name)), [choice]) for name in operations.names)
     )

@@ -17,7 +17,7 @@ from textual.widgets import Static
 
 from splitbrain.harness.base import output
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.reports.text import count_text, inert
+from splitbrain.reports.text import format_number, sanitize
 from splitbrain.reports.viewer.tabs import Tab, format_details
 
 WIDE: Final = 112
@@ -30,7 +30,7 @@ in one burst, as over SSH, the text of a filter would reach the screen before th
 class Lines(Widget):
     """The visible lines of a tab. Textual's own tables hold every row, which is too slow for a long history."""
 
-    def __init__(self, frame: Frame) -> None:
+    def __init__(self, frame: TabScreen) -> None:
         super().__init__()
         self._frame = frame
         self._top = 0
@@ -46,7 +46,7 @@ class Lines(Widget):
         for place, number in enumerate(tab.kept[self._top : self._top + height], self._top):
             item = tab.make_item(int(number))
             mark, style = ("›", f"{item.style} not dim reverse") if place == tab.cursor else (" ", item.style)
-            lines.append(Text(mark + inert(item.text, 1000), style.strip()))
+            lines.append(Text(mark + sanitize(item.text, 1000), style.strip()))
         for line in lines:
             line.truncate(width, overflow="ellipsis", pad=True)
         return Text("\n").join(lines)
@@ -83,7 +83,7 @@ def format_keys(keys: Iterable[tuple[str, str]]) -> Text:
     return Text.assemble(*(part for key, does in keys for part in ((f" {key}", "bold blue"), f" {does} ")))
 
 
-class Frame(Screen[None]):
+class TabScreen(Screen[None]):
     """A screen around one tab. Subclasses set `tab`, and fill the other parts in `redraw`."""
 
     DEFAULT_CSS = """
@@ -132,13 +132,13 @@ class Frame(Screen[None]):
 
     def say(self, message: str) -> None:
         """Show a message until the next key."""
-        self.fill("status", Text(f" {inert(message, 1000)}", "yellow"))
+        self.fill("status", Text(f" {sanitize(message, 1000)}", "yellow"))
 
     def redraw(self) -> None:
         """Show the present state."""
         tab = self.tab
-        place = f" {count_text(min(tab.cursor + 1, len(tab.kept)))} of {count_text(len(tab.kept))}"
-        hidden = f"   {inert(tab.filter)} hides {count_text(tab.total - len(tab.kept))}" if tab.filter else ""
+        place = f" {format_number(min(tab.cursor + 1, len(tab.kept)))} of {format_number(len(tab.kept))}"
+        hidden = f"   {sanitize(tab.filter)} hides {format_number(tab.total - len(tab.kept))}" if tab.filter else ""
         self.fill("status", Text.assemble((place, "dim"), hidden))
         self.fill("details", format_details(tab.current))
         self.query_one(Lines).refresh()
@@ -168,7 +168,7 @@ class Frame(Screen[None]):
         is_done = self.apply_filter(typed) and key in ("enter", "escape", "ctrl+c")
         self.typed = None if is_done else typed
         if not is_done:
-            self.fill("keys", Text.assemble((" /", "bold blue"), inert(typed[4 - self.size.width :]), "█"))
+            self.fill("keys", Text.assemble((" /", "bold blue"), sanitize(typed[4 - self.size.width :]), "█"))
 
     def apply_filter(self, text: str) -> bool:
         """Filter the tab. If the filter is not valid, say why, keep the last result, and return False."""
@@ -188,11 +188,13 @@ class Frame(Screen[None]):
 
     def go_back(self) -> None:
         """Return to the screen before this one, if there is one."""
-        if isinstance(self.app.screen_stack[-2], Frame):
+        if isinstance(self.app.screen_stack[-2], TabScreen):
             self.app.pop_screen()
 
     def action_help(self) -> None:
-        bindings = [one for one in (*self.BINDINGS, *Frame.BINDINGS) if isinstance(one, Binding) and one.description]
+        bindings = [
+            one for one in (*self.BINDINGS, *TabScreen.BINDINGS) if isinstance(one, Binding) and one.description
+        ]
         lines = [Text("Keys", "bold")]
         lines += [format_keys([(f"{one.key_display or one.key:<10}", one.description)]) for one in bindings]
         lines += [Text("\nFilters: all words must match, | is or, ! is not", "bold")]

@@ -13,13 +13,13 @@ from splitbrain.harness.history.operations import pair
 from splitbrain.harness.history.result import Result
 from splitbrain.reports.html.operations import encode_errors, format_values, measure_times
 from splitbrain.reports.html.page import list_examples
-from splitbrain.reports.rows import rows_of
+from splitbrain.reports.rows import find_rows
 from splitbrain.reports.story import Story
-from splitbrain.reports.story.logs import Line
-from splitbrain.reports.summary import findings
+from splitbrain.reports.story.logs import TimedLogLine
+from splitbrain.reports.summary import list_findings
 
 
-class Example(NamedTuple):
+class LoadedAnomaly(NamedTuple):
     """An anomaly. `rows` are its operations, and `culprit` is the row that gives it away; None if it has none."""
 
     name: str
@@ -41,7 +41,7 @@ class LoadedRun:
     """
 
     def __init__(
-        self, result: Result, story: Story, history: History | None, logs: Sequence[Line], trouble: str = ""
+        self, result: Result, story: Story, history: History | None, logs: Sequence[TimedLogLine], trouble: str = ""
     ) -> None:
         self.result = result
         self.story = story
@@ -52,12 +52,14 @@ class LoadedRun:
         self.end_ns = max(result.duration_ns, int((self.start_ns + self.took_ns).max(initial=1)))
         self.stop_ns = np.where(self.took_ns < 0, self.end_ns, self.start_ns + self.took_ns)
         self.error, self.errors = encode_errors(self.operations, np.arange(len(self.operations)))
-        self.examples: list[Example] = []
-        for anomaly in list_examples(story, findings(result)):
-            rows = rows_of(self.operations, anomaly["ops"])
+        self.examples: list[LoadedAnomaly] = []
+        for anomaly in list_examples(story, list_findings(result)):
+            rows = find_rows(self.operations, anomaly["ops"])
             culprit = self.find_row(anomaly["culprit"])
             culprit = rows[-1] if culprit is None and rows else culprit
-            self.examples.append(Example(anomaly["name"], anomaly["guarantee"], anomaly["sentence"], rows, culprit))
+            self.examples.append(
+                LoadedAnomaly(anomaly["name"], anomaly["guarantee"], anomaly["sentence"], rows, culprit)
+            )
         self.example_of = {row: example for example in reversed(self.examples) for row in example.rows}
 
     @cached_property
@@ -67,4 +69,4 @@ class LoadedRun:
 
     def find_row(self, index: int | None) -> int | None:
         """The row of the operation that an event of the history invokes."""
-        return None if index is None else next(iter(rows_of(self.operations, [index])), None)
+        return None if index is None else next(iter(find_rows(self.operations, [index])), None)

@@ -16,12 +16,12 @@ from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.triage import STATES, Triage
 from splitbrain.reports.html.index_page import format_night
 from splitbrain.reports.html.page import list_settings
-from splitbrain.reports.story.calls import call_of, label, sentence
+from splitbrain.reports.story.calls import label, read_call, sentence
 from splitbrain.reports.story.logs import LINES_MAX
 from splitbrain.reports.story.structure import LogLine
 from splitbrain.reports.strength import list_blind_spots, list_shown
 from splitbrain.reports.summary import fault_name, summary_of, worst_first
-from splitbrain.reports.text import count_text, counted, duration_text, inert, json_text, name_text
+from splitbrain.reports.text import format_count, format_duration, format_json, format_name, format_number, sanitize
 from splitbrain.reports.viewer.filters import OUTCOMES, match_line, parse_filter, select_operations
 from splitbrain.reports.viewer.loaded import LoadedRun
 
@@ -112,7 +112,9 @@ def _make_tab(items: Sequence[Item], heading: str = "", empty: str = "") -> Tab:
 
 def format_details(item: Item) -> Text:
     """The details of an item, with a bold title."""
-    return Text("\n").join(Text(inert(part, 4000), "" if index else "bold") for index, part in enumerate(item.details))
+    return Text("\n").join(
+        Text(sanitize(part, 4000), "" if index else "bold") for index, part in enumerate(item.details)
+    )
 
 
 def _format_time(time_ns: int | None) -> str:
@@ -184,8 +186,8 @@ def list_findings(run: LoadedRun) -> Tab:
     items = []
     for group in run.story.groups:
         own = examples.get(group.name, [])
-        details = [*filter(None, (group.text, group.cause, group.more)), f"{counted(len(own), 'example')} below"]
-        details += [f"{count_text(part.count)} {part.text}" for part in group.parts]
+        details = [*filter(None, (group.text, group.cause, group.more)), f"{format_count(len(own), 'example')} below"]
+        details += [f"{format_number(part.count)} {part.text}" for part in group.parts]
         first = own[0] if own else Item("")
         items.append(Item(group.text, BAD, details, first.time_ns, first.row))
     items += [item for own in examples.values() for item in own]
@@ -199,12 +201,12 @@ def list_operations(run: LoadedRun) -> Tab:
     """Every operation of the clients; the number of an item is its row."""
 
     def make_item(row: int) -> Item:
-        call = call_of(run.operations, row)
+        call = read_call(run.operations, row)
         status = int(run.operations.status[row])
         took_ns = int(run.took_ns[row])
-        key = set_cell_size("" if call.key is None else name_text(call.key), 6)
-        what = set_cell_size(json_text(call.result) if call.f == "txn" else label(call), 26)
-        took = duration_text(took_ns) if took_ns >= 0 else ""
+        key = set_cell_size("" if call.key is None else format_name(call.key), 6)
+        what = set_cell_size(format_json(call.result) if call.f == "txn" else label(call), 26)
+        took = format_duration(took_ns) if took_ns >= 0 else ""
         ending = f"{OUTCOMES[status][1]:<9} {call.node:<3} {took:>8}"
         text = f"{_format_time(call.start_ns)}  {call.client:<4} {key} {what} {ending}"
         style = BAD if row in run.example_of else ("", "magenta", "yellow")[status]
@@ -218,14 +220,14 @@ def list_operations(run: LoadedRun) -> Tab:
 
 
 def _describe_operation(run: LoadedRun, row: int) -> Iterator[str]:
-    call = call_of(run.operations, row)
+    call = read_call(run.operations, row)
     yield sentence(call)
     if example := run.example_of.get(row):
         yield f"{example.name}: {example.sentence}"
     if error := run.errors[run.error[row]]:
         yield f"Error: {error}"
-    answer = f", answered {json_text(call.result)}" if call.status == "ok" else ""
-    yield f"Event {call.index}: {call.f} {json_text(call.argument)}{answer}"
+    answer = f", answered {format_json(call.result)}" if call.status == "ok" else ""
+    yield f"Event {call.index}: {call.f} {format_json(call.argument)}{answer}"
     if after := bisect_right(run.logs, int(run.stop_ns[row]), key=lambda line: line.time_ns):
         yield from ("", "The last log lines before it ended:")
         for line in run.logs[max(0, after - NEAR_LINES) : after]:
@@ -243,7 +245,7 @@ def list_logs(run: LoadedRun) -> Tab:
         details = [f"nodes/{log.file}, line {log.line}", log.text, *([f"Story: {moment.text}"] if moment else [])]
         style = BAD if moment else {"error": "red", "event": ""}.get(line.kind, "dim")
         items.append(Item(text, style, details, line.time_ns, fields={"n": log.node, "t": line.time_ns}))
-    limit = f" (only {count_text(LINES_MAX)} lines; nodes/ has all)" if len(items) >= LINES_MAX else ""
+    limit = f" (only {format_number(LINES_MAX)} lines; nodes/ has all)" if len(items) >= LINES_MAX else ""
     empty = "No log line has a time that fits the history. The run's folder nodes/ has the files, if there are any."
     return _make_tab(items, f"{'second':>9}  node line{limit}", empty)
 
@@ -252,7 +254,7 @@ def list_faults(run: LoadedRun) -> Tab:
     """The faults with their evidence."""
     items = []
     for fault in run.result.faults:
-        length = "for good" if fault.stop_ns is None else duration_text(fault.stop_ns - fault.start_ns)
+        length = "for good" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns)
         text = f"{_format_time(fault.start_ns)}  {length:>8}  {fault_name(fault)}{'' if fault.proven else ', unproven'}"
         items.append(Item(text, "" if fault.proven else "yellow", [fault_name(fault), *fault.evidence], fault.start_ns))
     return _make_tab(items, f"{'second':>7}  {'lasted':>8}  fault", "This run had no faults.")

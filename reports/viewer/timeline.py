@@ -12,7 +12,7 @@ from rich.text import Text
 
 from splitbrain.harness.history.op import process_name
 from splitbrain.reports.story.picture import Axis, draw_window
-from splitbrain.reports.text import counted, inert, moment_text
+from splitbrain.reports.text import format_count, format_moment, sanitize
 from splitbrain.reports.viewer.loaded import LoadedRun
 
 NAME_WIDTH: Final = 5
@@ -28,7 +28,7 @@ CELLS: Final = (
 """Sign, style and meaning. Where operations share a cell the later sign wins, so no zoom hides a failure."""
 
 
-class Window:
+class TimeWindow:
     """The stretch of a run that is drawn."""
 
     def __init__(self, end_ns: int) -> None:
@@ -61,19 +61,21 @@ def draw_nodes(run: LoadedRun, axis: Axis, most: int) -> list[Text]:
     """
     nodes = sorted(sorted(run.story.nodes, key=lambda row: not row.place)[:most], key=run.story.nodes.index)
     hidden = len(run.story.nodes) - len(nodes)
-    return draw_window(nodes, axis, NAME_WIDTH) + ([Text(f" {counted(hidden, 'more node')}", "dim")] if hidden else [])
+    return draw_window(nodes, axis, NAME_WIDTH) + (
+        [Text(f" {format_count(hidden, 'more node')}", "dim")] if hidden else []
+    )
 
 
 def draw_ruler(axis: Axis, cursor_ns: int) -> Text:
     """Times along the axis, and ▲ under the selected moment."""
     (start_ns, stop_ns), last = axis.times, axis.columns[-1]
     cell_ns = (stop_ns - start_ns) // last
-    time = moment_text(cursor_ns, cell_ns)
+    time = format_moment(cursor_ns, cell_ns)
     column = axis.column(cursor_ns)
     left, mark = (column, f"▲ {time}") if column + len(time) + 2 <= last else (column - len(time) - 1, f"{time} ▲")
     labels = {left: (mark, "bold")}
     for tick in range(0, last, TICK_CELLS):
-        label = moment_text(start_ns + tick * cell_ns, cell_ns)
+        label = format_moment(start_ns + tick * cell_ns, cell_ns)
         if tick + len(label) < left or left + len(mark) < tick <= last - len(label):
             labels[tick] = (label, "dim")
     line = Text()
@@ -115,7 +117,7 @@ def draw_clients(run: LoadedRun, axis: Axis, rows: NDArray[np.int64], selected: 
             steps = np.bincount(left[layer], minlength=width + 1) - np.bincount(right[layer] + 1, minlength=width + 1)
             for column in np.flatnonzero(steps.cumsum()):
                 cells[column] = (sign, style)
-        name = set_cell_size(inert(process_name(operations.names[client])), NAME_WIDTH)
+        name = set_cell_size(sanitize(process_name(operations.names[client])), NAME_WIDTH)
         yield Text.assemble((f" {name}  ", "dim"), *cells)
     legend = Text(" ")
     for sign, style, meaning in CELLS:

@@ -37,8 +37,8 @@ from splitbrain.harness.plan import Plan
 from splitbrain.harness.plan.plan import Fields
 from splitbrain.harness.runs.promises import uses_data_folder
 from splitbrain.harness.runs.records import read_story
-from splitbrain.reports.hunt import Cell, Column, Finding, HuntReport, Problem, Row
-from splitbrain.reports.text import counted
+from splitbrain.reports.hunt import Column, Finding, HuntCell, HuntProblem, HuntReport, HuntRow
+from splitbrain.reports.text import format_count
 
 DEFAULT_LIMIT_S: Final = 300.0
 REAL_JOBS: Final = 2
@@ -158,9 +158,9 @@ class Hunt(Campaign):
         self._operations = 0
         self._faults = 0
         self._repeated = 0
-        self._problems: dict[str, Problem] = {}
+        self._problems: dict[str, HuntProblem] = {}
         self._drawn: Counter[str] = Counter()
-        self._cells: dict[tuple[str, Column | None], Cell] = {}
+        self._cells: dict[tuple[str, Column | None], HuntCell] = {}
 
     # ── which rounds ─────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -250,11 +250,11 @@ class Hunt(Campaign):
             usual_s = self.swarm.choose_length_s() + OVERHEAD_GUESS_S
             takes = "" if self._is_simulated else f"; a round takes about {usual_s:.0f} s"
             return f"hunting{limit}: the first round is running{takes}"
-        done = counted(total.runs, "round") if self.size is None else f"{total.runs} of {self.size} rounds"
-        found = counted(len(self.plans), "finding") if self.plans else "nothing found"
+        done = format_count(total.runs, "round") if self.size is None else f"{total.runs} of {self.size} rounds"
+        found = format_count(len(self.plans), "finding") if self.plans else "nothing found"
         return (
             f"hunting{limit}: {done} done, {len(self._began_s)} running; {found};"
-            f" {counted(self._operations, 'operation')}, {counted(self._faults, 'fault')}"
+            f" {format_count(self._operations, 'operation')}, {format_count(self._faults, 'fault')}"
         )
 
     # ── results ──────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -303,7 +303,7 @@ class Hunt(Campaign):
             happened = frozenset(case.draw.faults)
         for name in happened:
             for column in (None, *case.draw.columns):
-                cell = self._cells.setdefault((name, column), Cell())
+                cell = self._cells.setdefault((name, column), HuntCell())
                 cell.rounds += 1
                 cell.findings += bool(facts.broken)
 
@@ -316,7 +316,7 @@ class Hunt(Campaign):
             if outcome == NOT_PROMISED:
                 reason = f"The round broke only guarantees that are not promised with {case.draw.describe()}."
             run = "" if result.run is None else str(result.run.path)
-            self._problems[name] = Problem(round=case.number, outcome=outcome, reason=reason, run=run)
+            self._problems[name] = HuntProblem(round=case.number, outcome=outcome, reason=reason, run=run)
 
     def _add_findings(
         self, case: Round, result: CaseResult[RoundFacts], facts: RoundFacts, seconds: float
@@ -397,7 +397,7 @@ class Hunt(Campaign):
         if self.is_over:
             return f"It gave up after {self._failures_in_a_row} failed rounds in a row."
         if self._began_s:
-            return f"The time limit cut off {counted(len(self._began_s), 'more round')}."
+            return f"The time limit cut off {format_count(len(self._began_s), 'more round')}."
         left_s = self._limit_s - self._seconds()
         if left_s >= 1 and self._begun != self.size:
             return f"It ended {left_s:.0f} s before its time limit, because there was no time for another round."
@@ -410,21 +410,21 @@ class Hunt(Campaign):
             return "harness"
         return "valid" if are_enough_decided(total.decided, total.runs) else "untested"
 
-    def _list_rows(self, columns: Sequence[Column]) -> tuple[Row, ...]:
+    def _list_rows(self, columns: Sequence[Column]) -> tuple[HuntRow, ...]:
         fault_names = list(self._drawn) if self._single_faults is not None else self.swarm.fault_names
         earlier_points = [name for name in sorted(self._drawn) if name not in fault_names]
         rows = []
         for name in dict.fromkeys([*fault_names, *self.swarm.list_crash_points(), *earlier_points]):
             is_drawn_by_name = self._single_faults is None and name in fault_names
             label, summary = self.swarm.explain(name) if is_drawn_by_name else (name, "")
-            row = Row(
+            row = HuntRow(
                 group="faults" if name in fault_names else "crash point",
                 name=name,
                 label=label,
                 summary=summary,
                 drawn=self._drawn[name],
-                total=self._cells.get((name, None), Cell()),
-                cells=tuple(self._cells.get((name, column), Cell()) for column in columns),
+                total=self._cells.get((name, None), HuntCell()),
+                cells=tuple(self._cells.get((name, column), HuntCell()) for column in columns),
             )
             rows.append(row)
         return tuple(rows)

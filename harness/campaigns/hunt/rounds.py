@@ -189,7 +189,7 @@ def describe_effective_crashes(plan: Plan, events: Sequence[Op]) -> tuple[str, .
 
 
 def _find_broken_promises(finished: FinishedRun) -> tuple[Broken, ...]:
-    from splitbrain.reports.story.kinds import kind_of
+    from splitbrain.reports.story.kinds import find_kind
 
     if finished.result.outcome != "violation":
         return ()
@@ -198,7 +198,7 @@ def _find_broken_promises(finished: FinishedRun) -> tuple[Broken, ...]:
     for anomaly in finished.anomalies():
         if promised.get(anomaly.name) is not False:
             smallest.setdefault(anomaly.name, anomaly)
-    kinds = {name: kind_of(name, anomaly.guarantee, finished.result.verdicts) for name, anomaly in smallest.items()}
+    kinds = {name: find_kind(name, anomaly.guarantee, finished.result.verdicts) for name, anomaly in smallest.items()}
     broken = []
     for name in sorted(smallest, key=lambda name: -kinds[name].severity):
         each = Broken(

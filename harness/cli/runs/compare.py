@@ -58,7 +58,7 @@ def read_side(path: Path, folder: Path) -> Side:
         UsageError: It is not a run directory, or its verdict or the history of its violation cannot be read.
     """
     from splitbrain.reports.comparison import Side
-    from splitbrain.reports.story import tell
+    from splitbrain.reports.story import build_story
 
     run = open_run(path)
     result = run.result()
@@ -67,4 +67,4 @@ def read_side(path: Path, folder: Path) -> Side:
         raise UsageError(f"{path} cannot be compared without its history. {stored.trouble}")
     versions = records.versions_of(run.first_log_entry(), run.product())
     page = os.path.relpath(run.report_path, folder) if run.report_path.is_file() else ""
-    return Side(result, tell(result, stored.known), versions, page, str(path))
+    return Side(result, build_story(result, stored.known), versions, page, str(path))

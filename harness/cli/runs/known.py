@@ -30,7 +30,7 @@ def build_parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """List or mark; returns 0."""
     from splitbrain.reports.night import describe_place
-    from splitbrain.reports.text import counted, inert
+    from splitbrain.reports.text import format_count, sanitize
 
     parser = build_parser()
     given = parser.parse_args(argv)
@@ -39,14 +39,14 @@ def main(argv: Sequence[str]) -> int:
         triaged = overview.triage_store(store, given.known)
         if not triaged.findings:
             runs = sum(record.runs for record in triaged.records)
-            sys.stderr.write(f"{store}: no findings in {counted(runs, 'run')}.\n")
+            sys.stderr.write(f"{store}: no findings in {format_count(runs, 'run')}.\n")
         for finding in triaged.findings:
             where = describe_place(finding)
-            sys.stdout.write(f"{finding.id}  {finding.word:<10}  {inert(finding.headline)}  ({where})\n")
+            sys.stdout.write(f"{finding.id}  {finding.word:<10}  {sanitize(finding.headline)}  ({where})\n")
         return 0
     if not given.reason:
         parser.error("why is it known? Say it in a few words after the finding")
     mark = overview.mark_known(store, given.known, given.finding, given.reason, given.link)
-    marked = inert(f"{mark.anomaly} of {mark.configuration}, {mark.fault}")
+    marked = sanitize(f"{mark.anomaly} of {mark.configuration}, {mark.fault}")
     sys.stdout.write(f"{given.known}: {marked}, is known.\n")
     return 0

@@ -21,8 +21,8 @@ from splitbrain.harness.history.verdict import flat
 from splitbrain.harness.runs import judge, suites
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.html import Content, render_html
-from splitbrain.reports.levels import states_of
-from splitbrain.reports.story import Known, tell
+from splitbrain.reports.levels import find_level_states
+from splitbrain.reports.story import StorySources, build_story
 
 # ── a plug-in ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -82,7 +82,7 @@ def test_a_plugin_words_and_ranks_its_anomalies_even_after_it_is_uninstalled(ins
     assert json.loads(printed)["story"]["headline"] == "Sevens were read"
     installed.undo()
     result = msgspec.json.decode(printed, type=Result)
-    story = tell(result, Known())
+    story = build_story(result, StorySources())
     assert [group.text for group in story.groups] == ["1 read saw a 7", "1 read shows a value that was never written"]
     assert "Sevens were read" in render_html(Content(result, story, None, ""))
 
@@ -183,12 +183,12 @@ def structure_of(history, checkers):
     checkers = [as_known(checker, history.header) for checker in checkers]
     result = judge_history(history, checkers, Budget(), "")
     result = judge.verify_certificates(history, result, checkers, Budget(), "all")
-    story = tell(result, Known(history))
+    story = build_story(result, StorySources(history))
     page = render_html(Content(result, story, history, ""))
     return {
         "outcome": result.outcome,
         "verdicts": [(each.answer, each.role, each.guarantees, each.not_rechecked) for each in flat(result.verdicts)],
-        "levels": states_of(result.verdicts),
+        "levels": find_level_states(result.verdicts),
         "headline": story.headline,
         "groups": [replace(group, checker="") for group in story.groups],
         "moments": story.moments,

@@ -13,14 +13,14 @@ from splitbrain.harness.history.verdict import Verdict
 from splitbrain.reports.comparison import Side, compare
 from splitbrain.reports.html.compare_page import render_comparison
 from splitbrain.reports.story import Story
-from splitbrain.reports.story.structure import Group, NodeRow, Span
+from splitbrain.reports.story.structure import AnomalyGroup, NodeRow, RoleSpan
 from splitbrain.reports.terminal.comparison import print_comparison
 
 
 def side(*anomalies: str, latency_ms: float = 4.0, **plan: Any) -> Side:
     headlines = {kind.name: kind.headline for kind in COMMON_KINDS}
     groups = tuple(
-        Group(
+        AnomalyGroup(
             name=name,
             guarantee="",
             checker="durability",
@@ -37,7 +37,9 @@ def side(*anomalies: str, latency_ms: float = 4.0, **plan: Any) -> Side:
         Verdict("durability", "valid", "None is lost."),
     )
     result = Result(outcome, "", "store", Counts(9, 9, 0, 0), verdicts, plan=plan, duration_ns=20_000_000_000)  # type: ignore[arg-type]  # any string will do
-    row = NodeRow("n1", roles=(Span("leader", 0, 9_000_000_000, 1), Span("replaced", 9_000_000_000, 12_000_000_000, 1)))
+    row = NodeRow(
+        "n1", roles=(RoleSpan("leader", 0, 9_000_000_000, 1), RoleSpan("replaced", 9_000_000_000, 12_000_000_000, 1))
+    )
     return Side(result, Story(headline="Something", groups=groups, nodes=(row,)), {"splitbrain": "1"}, name="store/<a>")
 
 

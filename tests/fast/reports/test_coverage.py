@@ -12,7 +12,7 @@ from splitbrain.harness.history.result import Claim, Counts, FaultHits, FaultPro
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.ci.markdown import render_markdown
 from splitbrain.reports.html import Content, render_html
-from splitbrain.reports.story import Known, tell
+from splitbrain.reports.story import StorySources, build_story
 from splitbrain.reports.strength import list_untested
 from splitbrain.reports.terminal.coverage import coverage_lines, coverage_rows, coverage_summary, figures_of
 from splitbrain.reports.terminal.report import print_verdict
@@ -49,12 +49,12 @@ def test_figures_that_are_not_known_are_dashes() -> None:
 
 def test_every_report_shows_coverage_gaps_and_figures() -> None:
     out = io.StringIO()
-    print_verdict(RESULT, tell(RESULT, Known()), console=Console(file=out, width=200), details=True)
+    print_verdict(RESULT, build_story(RESULT, StorySources()), console=Console(file=out, width=200), details=True)
     terminal = " ".join(out.getvalue().split())
     assert f"kill leader 3 steady; follower 1 recovering · never: {GAPS}" in terminal
     markdown = render_markdown(RESULT)
     junit = render_junit(RESULT).decode()
-    page = render_html(Content(RESULT, tell(RESULT, Known())))
+    page = render_html(Content(RESULT, build_story(RESULT, StorySources())))
     assert f"kill never: {GAPS}" in markdown
     assert "| leader; steady | 0.50 s | 1.25 s | 2.00 s | 40 % |" in markdown
     assert "No fault began during an election." in page
@@ -67,10 +67,10 @@ def test_every_report_shows_coverage_gaps_and_figures() -> None:
 def test_a_run_without_faults_says_nothing_of_coverage() -> None:
     bare = Result("valid", "It held.", "a / b", Counts(1, 1, 0, 0), ())
     out = io.StringIO()
-    print_verdict(bare, tell(bare, Known()), console=Console(file=out, width=200), details=True)
+    print_verdict(bare, build_story(bare, StorySources()), console=Console(file=out, width=200), details=True)
     assert "coverage" not in out.getvalue()
     assert "Coverage" not in render_markdown(bare)
-    assert 'id="coverage"' not in render_html(Content(bare, tell(bare, Known())))
+    assert 'id="coverage"' not in render_html(Content(bare, build_story(bare, StorySources())))
 
 
 def test_each_fault_that_never_happened_is_named_once() -> None:
@@ -94,7 +94,7 @@ def test_the_terminal_cuts_neither_what_was_shown_nor_the_limits() -> None:
     gap = Gap("Something never happened. " * 20 + "This is the last limit.", is_tolerated=True)
     result = replace(RESULT, claims=(Claim("faults", shown=shown), Claim("plan", gaps=(gap,))))
     out = io.StringIO()
-    print_verdict(result, tell(result, Known()), console=Console(file=out, width=60))
+    print_verdict(result, build_story(result, StorySources()), console=Console(file=out, width=60))
     terminal = " ".join(out.getvalue().split())
     assert shown in terminal
     assert gap.detail in terminal

@@ -10,14 +10,14 @@ from splitbrain.checkers.transactions import Transactions
 from splitbrain.harness.history.levels import BY_NAME
 from splitbrain.harness.history.verdict import Verdict
 from splitbrain.reports.html.drawings import draw_levels
-from splitbrain.reports.levels import ISOLATION, OBJECTS, Level, levels_for, states_of, undecided
+from splitbrain.reports.levels import ISOLATION, OBJECTS, LatticeLevel, find_level_states, find_undecided, levels_for
 from tests.support.made_runs import about
 
 
 def test_isolation_levels_imply_each_other_as_the_checkers_have_it() -> None:
     known = {level.name: level for level in ISOLATION}
 
-    def implied(level: Level) -> set[str]:
+    def implied(level: LatticeLevel) -> set[str]:
         return {level.name}.union(*(implied(known[name]) for name in level.implies))
 
     assert {level.name for level in ISOLATION} == set(BY_NAME)
@@ -33,7 +33,7 @@ def test_a_broken_level_breaks_stronger_ones_and_a_held_level_implies_weaker_one
         ),
         about("writes-follow-reads", "valid"),
     ]
-    states = states_of(verdicts)
+    states = find_level_states(verdicts)
     assert {name: level.state for name, level in states.items()} == {
         "durability": "unknown",
         "linearizability": "broken",
@@ -46,7 +46,7 @@ def test_a_broken_level_breaks_stronger_ones_and_a_held_level_implies_weaker_one
         "writes-follow-reads": "held",
     }
     assert states["monotonic-reads"].note == "2 of 9 reads"
-    assert list(undecided(states)) == ["monotonic-writes", "read-your-writes"]
+    assert list(find_undecided(states)) == ["monotonic-writes", "read-your-writes"]
 
 
 def test_transactions_are_judged_by_the_level_that_was_asked_for() -> None:
@@ -57,18 +57,18 @@ def test_transactions_are_judged_by_the_level_that_was_asked_for() -> None:
         for process in (0, 1)
     ]
     verdict = checked(History(Header(model="rw-register"), events), Transactions("snapshot-isolation"), Budget(60))
-    states = states_of([verdict])
+    states = find_level_states([verdict])
     assert states["strict-serializable"].state == states["snapshot-isolation"].state == "broken"
     assert states["read-uncommitted"].state == "held"
     assert states["causal"].state == "unknown"
 
 
 @pytest.mark.parametrize("levels", [OBJECTS, ISOLATION])
-def test_boxes_of_the_picture_do_not_overlap(levels: tuple[Level, ...]) -> None:
+def test_boxes_of_the_picture_do_not_overlap(levels: tuple[LatticeLevel, ...]) -> None:
     assert len({(level.column, level.row) for level in levels}) == len(levels)
     verdicts = [about("transactions" if levels is ISOLATION else "linearizability", "valid")]
     assert levels_for(verdicts) is levels
-    assert draw_levels(levels, states_of(verdicts)).count("<rect") == len(levels)
+    assert draw_levels(levels, find_level_states(verdicts)).count("<rect") == len(levels)
 
 
 def test_a_queue_has_no_such_levels() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.promises import promises_of
-from splitbrain.reports.story.why import why
+from splitbrain.reports.story.why import explain_promise
 from splitbrain.system_under_test.leader_follower.system import SYSTEM as STORE
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
 
@@ -26,7 +26,7 @@ def test_a_level_is_not_promised_if_a_guarantee_that_it_implies_is_not(
     system, workload, changed, option, level
 ) -> None:
     options = {option.name: option.default for option in system.options} | changed
-    reason = why(promises_of(Plan(workload=workload), system), options, frozenset(), level)
+    reason = explain_promise(promises_of(Plan(workload=workload), system), options, frozenset(), level)
     assert reason is not None
     assert (reason.promised, reason.option) == (option is None, option or "")
 

@@ -10,7 +10,7 @@ from splitbrain.reports.summary import (
     facts,
     fault_name,
     fault_summary,
-    findings,
+    list_findings,
     outcomes,
     summary_of,
     worst_first,
@@ -36,7 +36,9 @@ def test_anomalies_are_numbered_over_the_whole_run_parts_included() -> None:
     outer = msgspec.structs.replace(verdict("outer", "invalid"), parts=(verdict("fine", "valid"), inner))
     history = stale_history()
     result = result_of(history, verdicts=(verdict("first", "invalid", anomaly("first")), outer))
-    assert [(finding.number, finding.verdict.checker, finding.anomaly.sentence) for finding in findings(result)] == [
+    assert [
+        (finding.number, finding.verdict.checker, finding.anomaly.sentence) for finding in list_findings(result)
+    ] == [
         (1, "first", "first"),
         (2, "inner", "second"),
     ]

@@ -10,14 +10,14 @@ from hypothesis import strategies as st
 
 from splitbrain.harness.base.output import ACTING as UNSAFE
 from splitbrain.reports.text import (
-    count_text,
-    counted,
-    duration_text,
-    inert,
-    json_text,
-    moment_text,
-    name_text,
-    value_text,
+    format_count,
+    format_duration,
+    format_json,
+    format_moment,
+    format_name,
+    format_number,
+    format_value,
+    sanitize,
 )
 
 ANY_TEXT = st.text(st.characters(exclude_categories=()), max_size=60)
@@ -30,34 +30,34 @@ JSON = st.recursive(
 
 @given(ANY_TEXT)
 def test_inert_text_has_no_control_characters(text: str) -> None:
-    assert UNSAFE.search(inert(text, 1000)) is None
+    assert UNSAFE.search(sanitize(text, 1000)) is None
 
 
 @given(
     st.text(st.characters(categories=("L", "N", "P", "S")), max_size=40).filter(lambda text: not UNSAFE.search(text))
 )
 def test_harmless_text_stays_as_it_is(text: str) -> None:
-    assert inert(text) == text
+    assert sanitize(text) == text
 
 
 def test_terminal_escapes_and_direction_marks_are_written_out() -> None:
-    assert inert("a\x1b[2Jb\u202ec\x00") == "a\\u001b[2Jb\\u202ec\\u0000"
-    assert inert("\U000e0041") == "\\udb40\\udc41"
+    assert sanitize("a\x1b[2Jb\u202ec\x00") == "a\\u001b[2Jb\\u202ec\\u0000"
+    assert sanitize("\U000e0041") == "\\udb40\\udc41"
 
 
 def test_truncated_text_states_its_full_length() -> None:
-    assert inert("x" * 5000, 10) == "x" * 10 + "… (5,000 characters)"
+    assert sanitize("x" * 5000, 10) == "x" * 10 + "… (5,000 characters)"
 
 
 @given(JSON)
 def test_json_text_is_one_inert_line_of_equal_json(value: object) -> None:
-    text = json_text(value)
+    text = format_json(value)
     assert UNSAFE.search(text) is None
     assert json.loads(text) == value
 
 
 def test_half_of_a_surrogate_pair_still_has_a_text() -> None:
-    assert json.loads(json_text("\ud800")) is not None
+    assert json.loads(format_json("\ud800")) is not None
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,7 @@ def test_half_of_a_surrogate_pair_still_has_a_text() -> None:
     ],
 )
 def test_plain_words_stay_bare_and_all_else_is_json(value: object, text: str) -> None:
-    assert value_text(value) == text
+    assert format_value(value) == text
 
 
 @pytest.mark.parametrize(
@@ -92,18 +92,18 @@ def test_plain_words_stay_bare_and_all_else_is_json(value: object, text: str) ->
     ],
 )
 def test_a_length_of_time_has_the_unit_that_suits_it(duration_ns: int, text: str) -> None:
-    assert duration_text(duration_ns) == text
+    assert format_duration(duration_ns) == text
 
 
 def test_a_moment_has_as_many_digits_as_its_neighbours_need() -> None:
-    assert moment_text(41_210_500_000, 10_000_000) == "41.21 s"
-    assert moment_text(41_210_500_000, 1_000_000_000) == "41 s"
-    assert moment_text(41_210_500_000, 1) == "41.210500000 s"
+    assert format_moment(41_210_500_000, 10_000_000) == "41.21 s"
+    assert format_moment(41_210_500_000, 1_000_000_000) == "41 s"
+    assert format_moment(41_210_500_000, 1) == "41.210500000 s"
 
 
 def test_names_and_numbers() -> None:
-    assert (name_text("a b"), name_text(7), name_text(["x"])) == ("a b", "7", '["x"]')
-    assert (count_text(48211), counted(1, "fault"), counted(2, "anomaly", "anomalies")) == (
+    assert (format_name("a b"), format_name(7), format_name(["x"])) == ("a b", "7", '["x"]')
+    assert (format_number(48211), format_count(1, "fault"), format_count(2, "anomaly", "anomalies")) == (
         "48,211",
         "1 fault",
         "2 anomalies",

@@ -8,7 +8,7 @@ from splitbrain.harness.cli import planning
 from splitbrain.harness.interfaces.matrix import Cell
 from splitbrain.harness.runs.resolve import Test, fill_in_options, select
 from splitbrain.harness.runs.suites import judged_guarantees
-from splitbrain.reports.story.why import why
+from splitbrain.reports.story.why import explain_promise
 
 
 def parts_of(arguments: str) -> Test:
@@ -62,7 +62,9 @@ def test_every_workload_of_a_table_judges_one_of_its_promises(system: str) -> No
 )
 def test_documented_behaviour_gets_its_reason_and_is_no_bug(arguments: str, guarantee: str, reason: str) -> None:
     selection = select(planning.parse_fields(["--system", *arguments.split()])[1])  # power faults need loop devices
-    explanation = why(selection.system.promises, fill_in_options(selection), selection.plan.nemesis, guarantee)
+    explanation = explain_promise(
+        selection.system.promises, fill_in_options(selection), selection.plan.nemesis, guarantee
+    )
     assert explanation is not None and not explanation.promised
     assert reason in explanation.text
 

@@ -15,9 +15,9 @@ from splitbrain.checkers.transactions.table import table_of
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.levels import BY_NAME, LEVELS
 from splitbrain.harness.history.op import Op
-from splitbrain.reports.story.examples import choose
-from splitbrain.reports.story.kinds import kind_of
-from splitbrain.reports.story.links import transaction_names
+from splitbrain.reports.story.examples import choose_example
+from splitbrain.reports.story.kinds import find_kind
+from splitbrain.reports.story.links import name_transactions
 from tests.support.oracle.rechecked import verify
 
 HEADER = Header(1, "transactions")
@@ -218,7 +218,7 @@ def test_the_story_numbers_transactions_as_the_checker_does():
     keys = "abcdefg"  # more transactions than a story shows
     events = parse("|".join(f"{number} ok r{keys[number - 1]} w{key}1" for number, key in enumerate(keys)))
     (anomaly,) = judge(events).anomalies
-    names = transaction_names(choose(History(HEADER, events), anomaly.name, [anomaly]))
+    names = name_transactions(choose_example(History(HEADER, events), anomaly.name, [anomaly]))
     assert 1 < len(names) < len(keys)
     assert all(f"{name}: event {index} " in anomaly.sentence for index, name in names.items())
 
@@ -276,7 +276,7 @@ def test_a_read_before_all_its_writers_says_so():
 
 def test_an_intermediate_read_is_not_called_a_cycle():
     verdict = with_facts(judge(parse("0 ok wx1 wx2; 1 ok rx1")), Transactions.info)
-    assert "intermediate value" in kind_of(verdict.anomalies[0].name, verdicts=[verdict]).one
+    assert "intermediate value" in find_kind(verdict.anomalies[0].name, verdicts=[verdict]).one
 
 
 def test_the_headline_names_write_skew():

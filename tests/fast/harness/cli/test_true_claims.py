@@ -12,7 +12,7 @@ from splitbrain.harness.base import registry
 from splitbrain.harness.cli import main
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import checking, pages, suites
-from splitbrain.reports.levels import states_of
+from splitbrain.reports.levels import find_level_states
 
 FILE = "history.jsonl"
 
@@ -35,7 +35,7 @@ def save(model, operations, end="ok"):
 
 def levels():
     checked = checking.check(checking.CheckOptions(Path(FILE)), lambda _: None)
-    return states_of([*checked.result.verdicts, *pages.judge_levels(checked.result, checked.history)])
+    return find_level_states([*checked.result.verdicts, *pages.judge_levels(checked.result, checked.history)])
 
 
 CORRECT = [

@@ -7,7 +7,7 @@ import pytest
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.harness.runs.resolve import resolve
-from splitbrain.reports.story.faults import begin_text, end_text
+from splitbrain.reports.story.faults import describe_fault_end, describe_fault_start
 from tests.support.two_programs import TwoPrograms
 
 
@@ -35,5 +35,5 @@ def test_a_target_that_cannot_be_hit_is_refused(fields, refusal):
 
 def test_a_story_names_the_program():
     fault = FaultProof("pause-1", "pause", nodes=("n2",), roles=("leader",), program="helper")
-    assert begin_text(fault, "") == "The program helper on n2, the leader, is paused."
-    assert end_text(fault) == "The program helper on n2 resumes."
+    assert describe_fault_start(fault, "") == "The program helper on n2, the leader, is paused."
+    assert describe_fault_end(fault) == "The program helper on n2 resumes."

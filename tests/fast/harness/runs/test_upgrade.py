@@ -23,7 +23,7 @@ from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.harness.runs.resolve import resolve
 from splitbrain.harness.runs.upgrade import RollingUpgrade
-from splitbrain.reports.story import Known, tell
+from splitbrain.reports.story import StorySources, build_story
 from splitbrain.reports.story.nodes import describe_versions
 from tests.support import idle_time
 from tests.support.made_histories import Story
@@ -391,7 +391,7 @@ def test_an_exit_says_whether_it_was_the_new_version(started_s, is_new):
 
 def test_the_story_has_the_versions_and_the_upgrade_between_its_operations():
     history = make_history(("started",), serves=False)
-    story = tell(result_of(history, [stale_anomaly(history, key="k")], faults=()), Known(history))
+    story = build_story(result_of(history, [stale_anomaly(history, key="k")], faults=()), StorySources(history))
     assert [describe_versions(row) for row in story.nodes[:2]] == [
         "1.0 until 1.0 s, then 1.1 (unproven)",
         "1.0 throughout",

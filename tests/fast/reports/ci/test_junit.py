@@ -9,12 +9,12 @@ import pytest
 
 from splitbrain.harness.history.verdict import Outcome
 from splitbrain.reports.ci.junit import render_junit
-from splitbrain.reports.story import Known, tell
+from splitbrain.reports.story import StorySources, build_story
 from tests.support.made_runs import Anomaly, History, Result, Verdict, result_of, stale_anomaly, stale_history
 
 
 def render_suite(result: Result, history: History | None = None) -> Element:
-    story = None if history is None else tell(result, Known(history))
+    story = None if history is None else build_story(result, StorySources(history))
     suites = ElementTree.fromstring(render_junit(result, story))
     assert suites.tag == "testsuites"
     (suite,) = suites

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from splitbrain.reports.ci.markdown import escaped, render_markdown
-from splitbrain.reports.story import Known, tell
+from splitbrain.reports.story import StorySources, build_story
 from tests.support.made_runs import FAULTS, Anomaly, Verdict, result_of, stale_anomaly, stale_history
 
 LARGEST = 200_000  # GitHub drops a summary above 1 MiB; a job may have several
@@ -29,7 +29,7 @@ def test_a_violation_says_what_broke_and_how_to_repeat_it() -> None:
 def test_with_a_story_it_comes_first() -> None:
     history = stale_history()
     result = result_of(history, [stale_anomaly(history)])
-    text = render_markdown(result, tell(result, Known(history)))
+    text = render_markdown(result, build_story(result, StorySources(history)))
     assert text.startswith("## ✗ VIOLATION · Answers contradict each other")
     assert re.search(r"### What happened\n\n```text\n.*p2 reads k17.*├.*```", text, re.DOTALL)
     assert "- 1 contradiction between answers" in text

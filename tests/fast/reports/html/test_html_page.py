@@ -21,7 +21,7 @@ from splitbrain.harness.history.verdict import EXIT_CODES
 from splitbrain.harness.runs import keep
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.html.page import SCRIPTS
-from splitbrain.reports.story import Known, tell
+from splitbrain.reports.story import StorySources, build_story
 from tests.support import ROOT
 from tests.support.made_runs import (
     Anomaly,
@@ -59,7 +59,7 @@ class ParsedPage(HTMLParser):
 
 
 def page_of(result: Result, history: History | None, **more: Any) -> str:
-    return render_html(Content(result, tell(result, Known(history)), history, **more))
+    return render_html(Content(result, build_story(result, StorySources(history)), history, **more))
 
 
 @pytest.fixture(scope="module")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from splitbrain.harness.environments.simulation.recording import RecordedEvent
-from splitbrain.reports.html.messages import Message, decode_messages, encode_messages, pair_messages
+from splitbrain.reports.html.messages import NetworkMessage, decode_messages, encode_messages, pair_messages
 
 EVENTS = (
     RecordedEvent(100, "n1", "send", "data", "n2", 20, 1),
@@ -16,13 +16,13 @@ EVENTS = (
 
 def test_a_message_is_paired_with_its_arrival_and_a_dropped_one_never_arrives() -> None:
     assert list(pair_messages(EVENTS)) == [
-        Message(120, None, "n1", "n4"),
-        Message(100, 150, "n1", "n2", '{"vote":1}'),
+        NetworkMessage(120, None, "n1", "n4"),
+        NetworkMessage(100, 150, "n1", "n2", '{"vote":1}'),
     ]
 
 
 def test_stored_messages_are_read_on_the_clock_of_the_history() -> None:
     assert decode_messages(encode_messages(pair_messages(EVENTS)), 100, 0) == [
-        Message(0, 50, "n1", "n2", '{"vote":1}'),
-        Message(20, None, "n1", "n4"),
+        NetworkMessage(0, 50, "n1", "n2", '{"vote":1}'),
+        NetworkMessage(20, None, "n1", "n4"),
     ]

@@ -16,7 +16,7 @@ from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.harness.runs.suites import suite_of
-from splitbrain.reports.story import Known, tell
+from splitbrain.reports.story import StorySources, build_story
 from splitbrain.reports.story.logs import COMMON_EVENTS, LogEvent, Origin, find_seen_leaders, read_events
 from splitbrain.reports.story.structure import LogLine
 from tests.support.made_runs import MS, SECOND
@@ -42,7 +42,7 @@ def steps(
     history: History, faults: Sequence[FaultProof] = (), events: Sequence[LogEvent] = (), **known: Any
 ) -> list[str]:
     result = judge_history(history, suite_of(history.header), Budget(30.0), "made")
-    story = tell(msgspec.structs.replace(result, faults=tuple(faults)), Known(history, events, **known))
+    story = build_story(msgspec.structs.replace(result, faults=tuple(faults)), StorySources(history, events, **known))
     return [moment.text for moment in story.moments]
 
 

@@ -21,14 +21,14 @@ from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.harness.products.promises import Break, PromiseTable, stale_reads
 from splitbrain.harness.runs.suites import suite_of
-from splitbrain.reports.story import Known, Story, tell
-from splitbrain.reports.story.calls import call_of
+from splitbrain.reports.story import Story, StorySources, build_story
+from splitbrain.reports.story.calls import read_call
 from splitbrain.reports.story.groups import group_anomalies, with_counterexample
 from splitbrain.reports.story.logs import LogEvent, Origin, read_events, read_origin
-from splitbrain.reports.story.nodes import node_rows
+from splitbrain.reports.story.nodes import build_node_rows
 from splitbrain.reports.story.picture import draw_run
-from splitbrain.reports.story.structure import LogLine, NodeRow, Span, Trouble
-from splitbrain.reports.story.why import why
+from splitbrain.reports.story.structure import FaultSpan, LogLine, NodeRow, RoleSpan
+from splitbrain.reports.story.why import explain_promise
 from splitbrain.system_under_test.leader_follower.promises import PROMISES
 from splitbrain.system_under_test.leader_follower.system import EVENTS
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
@@ -51,7 +51,7 @@ def history(model: str, operations: Sequence[Operation], key: str | None = "x", 
 
 def story_of(recorded: History) -> Story:
     result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
-    return tell(result, Known(recorded))
+    return build_story(result, StorySources(recorded))
 
 
 def lines(story: Story) -> list[str]:
@@ -89,7 +89,7 @@ def test_a_kill_appears_between_the_write_that_it_lost_and_the_read(requested_ms
         fault="kill-1", kind="kill", nodes=("n1",), start_ns=requested_ms * MS, stop_ns=38 * MS, proven=True
     )
     result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
-    story = tell(msgspec.structs.replace(result, faults=(kill,)), Known(recorded))
+    story = build_story(msgspec.structs.replace(result, faults=(kill,)), StorySources(recorded))
     assert lines(story)[:3] == ['p0 writes 2 to x. n1 says "done".', "n1 is killed.", "n1 starts again."]
 
 
@@ -275,10 +275,10 @@ def logged(seconds: float, node: str, kind: str, **more: Any) -> LogEvent:
 
 
 def roles(events: Sequence[LogEvent], faults: Sequence[FaultProof] = ()) -> Mapping[str, list[tuple[str, int, int]]]:
-    def short(span: Span) -> tuple[str, int, int]:
+    def short(span: RoleSpan) -> tuple[str, int, int]:
         return span.state, span.start_ns // SECOND, span.stop_ns // SECOND
 
-    return {row.node: [*map(short, row.roles)] for row in node_rows(("n1", "n2"), events, faults, 20 * SECOND)}
+    return {row.node: [*map(short, row.roles)] for row in build_node_rows(("n1", "n2"), events, faults, 20 * SECOND)}
 
 
 def test_a_leader_is_replaced_from_the_election_of_the_next_one_until_it_knows() -> None:
@@ -315,7 +315,7 @@ def test_a_node_is_cut_off_only_when_it_reaches_nobody_else(
     start = Op(0, 4 * SECOND, NEMESIS, "invoke", "start-partition")
     [window] = fault_windows([start, msgspec.structs.replace(start.ok(value), index=1)])
     cut = FaultProof("partition-1", "partition", nodes, detail, 4 * SECOND, 9 * SECOND, True, sides=window.sides)
-    [row] = node_rows(("n1",), [], [cut], 20 * SECOND)
+    [row] = build_node_rows(("n1",), [], [cut], 20 * SECOND)
     assert [trouble.condition for trouble in row.troubles] == [condition]
 
 
@@ -343,18 +343,18 @@ def test_a_violation_of_sequential_consistency_has_a_story() -> None:
     recorded = history("register", writes + reads)
     result = judge_history(recorded, [Sequential()], Budget(30.0), "made")
     assert result.verdicts[0].anomalies[0].certificate["edges"]
-    assert "no order of the operations" in tell(result, Known(recorded)).summary
+    assert "no order of the operations" in build_story(result, StorySources(recorded)).summary
 
 
 def test_the_reason_names_the_one_option_that_gives_the_promise_up() -> None:
-    reason = why(PROMISES, SAFE | {"replication": "async"}, {"partition"}, "durability")
+    reason = explain_promise(PROMISES, SAFE | {"replication": "async"}, {"partition"}, "durability")
     assert reason is not None and not reason.promised
     assert reason.text == 'With --replication async, a leader says "done" before others know.'
     assert (reason.option, reason.remedy) == ("--replication async", "--replication quorum")
 
 
 def test_a_broken_promise_is_called_a_bug() -> None:
-    reason = why(PROMISES, SAFE, {"partition"}, "durability")
+    reason = explain_promise(PROMISES, SAFE, {"partition"}, "durability")
     assert reason is not None and reason.promised and reason.text.startswith("This is a bug")
 
 
@@ -362,14 +362,16 @@ def test_a_level_that_transactions_break_is_looked_up_as_a_promise_of_transactio
     recorded = write_skew()
     result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
     options = {option.name: option.default for option in POSTGRES.options}
-    reason = tell(result, Known(recorded, promises=POSTGRES.promises, options=options | {"read": "primary"})).why
+    reason = build_story(
+        result, StorySources(recorded, promises=POSTGRES.promises, options=options | {"read": "primary"})
+    ).why
     assert reason is not None and not reason.promised
     assert reason.remedy == "--isolation serializable"
 
 
 def test_promises_that_do_not_know_a_fault_give_no_reason_unless_they_hold_under_all() -> None:
-    assert why(PROMISES, SAFE | {"fsync": "never"}, {"disk-full"}, "durability") is None
-    reason = why(PROMISES, SAFE, {"disk-full"}, "durability")
+    assert explain_promise(PROMISES, SAFE | {"fsync": "never"}, {"disk-full"}, "durability") is None
+    reason = explain_promise(PROMISES, SAFE, {"disk-full"}, "durability")
     assert reason is not None and reason.promised
 
 
@@ -381,8 +383,8 @@ def test_story_json_is_deterministic_and_omits_unknown_fields() -> None:
 
 
 def test_the_picture_of_a_run_shows_a_cut_of_a_node_whose_log_says_nothing() -> None:
-    leader = NodeRow("n1", (Span("leader", 0, 10 * SECOND),), (Trouble("cut off", SECOND, 2 * SECOND, "1"),))
-    silent = NodeRow("n2", troubles=(Trouble("cut off", 8 * SECOND, 9 * SECOND, "2"),))
+    leader = NodeRow("n1", (RoleSpan("leader", 0, 10 * SECOND),), (FaultSpan("cut off", SECOND, 2 * SECOND, "1"),))
+    silent = NodeRow("n2", troubles=(FaultSpan("cut off", 8 * SECOND, 9 * SECOND, "2"),))
     lines = [text.plain for text in draw_run(Story(headline="", summary="", nodes=(leader, silent)), 10 * SECOND, 80)]
     cut = next(line for line in lines if line.strip().startswith("cut"))
     assert len(re.findall("▒+", cut)) == 2, lines
@@ -405,7 +407,7 @@ def test_a_lost_message_is_shown_with_its_election_and_only_its_own_log() -> Non
     named = history("kafka", operations, key=None)
     recorded = History(named.header, [msgspec.structs.replace(event, node=None) for event in named.events])
     result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
-    assert lines(tell(result, Known(recorded, [elected("n1", 0), elected("n2", 15)]))) == [
+    assert lines(build_story(result, StorySources(recorded, [elected("n1", 0), elected("n2", 15)]))) == [
         "n2 is elected.",
         'p0 sends 2 to b at offset 0. The system says "done".',
         "p1 reads to the end: nothing.",
@@ -418,7 +420,9 @@ def test_a_story_explains_a_products_own_fault_and_names_who_answered_an_increme
     pause = FaultProof(fault="pause-1", kind="etcd-lock-pause", nodes=("n1",), start_ns=15 * MS, proven=True)
     summaries = summarize_own_faults({pause.kind, "latency", "not-installed"})
     assert list(summaries) == [pause.kind]
-    story = tell(msgspec.structs.replace(result, faults=(pause,)), Known(recorded, fault_summaries=summaries))
+    story = build_story(
+        msgspec.structs.replace(result, faults=(pause,)), StorySources(recorded, fault_summaries=summaries)
+    )
     assert lines(story)[1:] == [
         "The fault etcd-lock-pause begins on n1: the holder of the lock is paused.",
         "p0 adds 1 to x and gets 1 from n1.",
@@ -432,16 +436,16 @@ def test_a_node_loses_power_only_after_its_last_answer() -> None:
     )
     power = FaultProof(fault="power-1", kind="power", nodes=("n1",), start_ns=19 * MS, stop_ns=38 * MS, proven=True)
     result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
-    story = tell(msgspec.structs.replace(result, faults=(power,)), Known(recorded, [elected("n1", 0)]))
+    story = build_story(msgspec.structs.replace(result, faults=(power,)), StorySources(recorded, [elected("n1", 0)]))
     assert lines(story)[:2] == ['p0 writes 2 to x. n1 says "done".', "n1 loses power."]
 
 
 @pytest.mark.parametrize("later", [[], [elected("n1", 80)]])
 def test_a_killed_leader_is_no_second_leader_although_its_log_announces_no_restart(later: list[LogEvent]) -> None:
     kill = FaultProof(fault="kill-1", kind="kill", nodes=("n1",), start_ns=10 * MS, stop_ns=30 * MS, proven=True)
-    [row] = node_rows(["n1"], [elected("n1", 0), elected("n2", 20), *later], [kill], 100 * MS)
-    assert row.roles[0] == Span("leader", 0, 10 * MS, 0)
-    assert row.roles[1] == Span("follower", 30 * MS, (80 if later else 100) * MS, 0), "it lives again"
+    [row] = build_node_rows(["n1"], [elected("n1", 0), elected("n2", 20), *later], [kill], 100 * MS)
+    assert row.roles[0] == RoleSpan("leader", 0, 10 * MS, 0)
+    assert row.roles[1] == RoleSpan("follower", 30 * MS, (80 if later else 100) * MS, 0), "it lives again"
     assert "replaced" not in {role.state for role in row.roles}
 
 
@@ -461,7 +465,7 @@ def test_stale_reads_do_not_excuse_a_lost_element(read: str, fsync: str, expecte
     )
     recorded = history("set", [(0, "add", 1, None, "ok"), (0, "read", None, [], "ok")])
     result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
-    story = tell(result, Known(recorded, promises=promises, options={"read": read, "fsync": fsync}))
+    story = build_story(result, StorySources(recorded, promises=promises, options={"read": read, "fsync": fsync}))
     assert (story.why and story.why.text) == expected
 
 
@@ -469,12 +473,12 @@ def test_no_cause_is_named_that_the_example_contradicts() -> None:
     writes: list[Operation] = [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok")]
     recorded = history("register", [*writes, (1, "read", None, 1, "ok"), (0, "read", None, 1, "ok")])
     result = judge_history(recorded, suite_of(recorded.header), Budget(30.0), "made")
-    [named] = tell(result, Known(recorded)).groups[0].ops
-    cut = NodeRow(node="n1", troubles=(Trouble("cut off", named * 10 * MS, (named * 10 + 15) * MS, "partition-1"),))
+    [named] = build_story(result, StorySources(recorded)).groups[0].ops
+    cut = NodeRow(node="n1", troubles=(FaultSpan("cut off", named * 10 * MS, (named * 10 + 15) * MS, "partition-1"),))
     [group] = group_anomalies(result, recorded.operations, {"n1": cut}, ())
     assert group.text == "at least 1 answer missed a finished write"  # there are two, on one key
     assert group.cause == "answered by a node that was cut off"
-    reads = [call_of(recorded.operations, row) for row in (2, 3)]
+    reads = [read_call(recorded.operations, row) for row in (2, 3)]
     other, same = sorted(reads, key=lambda read: read.index == named)
     assert with_counterexample(group, same, recorded.operations, {"n1": cut}, result) == group
     larger = with_counterexample(group, other, recorded.operations, {"n1": cut}, result)

@@ -8,14 +8,14 @@ from splitbrain.reports.intervals import median_interval
 from splitbrain.reports.terminal.bugs import (
     BugRow,
     BugsReport,
+    BugWitness,
     CorrectRow,
-    Witness,
     bug_lines,
     correct_lines,
     render_bugs_markdown,
 )
 
-WITNESS = Witness("linearizability", "p2 read 1 after p1 had written 2.", 3, "splitbrain run --seed 7")
+WITNESS = BugWitness("linearizability", "p2 read 1 after p1 had written 2.", 3, "splitbrain run --seed 7")
 
 
 def row(**changes):

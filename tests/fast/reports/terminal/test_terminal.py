@@ -15,9 +15,9 @@ from rich.console import Console
 from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.protocol import CheckerInfo
 from splitbrain.harness.history.verdict import Outcome
-from splitbrain.reports.story import Known, Story, tell
+from splitbrain.reports.story import Story, StorySources, build_story
 from splitbrain.reports.story.picture import draw
-from splitbrain.reports.story.structure import LogLine, Moment, NodeRow, Passed, Shown, Span
+from splitbrain.reports.story.structure import LogLine, Moment, NodeRow, PassedCheck, RoleSpan, StoryOperation
 from splitbrain.reports.terminal.report import LINES_MAX, print_verdict, story_text
 from tests.support.made_runs import (
     MS,
@@ -57,7 +57,7 @@ def block(
 ) -> str:
     console = screen(**screen_settings)
     run = write_run(folder / "run", history or stale_history(), result)
-    print_verdict(result, tell(result, Known(history)), run, console, details=details)
+    print_verdict(result, build_story(result, StorySources(history)), run, console, details=details)
     return output_of(console)
 
 
@@ -182,7 +182,7 @@ def test_a_file_that_somebody_else_recorded_has_no_commands(tmp_path: Path) -> N
     history = stale_history()
     console = screen()
     result = violation(history, plan={}, repeat="", counts=Counts(5, 4, 0, 1))
-    print_verdict(result, tell(result, Known(history)), console=console)
+    print_verdict(result, build_story(result, StorySources(history)), console=console)
     assert "p2 reads k17" in output_of(console)
     assert "splitbrain" not in output_of(console)
     assert "seed" not in output_of(console)
@@ -190,7 +190,7 @@ def test_a_file_that_somebody_else_recorded_has_no_commands(tmp_path: Path) -> N
 
 def test_the_story_alone_is_plain_text() -> None:
     history = stale_history()
-    text = story_text(tell(violation(history), Known(history)))
+    text = story_text(build_story(violation(history), StorySources(history)))
     assert text.startswith(" 1  ")
     assert "p2 read 3 after p7 had read 5" in text and "├" in text and "VIOLATION" not in text
 
@@ -206,7 +206,9 @@ def test_hostile_values_do_nothing_to_the_terminal(tmp_path: Path) -> None:
     result = result_of(history, [anomaly], faults=faults, **fields)
     text = block(result, history, tmp_path, width=120, details=True)
     assert not re.search("[\x00-\x09\x0b-\x1f\x7f-\x9f\u202e]", text)
-    assert not re.search("[\x00-\x09\x0b-\x1f\x7f-\x9f\u202e]", tell(result, Known(history)).to_json().decode())
+    assert not re.search(
+        "[\x00-\x09\x0b-\x1f\x7f-\x9f\u202e]", build_story(result, StorySources(history)).to_json().decode()
+    )
     assert "[bold red]markup[/]" in text
 
 
@@ -223,7 +225,7 @@ def test_a_reader_that_went_away_is_no_error(tmp_path: Path, monkeypatch: pytest
 
     monkeypatch.setattr(sys, "stdout", ClosedPipe())
     result = violation(stale_history())
-    print_verdict(result, tell(result, Known()), Run(tmp_path))
+    print_verdict(result, build_story(result, StorySources()), Run(tmp_path))
 
 
 def stale_part(name: str, stale: int, reads: int) -> Verdict:
@@ -278,9 +280,9 @@ def test_the_log_line_of_a_deletion_is_quoted(width: int, place: str) -> None:
 
 
 def test_a_full_block_still_says_what_held_under_which_faults() -> None:
-    nodes = tuple(NodeRow(node=f"n{n}", roles=(Span("leader", n * MS, 9 * MS),)) for n in range(5))
+    nodes = tuple(NodeRow(node=f"n{n}", roles=(RoleSpan("leader", n * MS, 9 * MS),)) for n in range(5))
     story = Story(
-        headline="Nothing found", summary="It held under 2 kills.", nodes=nodes, tested=(Passed("a", "b"),) * 4
+        headline="Nothing found", summary="It held under 2 kills.", nodes=nodes, tested=(PassedCheck("a", "b"),) * 4
     )
     console = screen()
     print_verdict(result_of(stale_history(), reason="long " * 70, truncated="long " * 30), story, console=console)
@@ -290,7 +292,7 @@ def test_a_full_block_still_says_what_held_under_which_faults() -> None:
 
 def test_the_picture_keeps_the_client_that_saw_the_anomaly() -> None:
     operations = tuple(
-        Shown(index=n, client=f"p{n}", text="read", status="ok", start_event=n, stop_event=9, decisive=n == 4)
+        StoryOperation(index=n, client=f"p{n}", text="read", status="ok", start_event=n, stop_event=9, decisive=n == 4)
         for n in range(5)
     )
     rows = draw(Story(headline="", summary="", operations=operations), 80)[1:]

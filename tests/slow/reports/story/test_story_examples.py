@@ -10,7 +10,7 @@ import pytest
 from splitbrain.harness.history import Header, History
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.randomness.streams import Random
-from splitbrain.reports.story.examples import missed_writes
+from splitbrain.reports.story.examples import find_missed_writes
 from tests.support.oracle.linearizability import linearizable
 from tests.support.oracle.registers import random_events, random_shape
 from tests.support.torture import Seeds, some_and_many
@@ -27,7 +27,7 @@ def test_a_read_that_missed_a_finished_write_is_not_linearizable(model: str, ini
     for seed in seeds:
         random = Random(seed)
         events = random_events(random, random_shape(random, model == "cas-register", "drop"), initial)
-        examples = list(missed_writes(recorded(events, Header(model=model, initial=initial)), [None], lambda _: 0))
+        examples = list(find_missed_writes(recorded(events, Header(model=model, initial=initial)), [None], lambda _: 0))
         if examples:
             with_examples += 1
             assert not linearizable(events, initial, "drop"), f"seed {seed}: {examples[0].summary}"

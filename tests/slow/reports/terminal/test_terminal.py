@@ -34,10 +34,10 @@ def test_a_closed_pipe_leaves_the_exit_code_alone(tmp_path: Path) -> None:
     run = write_run(tmp_path, history, violation(history))
     program = (
         "import sys; from pathlib import Path; from splitbrain.harness.archive.store import Run;"
-        "from splitbrain.reports.story import Known, tell;"
+        "from splitbrain.reports.story import StorySources, build_story;"
         "from splitbrain.reports.terminal.report import print_verdict;"
         "run = Run(Path(sys.argv[1])); sys.stdin.read(); result = run.result();"
-        "print_verdict(result, tell(result, Known()), run); sys.exit(7)"
+        "print_verdict(result, build_story(result, StorySources()), run); sys.exit(7)"
     )
     process = subprocess.Popen(
         [sys.executable, "-c", program, str(run.path)],

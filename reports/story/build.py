@@ -16,27 +16,36 @@ from splitbrain.harness.history.verdict import AnomalyKind, Verdict
 from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.plan import Setting
 from splitbrain.reports.levels import TRANSACTIONS
-from splitbrain.reports.story.calls import Call, label
-from splitbrain.reports.story.examples import Example, choose, missed_writes
+from splitbrain.reports.story.calls import ClientCall, label
+from splitbrain.reports.story.examples import AnomalyExample, choose_example, find_missed_writes
 from splitbrain.reports.story.faults import find_injections_ns, lifted_when_asked
 from splitbrain.reports.story.gets import explain_gets
 from splitbrain.reports.story.groups import group_anomalies, with_counterexample, with_parts
-from splitbrain.reports.story.kinds import LOCK_ORDER, LOST_APPEND, MISSED_APPEND, kind_of, with_count
-from splitbrain.reports.story.links import describe_cycle, links_of, transaction_names
+from splitbrain.reports.story.kinds import LOCK_ORDER, LOST_APPEND, MISSED_APPEND, find_kind, with_count
+from splitbrain.reports.story.links import describe_cycle, links_of, name_transactions
 from splitbrain.reports.story.lists import missing_appends
 from splitbrain.reports.story.locks import double_holders
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.losses import narrow_loss
 from splitbrain.reports.story.moments import Narrator, deleted_changes
-from splitbrain.reports.story.nodes import node_rows, with_fault_starts
+from splitbrain.reports.story.nodes import build_node_rows, with_fault_starts
 from splitbrain.reports.story.observers import add_observers
 from splitbrain.reports.story.recoveries import slow_recoveries
 from splitbrain.reports.story.relations import Relations, deletion_of
-from splitbrain.reports.story.structure import Group, Link, Moment, NodeRow, Passed, Shown, Story, Why
-from splitbrain.reports.story.why import why_found
+from splitbrain.reports.story.structure import (
+    AnomalyGroup,
+    CycleLink,
+    Moment,
+    NodeRow,
+    PassedCheck,
+    Story,
+    StoryOperation,
+    Why,
+)
+from splitbrain.reports.story.why import explain_anomaly
 from splitbrain.reports.strength import list_untested
-from splitbrain.reports.summary import findings, summary_of
-from splitbrain.reports.text import count_text, inert
+from splitbrain.reports.summary import list_findings, summary_of
+from splitbrain.reports.text import format_number, sanitize
 
 _WITHOUT_FINDING: Final = {
     "valid": "Nothing found",
@@ -48,7 +57,7 @@ _WITHOUT_FINDING: Final = {
 
 
 @dataclass(frozen=True)
-class Known:
+class StorySources:
     """The input of a story besides the result. Every field is optional.
 
     Attributes:
@@ -71,7 +80,7 @@ class Known:
     needed_faults: Sequence[str] | None = None
 
 
-def tell(result: Result, known: Known) -> Story:
+def build_story(result: Result, known: StorySources) -> Story:
     """The story of a run: why it broke, or what was looked for."""
     if known.history is not None:
         faults = lifted_when_asked(result.faults, known.history.fault_events)
@@ -82,22 +91,22 @@ def tell(result: Result, known: Known) -> Story:
     tested = tuple(_list_passed_checks(result))
     untested = tuple(list_untested(result))
     if not groups:
-        headline = _WITHOUT_FINDING.get(result.outcome) or inert(result.headline, 200)
+        headline = _WITHOUT_FINDING.get(result.outcome) or sanitize(result.headline, 200)
         if result.outcome == "valid" and result.plan and not result.faults:
             headline += ", but no fault was injected"
-        caveats = [inert(gap.caveat, 100) for gap in result.gaps if gap.caveat]
+        caveats = [sanitize(gap.caveat, 100) for gap in result.gaps if gap.caveat]
         if result.outcome == "valid" and result.faults and caveats:
             headline += f", but {' and '.join(caveats)}"
         if result.outcome == "untested" and not result.plan:
             headline = "This history proves nothing"
-        summary = inert(result.headline, 600)
+        summary = sanitize(result.headline, 600)
         return Story(headline=headline, summary=summary, nodes=tuple(nodes.values()), tested=tested, untested=untested)
     searched = _search_examples(result, known.history, groups, nodes) if known.history is not None else {}
     groups.sort(key=lambda group: not _is_bug(result, known, group))  # what is allowed must not hide a bug
     if known.lost_writes and operations is not None and groups[0].name == "lost-write":
         covered = len(deleted_changes(operations, known.events).difference(known.lost_writes))
         if covered:
-            more = f"another {count_text(covered)} were deleted, but later writes cover them"
+            more = f"another {format_number(covered)} were deleted, but later writes cover them"
             groups[0] = msgspec.structs.replace(groups[0], more=more)
     example = _choose_example(result, known, groups, searched)
     if example is not None and operations is not None and groups[0].name == "stale-read":
@@ -121,14 +130,14 @@ def tell(result: Result, known: Known) -> Story:
         links=parts.links,
         nodes=tuple(msgspec.structs.replace(row, place=parts.places.get(row.node, 0)) for row in rows),
         why=_explain(result, known, groups[0]),
-        tried=tuple(inert(sentence, 300) for sentence in known.tried),
+        tried=tuple(sanitize(sentence, 300) for sentence in known.tried),
         groups=tuple(groups),
         tested=tested,
         untested=untested,
     )
 
 
-def _build_node_rows(result: Result, known: Known) -> tuple[NodeRow, ...]:
+def _build_node_rows(result: Result, known: StorySources) -> tuple[NodeRow, ...]:
     """Build a row for each node of the plan, or else for each node that a fault or a log names."""
     count = result.plan.get("nodes")
     if isinstance(count, int) and 0 < count <= 1000:
@@ -137,14 +146,14 @@ def _build_node_rows(result: Result, known: Known) -> tuple[NodeRow, ...]:
         named = {node for fault in result.faults for node in fault.nodes} | {event.node for event in known.events}
         names = sorted(named)
     upgrades = {} if known.history is None else find_upgrades(known.history.fault_events)
-    return node_rows(names, known.events, result.faults, result.duration_ns, upgrades)
+    return build_node_rows(names, known.events, result.faults, result.duration_ns, upgrades)
 
 
-def _second_explanation(result: Result, example: Example) -> str:
+def _second_explanation(result: Result, example: AnomalyExample) -> str:
     """What else may have caused the anomaly, if its checker says so: a client that retries by itself."""
-    for finding in findings(result):
+    for finding in list_findings(result):
         if finding.anomaly.culprit == example.decisive.index and finding.anomaly.other_cause:
-            return inert(finding.anomaly.other_cause, 300)
+            return sanitize(finding.anomaly.other_cause, 300)
     return ""
 
 
@@ -152,13 +161,16 @@ def _second_explanation(result: Result, example: Example) -> str:
 
 
 def _choose_example(
-    result: Result, known: Known, groups: Sequence[Group], searched: Mapping[str, Sequence[Example]]
-) -> Example | None:
+    result: Result,
+    known: StorySources,
+    groups: Sequence[AnomalyGroup],
+    searched: Mapping[str, Sequence[AnomalyExample]],
+) -> AnomalyExample | None:
     """The simplest example of the most serious group that has one."""
     history = known.history
     if history is None:
         return None
-    anomalies = [finding.anomaly for finding in findings(result)]
+    anomalies = [finding.anomaly for finding in list_findings(result)]
     ordered = history.header.order != "session"  # searching needs an order between the events of different clients
     keys = [anomaly.key for anomaly in anomalies if anomaly.ops]
     linearizable = any(anomaly.guarantee == "linearizability" for anomaly in anomalies)
@@ -166,18 +178,18 @@ def _choose_example(
         further = list(searched.get(group.name, ()))
         if group.name == "lost-write" and ordered:
             lost = {*known.lost_writes, *group.ops}
-            further += missed_writes(history, keys, partial(_gone_since, lost=lost, events=known.events))
+            further += find_missed_writes(history, keys, partial(_gone_since, lost=lost, events=known.events))
         elif group.name == "stale-read" and linearizable and ordered:
-            further += missed_writes(history, keys, lambda _: 0)
+            further += find_missed_writes(history, keys, lambda _: 0)
         elif group.name == "slow-recovery":
             further += slow_recoveries(history, [each for each in anomalies if each.name == group.name], result.faults)
-        if (example := choose(history, group.name, anomalies, further)) is not None:
+        if (example := choose_example(history, group.name, anomalies, further)) is not None:
             example = add_observers(history.operations, example)
             return narrow_loss(history.operations, example) if ordered else example
     return None
 
 
-def _gone_since(call: Call, lost: Container[int], events: Sequence[LogEvent]) -> int | None:
+def _gone_since(call: ClientCall, lost: Container[int], events: Sequence[LogEvent]) -> int | None:
     """When a write was deleted; 0 when only the final reads show that it is gone, None when nothing does."""
     if (deletion := deletion_of(call, events)) is not None:
         return deletion.time_ns
@@ -185,11 +197,11 @@ def _gone_since(call: Call, lost: Container[int], events: Sequence[LogEvent]) ->
 
 
 def _search_examples(
-    result: Result, history: History, groups: list[Group], nodes: Mapping[str, NodeRow]
-) -> dict[str, Sequence[Example]]:
+    result: Result, history: History, groups: list[AnomalyGroup], nodes: Mapping[str, NodeRow]
+) -> dict[str, Sequence[AnomalyExample]]:
     """Search the history for clearer examples than the checkers', by kind. Updates `groups` in place."""
     broken = [verdict for verdict in result.verdicts if verdict.guarantees.get(TRANSACTIONS) == "invalid"]
-    searched: dict[str, Sequence[Example]] = {}
+    searched: dict[str, Sequence[AnomalyExample]] = {}
     if history.header.order == "session":
         return searched
     if broken and history.header.level in ("", "strict-serializable"):
@@ -197,7 +209,7 @@ def _search_examples(
         for kind, examples in ((MISSED_APPEND, appends.missed), (LOST_APPEND, appends.gone)) if appends else ():
             if appends is not None and examples:
                 searched[kind.name] = examples
-                group = Group(
+                group = AnomalyGroup(
                     name=kind.name,
                     guarantee="strict-serializable",
                     checker=broken[0].checker,
@@ -213,7 +225,7 @@ def _search_examples(
             holders = double_holders(history.operations, group.keys or (None,))
             searched["two-holders"] = holders
             if holders:
-                kind = kind_of(group.name, group.guarantee, result.verdicts)
+                kind = find_kind(group.name, group.guarantee, result.verdicts)
                 groups[index] = _recount(group, kind, holders, history, nodes, result.duration_ns)
             else:
                 groups[index] = with_count(group, LOCK_ORDER, group.count, at_least=group.at_least)
@@ -223,35 +235,35 @@ def _search_examples(
 
 
 def _regroup_gets(
-    result: Result, history: History, groups: list[Group], nodes: Mapping[str, NodeRow]
-) -> dict[str, list[Example]]:
+    result: Result, history: History, groups: list[AnomalyGroup], nodes: Mapping[str, NodeRow]
+) -> dict[str, list[AnomalyExample]]:
     """Move the gets that a simple rule explains into groups of their own, which come first."""
     general = next((group for group in groups if group.name == "non-linearizable"), None)
     if general is None:
         return {}
-    anomalies = [finding.anomaly for finding in findings(result) if finding.anomaly.name == general.name]
-    by_kind: dict[AnomalyKind, list[Example]] = {}
+    anomalies = [finding.anomaly for finding in list_findings(result) if finding.anomaly.name == general.name]
+    by_kind: dict[AnomalyKind, list[AnomalyExample]] = {}
     for kind, example in explain_gets(history, anomalies):
         by_kind.setdefault(kind, []).append(example)
     explained = [_recount(general, kind, some, history, nodes, result.duration_ns) for kind, some in by_kind.items()]
     rest = general.count - sum(group.count for group in explained)
     groups.remove(general)
     if rest > 0:
-        kind = kind_of(general.name, general.guarantee, result.verdicts)
+        kind = find_kind(general.name, general.guarantee, result.verdicts)
         explained.append(with_count(general, kind, rest, at_least=general.at_least))
     groups[:0] = explained
     return {kind.name: examples for kind, examples in by_kind.items()}
 
 
 def _recount(
-    group: Group,
+    group: AnomalyGroup,
     kind: AnomalyKind,
-    examples: Sequence[Example],
+    examples: Sequence[AnomalyExample],
     history: History,
     nodes: Mapping[str, NodeRow],
     end_ns: int,
     total: int = 0,
-) -> Group:
+) -> AnomalyGroup:
     """The group with these examples as its anomalies."""
     decisive = [(example.missed or example.decisive).index for example in examples]
     counted = msgspec.structs.replace(
@@ -270,16 +282,16 @@ class _Parts:
     """The parts of a story that depend on its example."""
 
     moments: tuple[Moment, ...] = ()
-    operations: tuple[Shown, ...] = ()
-    links: tuple[Link, ...] = ()
+    operations: tuple[StoryOperation, ...] = ()
+    links: tuple[CycleLink, ...] = ()
     places: Mapping[str, int] = field(default_factory=dict)
     is_explained: bool = False
 
     @classmethod
-    def of(cls, example: Example, result: Result, known: Known, nodes: Mapping[str, NodeRow]) -> _Parts:
+    def of(cls, example: AnomalyExample, result: Result, known: StorySources, nodes: Mapping[str, NodeRow]) -> _Parts:
         assert known.history is not None
         operations = known.history.operations
-        names = transaction_names(example)
+        names = name_transactions(example)
         is_foreign = not result.plan and not known.history.header.splitbrain  # other tools do not prove their faults
         faults = [fault for fault in result.faults if fault.proven or is_foreign]
         relations = Relations(example, faults, known.events, nodes, known.needed_faults)
@@ -309,9 +321,9 @@ def _order_nodes(moments: Sequence[Moment]) -> dict[str, int]:
     return {node: position for position, node in enumerate(ordered, 1)}
 
 
-def _describe_call(call: Call, example: Example, name: str, moment: int) -> Shown:
+def _describe_call(call: ClientCall, example: AnomalyExample, name: str, moment: int) -> StoryOperation:
     missing = example.value if call is example.decisive and call.result is not None else ""
-    return Shown(
+    return StoryOperation(
         index=call.index,
         client=call.client,
         name=name,
@@ -327,7 +339,7 @@ def _describe_call(call: Call, example: Example, name: str, moment: int) -> Show
     )
 
 
-def _with_lines(operation: Shown, history: History) -> Shown:
+def _with_lines(operation: StoryOperation, history: History) -> StoryOperation:
     """Add the lines of the file that hold an operation's invocation and its completion."""
     rows = history.operations
     completion = int(rows.completion[rows.invoke.searchsorted(operation.index)])
@@ -335,7 +347,7 @@ def _with_lines(operation: Shown, history: History) -> Shown:
     return msgspec.structs.replace(operation, lines=tuple(sorted({history.lines[index] for index in events})))
 
 
-def _conclusion(example: Example, links: Sequence[Link]) -> str:
+def _conclusion(example: AnomalyExample, links: Sequence[CycleLink]) -> str:
     """Return the closing sentence; "" if the line of the decisive operation already says what is wrong."""
     if links:
         return describe_cycle(links)
@@ -343,28 +355,28 @@ def _conclusion(example: Example, links: Sequence[Link]) -> str:
 
 
 def _first_sentence(result: Result) -> str:
-    return next((inert(finding.anomaly.sentence, 600) for finding in findings(result)), "")
+    return next((sanitize(finding.anomaly.sentence, 600) for finding in list_findings(result)), "")
 
 
-def _explain(result: Result, known: Known, group: Group) -> Why | None:
+def _explain(result: Result, known: StorySources, group: AnomalyGroup) -> Why | None:
     if known.promises is None or not group.ops:
         return None
     faults = {fault.kind for fault in result.faults if fault.proven}
-    return why_found(known.promises, known.options, faults, group.name, group.promises)
+    return explain_anomaly(known.promises, known.options, faults, group.name, group.promises)
 
 
-def _is_bug(result: Result, known: Known, group: Group) -> bool:
+def _is_bug(result: Result, known: StorySources, group: AnomalyGroup) -> bool:
     reason = _explain(result, known, group)
     return reason is not None and reason.promised
 
 
-def _list_passed_checks(result: Result) -> Iterator[Passed]:
+def _list_passed_checks(result: Result) -> Iterator[PassedCheck]:
     """Yield the summary of each checker that looked for a violation, and found none."""
     for verdict in result.verdicts:
         if verdict.role == "guarantee" or (verdict.role == "advisory" and verdict.guarantees):
             for leaf in _leaf_verdicts(verdict):
                 if leaf.answer == "valid":
-                    yield Passed(checker=inert(leaf.checker, 40), summary=summary_of(leaf))
+                    yield PassedCheck(checker=sanitize(leaf.checker, 40), summary=summary_of(leaf))
 
 
 def _leaf_verdicts(verdict: Verdict) -> Iterator[Verdict]:
