@@ -28,7 +28,7 @@ PYTEST := env PYTHONHASHSEED=0 $(BIN)/python -m pytest --no-fold-skipped
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help setup demo lint format type bench torture pictures lock clean develop
+.PHONY: help setup demo lint format type bench torture docs reference pictures lock clean develop
 .PHONY: test test-all test-slow test-system test-real-time slow-beside-system
 
 # Targets run one after another, even with -j. The only exception is `slow-beside-system`.
@@ -91,6 +91,13 @@ bench: develop ## measure: the programs in benchmarks/, one after another (ONLY=
 
 torture: develop ## the tests marked torture: the same laws, on far more random cases
 	SPLITBRAIN_TORTURE=1 $(PYTEST) -m torture $(ARGS)
+
+docs: develop ## build the site into build/site; a broken link is an error
+	$(BIN)/sphinx-build --conf-dir docs --doctree-dir build/doctrees --fresh-env --fail-on-warning --quiet . build/site
+	@echo "Open build/site/index.html"
+
+reference: setup ## write the reference pages that come from the code
+	$(BIN)/python docs/reference/make.py
 
 pictures: develop ## take the pictures of the README from the page of a real run; needs Chromium
 	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python docs/images/make.py

@@ -57,10 +57,14 @@ def _describe_system(name: str) -> Iterator[str]:
     if system.image:
         oldest = f", from {system.oldest_version} on" if system.oldest_version else ""
         yield f"official   {system.image.format(version='VERSION')} for {name}@VERSION{oldest}"
-    workloads = [workload for workload in registry.names("workloads") if _supports(name, workload)]
-    yield f"workloads  {', '.join(workloads)}"
+    yield f"workloads  {', '.join(find_workloads(name))}"
     if fail_over := find_fail_over(name):
         yield f"fail-over  --faults {fail_over}"
+
+
+def find_workloads(system: str) -> list[str]:
+    """The names of the workloads that a system can run with their default options."""
+    return [workload for workload in registry.names("workloads") if _supports(system, workload)]
 
 
 def _supports(system: str, workload: str) -> bool:

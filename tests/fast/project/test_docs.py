@@ -75,8 +75,9 @@ def test_no_link_within_the_project_is_broken(page: Path) -> None:
 
 def test_the_index_names_every_page_of_docs() -> None:
     named = {target.partition("#")[0] for target in documents.links(documents.text(Path("docs/README.md")))}
-    pages = {path.relative_to(ROOT / "docs").as_posix() for path in (ROOT / "docs").rglob("*") if path.is_file()}
-    assert {page for page in pages if not page.startswith("images/")} - {"README.md"} <= named
+    files = [path for path in (ROOT / "docs").rglob("*") if path.suffix in (".md", ".json")]
+    pages = {path.relative_to(ROOT / "docs").as_posix() for path in files}
+    assert pages - {"README.md"} <= named
 
 
 def example_sources() -> list[str]:

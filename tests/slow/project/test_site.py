@@ -1,0 +1,63 @@
+"""`make docs` builds a site without broken links, and the pages of `make reference` match the code."""
+
+from __future__ import annotations
+
+import runpy
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.support import ROOT
+
+
+def build_site(project: Path, output: Path) -> subprocess.CompletedProcess[str]:
+    """Run Sphinx in a project as `make docs` does, but write to another folder."""
+    recipe = subprocess.run(["make", "--dry-run", "docs"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
+    (command,) = [line for line in recipe.splitlines() if "sphinx-build" in line]
+    arguments = [word.replace("build/", f"{output}/") for word in shlex.split(command)[1:]]
+    return subprocess.run(
+        [sys.executable, "-m", "sphinx", *arguments], cwd=project, capture_output=True, text=True, timeout=600
+    )
+
+
+def test_the_site_has_every_page_in_its_sidebar_and_in_its_search(tmp_path: Path) -> None:
+    done = build_site(ROOT, tmp_path)
+    assert done.returncode == 0, done.stderr
+
+    front_page = (tmp_path / "site" / "index.html").read_text(encoding="utf-8")
+    sidebar = front_page.partition('class="sidebar-tree"')[2].partition("</aside>")[0]
+    search_index = (tmp_path / "site" / "searchindex.js").read_text(encoding="utf-8")
+    for page in (ROOT / "docs").rglob("*.md"):
+        name = page.relative_to(ROOT).with_suffix("").as_posix()
+        assert f'href="{name}.html"' in sidebar
+        assert f'"{name}"' in search_index
+
+
+def test_every_kind_of_broken_link_fails_the_build(tmp_path: Path) -> None:
+    project = tmp_path / "project"
+    (project / "docs" / "images").mkdir(parents=True)
+    for name in ("conf.py", "site.css"):
+        shutil.copy(ROOT / "docs" / name, project / "docs")
+    (project / "docs" / "README.md").write_text("# Documents\n\n## Reference\n")
+    (project / "README.md").write_text(
+        "# Front\n\n"
+        "[a](docs/no-page.md) [b](docs/README.md#no-heading) [c](#no-own-heading) [d](no-file.py) [e](no-folder/)\n"
+        "![f](no-picture.png)\n\n"
+        "[g](docs/README.md#reference) [h](docs/conf.py) [i](docs/images/)\n"
+    )
+
+    done = build_site(project, tmp_path)
+
+    assert done.returncode != 0
+    for target in ("no-page", "no-heading", "no-own-heading", "no-file", "no-folder", "no-picture"):
+        assert target in done.stderr
+    assert done.stderr.count("WARNING") == 6, "the last three links are correct"
+
+
+def test_the_reference_pages_match_the_code() -> None:
+    folder = ROOT / "docs" / "reference"
+    render_pages = runpy.run_path(str(folder / "make.py"))["render_pages"]
+    for name, markdown in render_pages().items():
+        assert (folder / name).read_text(encoding="utf-8") == markdown, f"{name} is stale: run `make reference`"
