@@ -42,34 +42,32 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """Search; returns 0 if every bug was found and the correct store showed none, else 1, 2 or 255."""
-    given = build_parser().parse_args(argv)
-    if given.limit > planted_bugs.SEEDS_APART:
-        raise UsageError(f"--limit can be at most {planted_bugs.SEEDS_APART}, not {given.limit}.")
-    bugs = planted_bugs.load(given.system)
-    names = bugs.choose(given.only)
-    if given.listed:
+    args = build_parser().parse_args(argv)
+    if args.limit > planted_bugs.SEEDS_APART:
+        raise UsageError(f"--limit can be at most {planted_bugs.SEEDS_APART}, not {args.limit}.")
+    bugs = planted_bugs.load(args.system)
+    names = bugs.choose(args.only)
+    if args.listed:
         for name in names:
             sys.stdout.write(f"{name}\n    {bugs.bugs[name].safeguard}\n    {bugs.bugs[name].made_by}\n")
         return 0
     from splitbrain.reports.terminal.bugs import BugRow, bug_lines, correct_lines
 
-    out = sys.stderr if given.json else sys.stdout
+    out = sys.stderr if args.json else sys.stdout
     width = max(60, min(120, shutil.get_terminal_size((100, 24)).columns))
 
     def print_bug(row: BugRow) -> None:
         out.writelines(f"{line}\n" for line in bug_lines(row, width))
         out.flush()
 
-    options = planted_bugs.SearchOptions(
-        searches=given.searches, limit=given.limit, correct=given.correct, seed=given.seed
-    )
-    campaign = planted_bugs.BugsCampaign(bugs, names, options, print_bug, given.shard or WHOLE)
-    with open_workers(given.jobs, given.executor, [Plan()]) as workers:
-        result = run_campaign(campaign, workers, given.store or default_store())
+    options = planted_bugs.SearchOptions(searches=args.searches, limit=args.limit, correct=args.correct, seed=args.seed)
+    campaign = planted_bugs.BugsCampaign(bugs, names, options, print_bug, args.shard or WHOLE)
+    with open_workers(args.jobs, args.executor, [Plan()]) as workers:
+        result = run_campaign(campaign, workers, args.store or default_store())
     assert result.folder is not None
     report = campaign.report
     out.writelines(f"{line}\n" for line in correct_lines(report, width))
-    if given.json:
+    if args.json:
         arguments.print_json(report)
     else:
         sys.stdout.write(f"{result.folder.path / 'bugs.json'}\n")

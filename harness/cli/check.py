@@ -12,7 +12,7 @@ from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import BudgetError
 from splitbrain.harness.base.output import one_line
 from splitbrain.harness.cli import convert
-from splitbrain.harness.cli.printing import print_result
+from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.history.reader import follow_latest
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
@@ -79,33 +79,33 @@ def build_parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """Judge; returns the exit code of the outcome."""
     parser = build_parser()
-    given = parser.parse_args(argv)
-    if given.list:
-        return _print_list(as_json=given.json)
-    if given.path is None:
+    args = parser.parse_args(argv)
+    if args.list:
+        return _print_list(as_json=args.json)
+    if args.path is None:
         parser.error("which history? Name a file or a run directory, or add --list")
-    given.path = _find_path(given.path)
-    if given.convert_to is not None:
-        return _convert(parser, given)
-    if given.format is not None:
+    args.path = _find_path(args.path)
+    if args.convert_to is not None:
+        return _convert(parser, args)
+    if args.format is not None:
         parser.error("--format needs --convert-to FILE")
-    options = checking.CheckOptions.of(given)
-    if given.html is not None:
-        checking.validate_page(given.html, given.path)
+    options = checking.CheckOptions.of(args)
+    if args.html is not None:
+        checking.validate_page(args.html, args.path)
     try:
         with progress("reading the history") as step:
             checked = checking.check(options, step)
-            if given.html is not None:
+            if args.html is not None:
                 step("writing the page")
-                checked.write_page(given.html, options)
+                checked.write_page(args.html, options)
     except BudgetError as error:
-        if not given.json:
+        if not args.json:
             raise
-        checked = checking.undecided(given.path, str(error))
+        checked = checking.undecided(args.path, str(error))
     system_files.warn_unless_loaded(str(checked.result.plan.get("system", "")))
-    print_result(checked.run, checked.result, checked.story, as_json=given.json, details=given.details)
-    if given.html is not None and not given.json:
-        sys.stdout.write(f" page    {given.html}\n")
+    print_result(checked.run, checked.result, checked.story, as_json=args.json, details=args.details)
+    if args.html is not None and not args.json:
+        sys.stdout.write(f" page    {args.html}\n")
     return checked.result.exit_code
 
 
@@ -119,15 +119,15 @@ def _find_path(path: Path) -> Path:
     return latest
 
 
-def _convert(parser: Parser, given: argparse.Namespace) -> int:
-    for name, value in vars(given).items():
+def _convert(parser: Parser, args: argparse.Namespace) -> int:
+    for name, value in vars(args).items():
         if name not in ("path", "convert_to", "format", "json") and value != parser.get_default(name):
             parser.error(f"--convert-to judges nothing: leave out {arguments.flag(name)}")
-    events = convert.convert(given.path, given.convert_to, given.format)
-    if given.json:
-        arguments.print_json({"file": str(given.convert_to), "events": events})
+    events = convert.convert(args.path, args.convert_to, args.format)
+    if args.json:
+        arguments.print_json({"file": str(args.convert_to), "events": events})
     else:
-        sys.stdout.write(f"{given.convert_to}: {events:,} events\n")
+        sys.stdout.write(f"{args.convert_to}: {events:,} events\n")
     return 0
 
 

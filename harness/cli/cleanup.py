@@ -48,11 +48,11 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """Remove leftovers and say what was removed; returns 0."""
-    given = build_parser().parse_args(argv)
-    kind = find_environment(given.on)
-    request = CleanupRequest(given.run, given.everything, given.images, arguments.given_options(given))
+    args = build_parser().parse_args(argv)
+    kind = find_environment(args.on)
+    request = CleanupRequest(args.run, args.everything, args.images, arguments.given_options(args))
     if request.options and not kind.is_remote:
-        raise UsageError(f"splitbrain cleanup: --on {given.on} cleans no other machines; for those, use --on ssh.")
+        raise UsageError(f"splitbrain cleanup: --on {args.on} cleans no other machines; for those, use --on ssh.")
     removed = 0
     for sentence in resolve_name(kind.clean)(request):
         sys.stdout.write(f"{sentence}\n")

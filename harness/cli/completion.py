@@ -42,12 +42,12 @@ def main(argv: Sequence[str]) -> int:
         epilog=EXAMPLES,
     )
     parser.add_argument("shell", choices=SHELLS, metavar="SHELL", help="bash, zsh or fish")
-    given = parser.parse_args(argv)
+    args = parser.parse_args(argv)
     whole = argparse.ArgumentParser(prog="splitbrain")
     whole.add_argument("--version", action="store_true", help="print the version")
     whole.add_argument("--completion", choices=SHELLS, help="print a script for completion")
     _add_commands(whole, cli.COMMANDS, {name: cli.module_of(name) for name in cli.COMMANDS})
-    sys.stdout.write(shtab.complete(whole, shell=given.shell) + "\n")
+    sys.stdout.write(shtab.complete(whole, shell=args.shell) + "\n")
     return 0
 
 

@@ -46,12 +46,12 @@ def main(argv: Sequence[str]) -> int:
         return code
     parser = build_parser()
     parser.add_argument("name", nargs="?", choices=COMMANDS, metavar="NAME", help="anomalies or bugs, see below")
-    given = parser.parse_args(argv)
-    if given.name:  # it came after --store
-        return main([given.name, "--store", str(given.store)])
+    args = parser.parse_args(argv)
+    if args.name:  # it came after --store
+        return main([args.name, "--store", str(args.store)])
     from splitbrain.harness.cli import run
 
-    store_option = ["--store", str(given.store)] if given.store else []
+    store_option = ["--store", str(args.store)] if args.store else []
     for number, (replication, outcome, heading) in enumerate(RUNS, 1):
         words = [*FAULTS.split(), "--replication", replication, *store_option]
         sys.stdout.write(f"── {number} of {len(RUNS)}: {heading}\nsplitbrain run {shlex.join(words)}\n")
@@ -62,7 +62,7 @@ def main(argv: Sequence[str]) -> int:
         if code != EXIT_CODES[outcome]:
             raise SplitbrainError(f"The outcome of this run should have been {outcome!r}, but it exited with {code}.")
         sys.stdout.write("\n")
-    page = open_run(latest_run(given.store or default_store())).report_path
+    page = open_run(latest_run(args.store or default_store())).report_path
     sys.stdout.write("Both came out as they should: the first kept its promises, the second broke them\n")
     sys.stdout.write(f"and was caught. The page of the second run:\n{page}\n")
     return 0

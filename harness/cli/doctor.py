@@ -44,17 +44,17 @@ def main(argv: Sequence[str]) -> int:
     if argv and argv[0].partition("@")[0] in registry.names("systems"):
         raise UsageError(f"doctor examines environments; `splitbrain run {argv[0]} --dry` checks a system.")
     parser = build_parser()
-    given = parser.parse_args(argv)
-    if given.environment and given.on not in (None, given.environment):
-        parser.error(f"name one environment, not {given.environment} and {given.on}")
-    name = given.environment or given.on
+    args = parser.parse_args(argv)
+    if args.environment and args.on not in (None, args.environment):
+        parser.error(f"name one environment, not {args.environment} and {args.on}")
+    name = args.environment or args.on
     from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
     from splitbrain.harness.environments.doctor import examine
     from splitbrain.reports.terminal.doctor import print_details, print_overview
 
     enter_namespace_with_loopback()  # as a run does
-    diagnoses = examine(name, arguments.given_options(given))
-    if given.json:
+    diagnoses = examine(name, arguments.given_options(args))
+    if args.json:
         arguments.print_json(diagnoses)
     elif name is None:
         print_overview(diagnoses)

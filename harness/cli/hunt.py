@@ -19,7 +19,7 @@ from splitbrain.harness.campaigns.hunt.campaign import FinishedRound, Hunt, Hunt
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.campaigns.tally import CampaignResult
-from splitbrain.harness.cli import planning
+from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.history.verdict import EXIT_CODES, FAILED
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
@@ -75,35 +75,35 @@ def build_parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """Hunt; returns 1 for a finding, else 255 if a round failed, 2 if too few were decided, else 0."""
     parser = build_parser()
-    given, rest = parser.parse_known_args(argv)
-    typed, fields = _parse_plan(rest, given, parser)
-    if given.executor is None:  # a namespace has no route to a scheduler; each worker enters its own
+    args, rest = parser.parse_known_args(argv)
+    typed, fields = _parse_plan(rest, args, parser)
+    if args.executor is None:  # a namespace has no route to a scheduler; each worker enters its own
         enter_namespace(select(fields).plan.on)
     options = HuntOptions(
-        time_limit_s=given.time_limit,
-        rounds=given.rounds,
-        keep_going=given.keep_going,
-        single_faults=given.single_faults,
+        time_limit_s=args.time_limit,
+        rounds=args.rounds,
+        keep_going=args.keep_going,
+        single_faults=args.single_faults,
     )
     hunt = Hunt(
         fields,
         options,
-        shard=given.shard or WHOLE,
+        shard=args.shard or WHOLE,
         base_image=typed.base_image,
-        on_round=lambda ended: _print_round(ended, as_json=given.json, keeps_going=given.keep_going),
+        on_round=lambda ended: _print_round(ended, as_json=args.json, keeps_going=args.keep_going),
     )
-    if given.executor is None:
+    if args.executor is None:
         require_available(hunt.swarm.test)
 
-    with open_workers(given.jobs or hunt.choose_jobs(given.executor), given.executor, [hunt.swarm.plan]) as workers:
-        result = run_campaign(hunt, workers, given.store or default_store())
+    with open_workers(args.jobs or hunt.choose_jobs(args.executor), args.executor, [hunt.swarm.plan]) as workers:
+        result = run_campaign(hunt, workers, args.store or default_store())
     if result.receipt is None:  # the store cannot be written
         return result.finish()
-    if hunt.findings and result.is_complete and not given.no_shrink:
-        _reduce_findings(hunt, result, given)
+    if hunt.findings and result.is_complete and not args.no_shrink:
+        _reduce_findings(hunt, result, args)
 
     exit_code = 0 if hunt.size == 0 else EXIT_CODES[hunt.report.outcome]
-    if given.json:
+    if args.json:
         data = msgspec.to_builtins(hunt.report)
         data["interrupted"] = result.is_interrupted
         data["exit_code"] = result.final_exit_code(exit_code)
@@ -114,19 +114,19 @@ def main(argv: Sequence[str]) -> int:
 
 
 def _parse_plan(
-    words: Sequence[str], given: argparse.Namespace, parser: Parser
+    words: Sequence[str], args: argparse.Namespace, parser: Parser
 ) -> tuple[argparse.Namespace, dict[str, Any]]:
-    base: dict[str, object] = {"nemesis": SINGLE_KINDS} if given.single_faults else {}
-    shard = [] if given.shard is None else ["--shard", str(given.shard)]  # shards must agree on their first seed
-    typed, fields = planning.parse_fields([*words, *shard], base, caller=parser)
-    has_default_kinds = given.single_faults and typed.nemesis is None and fields.get("nemesis") == SINGLE_KINDS
+    base: dict[str, object] = {"nemesis": SINGLE_KINDS} if args.single_faults else {}
+    shard = [] if args.shard is None else ["--shard", str(args.shard)]  # shards must agree on their first seed
+    typed, fields = plan_arguments.parse_fields([*words, *shard], base, caller=parser)
+    has_default_kinds = args.single_faults and typed.nemesis is None and fields.get("nemesis") == SINGLE_KINDS
     if fields.get("nodes") == 1 and has_default_kinds:
         fields["nemesis"] = ("kill",)
     for name, advice in _ONLY_FOR_RUN.items():
         if getattr(typed, name):
             raise UsageError(f"splitbrain hunt does not take --{name}: {advice}.")
-    if given.round_time is not None:
-        fields["time_limit_s"] = given.round_time
+    if args.round_time is not None:
+        fields["time_limit_s"] = args.round_time
     return typed, fields
 
 
@@ -162,7 +162,7 @@ def _print_story(run: Run) -> None:
         sys.stdout.write("\n")
 
 
-def _reduce_findings(hunt: Hunt, result: CampaignResult, given: argparse.Namespace) -> None:
+def _reduce_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespace) -> None:
     """Repeat and reduce the first rounds with findings, and add what that showed to the hunt's report."""
     from splitbrain.harness.campaigns.reduction import reduce_finding
 
@@ -177,8 +177,8 @@ def _reduce_findings(hunt: Hunt, result: CampaignResult, given: argparse.Namespa
                 Run(Path(first.run)),
                 hunt.plans[number],
                 result.folder.path / "runs",
-                jobs=given.jobs or hunt.choose_jobs(given.executor),
-                executor=given.executor,
+                jobs=args.jobs or hunt.choose_jobs(args.executor),
+                executor=args.executor,
                 base_image=hunt.swarm.test.base_image,
                 report=status.show,
             )
@@ -200,7 +200,7 @@ def _reduce_findings(hunt: Hunt, result: CampaignResult, given: argparse.Namespa
                     story_headline=reduced.story.headline,
                     tried=reduced.story.tried,
                 )
-        if is_other_run and not given.json:
+        if is_other_run and not args.json:
             _print_story(reduced.run)
         if reduced.is_interrupted:
             result.is_interrupted = True

@@ -58,14 +58,14 @@ def main(argv: Sequence[str]) -> int:
     Raises:
         UsageError: The name cannot be used, or its folder exists.
     """
-    given = build_parser().parse_args(argv)
-    name = given.name
-    module = f"{given.name.replace('-', '_')}_system"
+    args = build_parser().parse_args(argv)
+    name = args.name
+    module = f"{args.name.replace('-', '_')}_system"
     if not re.fullmatch(r"[a-z][a-z0-9]*(-[a-z0-9]+)*", name):
         raise UsageError(f"A product cannot be called {name!r}. Use small letters, digits and single hyphens.")
     if name in registry.names("systems"):
         raise UsageError(f"The name {name!r} is taken. Choose another one.")
-    folder: Path = given.folder or Path(name)
+    folder: Path = args.folder or Path(name)
     try:
         folder.mkdir(parents=True)
         (folder / f"{module}.py").write_text(_render_skeleton(name), encoding="utf-8")

@@ -28,7 +28,7 @@ from splitbrain.harness.campaigns.known_anomalies.results import (
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
 from splitbrain.harness.campaigns.runner import identify, run_campaign
 from splitbrain.harness.campaigns.tally import CampaignResult
-from splitbrain.harness.cli import planning
+from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
@@ -64,12 +64,12 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """Make the runs that are missing, and print all results. `EPILOG` lists the exit codes."""
-    given = build_parser().parse_args(argv)
-    store = given.store or default_store()
-    entries = (given.shard or WHOLE).select(select_entries(given.names))
-    if given.markdown or given.listed:
-        all_results = [Results(entry, given.controls, read_trials(store, entry)) for entry in entries]
-        if given.markdown:
+    args = build_parser().parse_args(argv)
+    store = args.store or default_store()
+    entries = (args.shard or WHOLE).select(select_entries(args.names))
+    if args.markdown or args.listed:
+        all_results = [Results(entry, args.controls, read_trials(store, entry)) for entry in entries]
+        if args.markdown:
             sys.stdout.write(render_document(all_results))
             return 0
         for results in all_results:
@@ -80,18 +80,18 @@ def main(argv: Sequence[str]) -> int:
     with ExitStack() as locks:
         all_results = []
         for entry in entries:  # always in the same order, so two commands cannot wait for each other
-            if not given.fresh:
+            if not args.fresh:
                 read_trials(store, entry)  # a store that cannot be read is better explained by this than by its lock
             locks.enter_context(locked(store, entry))
-            if given.fresh:
+            if args.fresh:
                 write_trials(store, Results(entry))
-            all_results.append(Results(entry, given.controls, read_trials(store, entry)))
-        result = _complete(all_results, store, given)
+            all_results.append(Results(entry, args.controls, read_trials(store, entry)))
+        result = _complete(all_results, store, args)
     _print(summarize(all_results))
     return result.finish(_exit_code(all_results))
 
 
-def _complete(all_results: Sequence[Results], store: Path, given: argparse.Namespace) -> CampaignResult:
+def _complete(all_results: Sequence[Results], store: Path, args: argparse.Namespace) -> CampaignResult:
     """Make the missing runs, and print each anomaly as soon as it needs no other."""
     plans: dict[str, Plan] = {}
     unfinished = []
@@ -101,24 +101,24 @@ def _complete(all_results: Sequence[Results], store: Path, given: argparse.Names
             continue
         try:
             for command in (results.entry.run, results.entry.control):
-                plans[command] = plan_command(command, is_run_here=given.executor is None)
+                plans[command] = plan_command(command, is_run_here=args.executor is None)
             unfinished.append(results)
         except SplitbrainError as error:  # the next product may well run
             _print_results(results, store, str(error))
     campaign = AnomaliesCampaign(
         unfinished, plans, store, lambda results, failure: _print_results(results, store, failure)
     )
-    campaign.shard = given.shard or WHOLE
-    campaign.identity = identify(sorted(given.names), given.controls)
+    campaign.shard = args.shard or WHOLE
+    campaign.identity = identify(sorted(args.names), args.controls)
     if not all_results:
         campaign.size = 0
-    with open_workers(given.jobs, given.executor, plans.values()) as workers:
+    with open_workers(args.jobs, args.executor, plans.values()) as workers:
         return run_campaign(campaign, workers, store)
 
 
 def plan_command(command: str, *, is_run_here: bool) -> Plan:
     """The plan of some arguments of `splitbrain run`. If it is to run on this machine, that must be possible now."""
-    _, test = planning.parse(shlex.split(command))
+    _, test = plan_arguments.parse(shlex.split(command))
     if is_run_here:
         require_available(test)
     return test.plan

@@ -33,15 +33,15 @@ def main(argv: Sequence[str]) -> int:
     if len(argv) == 1 and argv[0] in registry.names("systems"):
         sys.stdout.writelines(one_line(line) + "\n" for line in _describe_system(argv[0]))
         return 0
-    given = build_parser().parse_args(argv)
-    group = given.what or "systems"
+    args = build_parser().parse_args(argv)
+    group = args.what or "systems"
     names = registry.names(group)
     width = max(map(len, names), default=0)
     for name in names:
         sys.stdout.write(one_line(f"{name:<{width}}  {_summary(group, name)}".rstrip()) + "\n")
         if group == "checkers":
             sys.stdout.write(one_line(f"{'':<{width}}  {_describe_role_and_cost(name)}".rstrip()) + "\n")
-    if given.what is None:
+    if args.what is None:
         sys.stdout.write(f"\nAlso: splitbrain list {'|'.join(THINGS[1:])}\n")
     return 0
 

@@ -56,33 +56,33 @@ def build_parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """Run the table; returns 1 if a promise was broken."""
     parser = build_parser()
-    given = parser.parse_args(argv)
+    args = parser.parse_args(argv)
     options = TableOptions(
-        system=given.system,
-        on=given.on or "",
-        rows=given.rows,
-        only=given.only,
-        runs=given.runs,
-        seed=given.seed,
-        time_limit=given.time_limit,
-        shard=given.shard or WHOLE,
+        system=args.system,
+        on=args.on or "",
+        rows=args.rows,
+        only=args.only,
+        runs=args.runs,
+        seed=args.seed,
+        time_limit=args.time_limit,
+        shard=args.shard or WHOLE,
     )
-    campaign = MatrixCampaign(options, _command(parser, given))
+    campaign = MatrixCampaign(options, _command(parser, args))
     # Refuse an environment that the system cannot run in once, and not in every row.
-    test = resolve({"system": given.system, "on": campaign.on, "nemesis": ()})
-    if given.dry:
-        _print_table(campaign.table, None, 0, as_json=given.json)
-    if given.executor is None:
+    test = resolve({"system": args.system, "on": campaign.on, "nemesis": ()})
+    if args.dry:
+        _print_table(campaign.table, None, 0, as_json=args.json)
+    if args.executor is None:
         require_available(test)
-    if given.dry:
+    if args.dry:
         return 0
-    with open_workers(given.jobs, given.executor, [Plan(on=campaign.on)]) as workers:
-        result = run_campaign(campaign, workers, given.store or default_store())
+    with open_workers(args.jobs, args.executor, [Plan(on=campaign.on)]) as workers:
+        result = run_campaign(campaign, workers, args.store or default_store())
     assert result.folder is not None
     exit_code = most_urgent(result.exit_code, campaign.table.exit_code)
-    if given.json or result.total.runs:
-        _print_table(campaign.table, result.folder.path, result.final_exit_code(exit_code), as_json=given.json)
-    if result.total.runs and not given.json:
+    if args.json or result.total.runs:
+        _print_table(campaign.table, result.folder.path, result.final_exit_code(exit_code), as_json=args.json)
+    if result.total.runs and not args.json:
         total = result.total
         sys.stdout.write(f"\nRuns: {total.format_outcomes()}. A run fails only if it breaks a promise.\n")
         sys.stdout.write(f"{total.describe_rate()}\n")
@@ -99,11 +99,11 @@ def _print_table(table: MatrixTable, folder: Path | None, exit_code: int, *, as_
     print_table(table, folder)
 
 
-def _command(parser: Parser, given: Any) -> str:
+def _command(parser: Parser, args: Any) -> str:
     """The command with all options that are not at their defaults."""
-    words = ["splitbrain", "run", given.system, "--matrix"]
+    words = ["splitbrain", "run", args.system, "--matrix"]
     for name in ("on", "rows", "only", "runs", "seed", "time_limit", "shard"):
-        if (value := getattr(given, name)) != parser.get_default(name):
+        if (value := getattr(args, name)) != parser.get_default(name):
             words += [arguments.flag(name), f"{value:g}" if isinstance(value, float) else str(value)]
     return shlex.join(words)
 

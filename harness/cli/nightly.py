@@ -19,7 +19,7 @@ from splitbrain.harness.campaigns.hunt.campaign import Hunt
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
 from splitbrain.harness.campaigns.runner import Campaign, announce, run_campaign
 from splitbrain.harness.campaigns.tally import CampaignResult
-from splitbrain.harness.cli import planning
+from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.cli.subject import allow_system_file
 from splitbrain.harness.interfaces.arguments import Parser, flag
 from splitbrain.harness.plan import Plan
@@ -47,49 +47,49 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """Run the night; returns 1 for findings that count, 2 if something proved nothing, else 0."""
-    given, rest = build_parser().parse_known_args(argv)
-    given.known = given.known or find_marks(given.file)
-    read_marks(given.known)  # refuse a broken file now, not after hours of runs
-    night = nightly.read_night(given.file)
+    args, rest = build_parser().parse_known_args(argv)
+    args.known = args.known or find_marks(args.file)
+    read_marks(args.known)  # refuse a broken file now, not after hours of runs
+    night = nightly.read_night(args.file)
     seed = nightly.first_seed(clock.utc_now().date())
-    configurations = parse_configurations(night, given.file.parent, rest, seed)
+    configurations = parse_configurations(night, args.file.parent, rest, seed)
     hunted = []
     for hunt in night.hunts:
-        hunted += parse_configurations(nightly.Night((hunt.plan,), plan=night.plan), given.file.parent, rest, seed)
+        hunted += parse_configurations(nightly.Night((hunt.plan,), plan=night.plan), args.file.parent, rest, seed)
     environments = {select(fields).plan.on for fields in [*configurations, *hunted]}
-    if len(environments) == 1 and given.executor is None:
+    if len(environments) == 1 and args.executor is None:
         enter_namespace(*environments)
     # Mistakes are refused now, not hours into the night.
-    shard = given.shard or WHOLE
+    shard = args.shard or WHOLE
     plans = [reopen(resolve(fields).plan, fields["options"]) for fields in configurations]
     hunts = [Hunt(fields, options, shard=shard) for fields, options in zip(hunted, night.hunts, strict=True)]
 
-    runs = nightly.NightCampaign(plans, night.runs, shard, given.store, hunts)
-    parts: list[tuple[Campaign, list[Plan], int | None]] = [(runs, plans, given.jobs)] if plans else []
-    parts += [(hunt, [hunt.swarm.plan], given.jobs or hunt.choose_jobs(given.executor)) for hunt in hunts]
-    results = _run_parts(parts, given)
+    runs = nightly.NightCampaign(plans, night.runs, shard, args.store, hunts)
+    parts: list[tuple[Campaign, list[Plan], int | None]] = [(runs, plans, args.jobs)] if plans else []
+    parts += [(hunt, [hunt.swarm.plan], args.jobs or hunt.choose_jobs(args.executor)) for hunt in hunts]
+    results = _run_parts(parts, args)
     last = results[-1]
     if not any(result.total.runs for result in results) or last.error is not None:
         return last.finish()
 
     made = [folder for result in results for folder in result.made]
     receipts = [campaign.receipt_folder.name_in_store for campaign, _, _ in parts if campaign.receipt_folder]
-    gaps = find_gaps(NightEvidence([read_job(given.store, [*receipts, *made])], is_one_shard=True))
-    kept = [Run(given.store / folder) for folder in made]
-    return last.finish(night_summary.finish_night(runs.night, kept, gaps, given))
+    gaps = find_gaps(NightEvidence([read_job(args.store, [*receipts, *made])], is_one_shard=True))
+    kept = [Run(args.store / folder) for folder in made]
+    return last.finish(night_summary.finish_night(runs.night, kept, gaps, args))
 
 
 def _run_parts(
-    parts: Sequence[tuple[Campaign, list[Plan], int | None]], given: argparse.Namespace
+    parts: Sequence[tuple[Campaign, list[Plan], int | None]], args: argparse.Namespace
 ) -> list[CampaignResult]:
     """Run campaigns one after another, each with its plans and its number of jobs, until one ends early."""
     results: list[CampaignResult] = []
     for campaign, plans, jobs in parts:
-        with open_workers(jobs, given.executor, plans) as workers:
+        with open_workers(jobs, args.executor, plans) as workers:
             if not results:  # a night that is killed must miss the parts that had not begun
                 for later, _, _ in parts[1:]:
-                    announce(later, given.store)
-            results.append(run_campaign(campaign, workers, given.store))
+                    announce(later, args.store)
+            results.append(run_campaign(campaign, workers, args.store))
         if not results[-1].is_complete:
             break
     return results
@@ -111,9 +111,9 @@ def parse_configurations(night: nightly.Night, folder: Path, words: Sequence[str
     for fields in nightly.list_configurations(night, seed):
         if system_files.is_file(fields.get("system", "")):
             fields["system"] = allow_system_file(folder / fields["system"])
-        given, completed = planning.parse_fields(words, fields)
+        args, completed = plan_arguments.parse_fields(words, fields)
         for name in _ONLY_FOR_RUN:
-            if getattr(given, name):
+            if getattr(args, name):
                 what = "a second file" if name == "plan" else flag(name)
                 raise UsageError(f"splitbrain nightly does not take {what}.")
         configurations.append(completed)

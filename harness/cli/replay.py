@@ -9,7 +9,7 @@ from typing import Final
 
 from splitbrain.harness.archive.store import default_store, open_run
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.cli.stored import find_latest, find_run
+from splitbrain.harness.cli.stored_runs import find_latest, find_run
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.shrink.replay import replay
@@ -31,20 +31,20 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """Replay; returns 0 if the run was identical, else 255."""
-    given = build_parser().parse_args(argv)
-    if given.trace and given.trace[0] not in ("text", "chrome"):
-        raise UsageError(f"The form of --trace must be text or chrome, not {given.trace[0]!r}.")
-    path = given.run or find_latest(given.store or default_store())
+    args = build_parser().parse_args(argv)
+    if args.trace and args.trace[0] not in ("text", "chrome"):
+        raise UsageError(f"The form of --trace must be text or chrome, not {args.trace[0]!r}.")
+    path = args.run or find_latest(args.store or default_store())
     run = open_run(find_run(path))
-    facts, trace = replay(run, given.trace[0] if given.trace else None)
-    if given.trace:
-        file = given.trace[1]
+    facts, trace = replay(run, args.trace[0] if args.trace else None)
+    if args.trace:
+        file = args.trace[1]
         try:
             Path(file).write_bytes(trace)
         except OSError as error:
             raise UsageError(f"{file}: the trace cannot be written: {error.strerror}.") from error
         facts["trace"] = file
-    if given.json:
+    if args.json:
         arguments.print_json(facts)
         return 0 if facts["same"] else 255
     lines = [f"{facts['outcome']}: {'the same run again' if facts['same'] else 'NOT the same run'}"]
@@ -55,7 +55,7 @@ def main(argv: Sequence[str]) -> int:
         lines.append(f"  {sign} {name:<8} {again}" + ("" if sign == "=" else f"  stored: {stored or '-'}"))
     if facts["first_difference"]:
         lines.append(f"  {facts['first_difference']}")
-    if given.trace:
+    if args.trace:
         lines.append(f"  trace    {facts['trace']}")
     sys.stdout.write("\n".join(lines) + "\n")
     return 0 if facts["same"] else 255

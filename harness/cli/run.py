@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
-from splitbrain.harness.cli import planning, run_options
+from splitbrain.harness.cli import plan_arguments, run_options
 from splitbrain.harness.cli.subject import Subject, find_subject
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.plan import Plan
@@ -38,32 +38,32 @@ def main(argv: Sequence[str]) -> int:
     if subject.scenarios:
         return _run_scenarios(subject)
 
-    given, fields = planning.parse_fields(argv)
-    if given.executor is None:  # a namespace has no route to a scheduler; each worker enters its own
+    args, fields = plan_arguments.parse_fields(argv)
+    if args.executor is None:  # a namespace has no route to a scheduler; each worker enters its own
         enter_namespace(select(fields).plan.on)
-    test = resolve(fields, base_image=given.base_image)
-    _check_combination(given, test)
-    planning.hint_at_time_limit(given, test.plan)
-    if given.dry:
+    test = resolve(fields, base_image=args.base_image)
+    _check_combination(args, test)
+    plan_arguments.hint_at_time_limit(args, test.plan)
+    if args.dry:
         # The plan comes first: it is worth seeing even on a machine that cannot run it.
         sys.stdout.write(test.plan.to_json().decode() + "\n")
         sys.stdout.flush()
         for line in test.build_environment().describe_source(test.system, test.plan.options):
             sys.stderr.write(f"{line}\n")
-    if given.executor is None:  # otherwise the runs are made on other machines
+    if args.executor is None:  # otherwise the runs are made on other machines
         require_available(test)
 
     from splitbrain.harness.archive.store import default_store
 
-    store = given.store or default_store()
+    store = args.store or default_store()
     _require_writable(store)
-    if given.dry:
+    if args.dry:
         return 0
-    if given.runs is not None:
-        from splitbrain.harness.cli.seeds import run_seeds
+    if args.runs is not None:
+        from splitbrain.harness.cli.run_seeds import run_seeds
 
-        return run_seeds(reopen(test.plan, fields["options"]), given.runs, given)
-    return _run_once(test, store, given)
+        return run_seeds(reopen(test.plan, fields["options"]), args.runs, args)
+    return _run_once(test, store, args)
 
 
 def _run_matrix(subject: Subject) -> int:
@@ -90,13 +90,13 @@ def _with_one_help(options: Sequence[str]) -> list[str]:
     return ["--help" if word == "--help-all" else word for word in options]
 
 
-def _check_combination(given: argparse.Namespace, test: Test) -> None:
-    if given.twice and not test.environment.is_simulated:
+def _check_combination(args: argparse.Namespace, test: Test) -> None:
+    if args.twice and not test.environment.is_simulated:
         raise PlanError("--twice needs the simulation, since other runs are never identical: add --on sim.")
-    if given.twice and given.runs is not None:
+    if args.twice and args.runs is not None:
         raise UsageError("--twice repeats a single run: leave out --runs.")
     for name in ("jobs", "executor", "shard"):
-        if getattr(given, name) is not None and given.runs is None:
+        if getattr(args, name) is not None and args.runs is None:
             raise UsageError(f"--{name} divides many runs: add --runs N, or --matrix.")
 
 
@@ -111,15 +111,15 @@ def _require_writable(store: Path) -> None:
         ) from error
 
 
-def _run_once(test: Test, store: Path, given: argparse.Namespace) -> int:
+def _run_once(test: Test, store: Path, args: argparse.Namespace) -> int:
     from splitbrain.harness.archive.marks import find_marks
-    from splitbrain.harness.cli.printing import print_result
+    from splitbrain.harness.cli.result_output import print_result
     from splitbrain.harness.runs import overview
 
-    kept = _run_and_keep(test, store, quiet=given.json, twice=given.twice)
-    print_result(kept.run, kept.result, kept.story, as_json=given.json)
-    if given.keep:
-        overview.prune(store, given.keep, find_marks(given.plan), [kept.run])
+    kept = _run_and_keep(test, store, quiet=args.json, twice=args.twice)
+    print_result(kept.run, kept.result, kept.story, as_json=args.json)
+    if args.keep:
+        overview.prune(store, args.keep, find_marks(args.plan), [kept.run])
     overview.refresh(store)
     return kept.result.exit_code
 

@@ -44,19 +44,19 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """Play them all; returns 0 if everything happened as written, 1 after a surprise, 2 if a run proves nothing."""
-    given = build_parser().parse_args(argv)
-    if given.executor is None:
-        enter_namespace(given.on)
+    args = build_parser().parse_args(argv)
+    if args.executor is None:
+        enter_namespace(args.on)
     cases = []
-    for path in given.files:
+    for path in args.files:
         scenario = read_scenario(path)
-        test = resolve_scenario(scenario, given.system, given.on)
-        if given.dry:
+        test = resolve_scenario(scenario, args.system, args.on)
+        if args.dry:
             sys.stdout.write(test.plan.to_json().decode() + "\n")
         cases.append(ScenarioCase(name=str(path), plan=test.plan, expect=Expect.MAY_BREAK, scenario=scenario))
-    if given.executor is None:
+    if args.executor is None:
         require_available(test)
-    if given.dry:
+    if args.dry:
         return 0
 
     descriptions: list[dict[str, Any]] = []
@@ -70,13 +70,13 @@ def main(argv: Sequence[str]) -> int:
             "run": str(result.run.path),
         }
         descriptions.append(description | asdict(played))
-        if not given.json:
+        if not args.json:
             _print_played(played, result.run.path)
 
-    campaign = ScenariosCampaign(cases, given.shard or WHOLE, on_played)
-    with open_workers(given.jobs, given.executor, [test.plan]) as workers:
-        result = run_campaign(campaign, workers, given.store or default_store())
-    if given.json:
+    campaign = ScenariosCampaign(cases, args.shard or WHOLE, on_played)
+    with open_workers(args.jobs, args.executor, [test.plan]) as workers:
+        result = run_campaign(campaign, workers, args.store or default_store())
+    if args.json:
         arguments.print_json(descriptions)
     elif result.total.runs > 1:
         as_told = sum(description["as_told"] for description in descriptions)

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Final
 from splitbrain.harness.archive.store import default_store, find_runs, latest_run, open_run
 from splitbrain.harness.base import system_files
 from splitbrain.harness.base.errors import UsageError
-from splitbrain.harness.cli.printing import print_result
+from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.runs.compare import read_side
 from splitbrain.harness.cli.runs.index import write_index
 from splitbrain.harness.cli.runs.listing import print_runs
-from splitbrain.harness.cli.stored import find_latest, find_run, read_hunt
+from splitbrain.harness.cli.stored_runs import find_latest, find_run, read_hunt
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.runs import checking, keep, overview, stories
@@ -66,26 +66,26 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """Show the run; returns 0 whatever its verdict is, or 255 if the viewer crashed."""
-    given = build_parser().parse_args(argv)
-    store = given.store or default_store()
-    path = given.run or find_latest(store)
+    args = build_parser().parse_args(argv)
+    store = args.store or default_store()
+    path = args.run or find_latest(store)
     if (path / "hunt").is_dir() and not find_runs(path):  # a store that has only hunts
         path = find_latest(path)
     if (hunt := read_hunt(path)) is not None:
-        if given.web or not (hunt.findings or given.format):
-            _show_hunt(hunt, web=given.web)
+        if args.web or not (hunt.findings or args.format):
+            _show_hunt(hunt, web=args.web)
             return 0
         path = find_run(path)
     if path.is_file():
-        _show_history(path, given.format, web=given.web)
+        _show_history(path, args.format, web=args.web)
     elif not (path / "plan.json").exists() and find_runs(path):
-        return _show_store(path, given.format, given.known, web=given.web)
-    elif given.web:
+        return _show_store(path, args.format, args.known, web=args.web)
+    elif args.web:
         sys.stdout.write(f"{open_page(path)}\n")
-    elif given.format or not _has_terminal():
-        _print_run(path, given.format or "terminal")
+    elif args.format or not _has_terminal():
+        _print_run(path, args.format or "terminal")
     else:
-        return _run_viewer(make_viewer(path, store, given.known))
+        return _run_viewer(make_viewer(path, store, args.known))
     return 0
 
 

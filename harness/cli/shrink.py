@@ -22,8 +22,8 @@ from splitbrain.harness.campaigns.reduction import (
     reduce_finding,
     shrink_simulated,
 )
-from splitbrain.harness.cli.printing import print_result
-from splitbrain.harness.cli.stored import find_latest, find_run
+from splitbrain.harness.cli.result_output import print_result
+from splitbrain.harness.cli.stored_runs import find_latest, find_run
 from splitbrain.harness.interfaces import arguments
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.environment_kind import environment_traits
@@ -72,27 +72,27 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """Shrink; returns 1, since the result is a violation."""
-    given = build_parser().parse_args(argv)
-    if given.bugs is not None:
-        return _shrink_bugs(given)
-    store = given.store or default_store()
+    args = build_parser().parse_args(argv)
+    if args.bugs is not None:
+        return _shrink_bugs(args)
+    store = args.store or default_store()
 
     def report(line: str) -> None:
-        if not given.json:
+        if not args.json:
             sys.stderr.write(f"  {line}\n")
 
-    source = find_run(given.run or find_latest(store))
+    source = find_run(args.run or find_latest(store))
     if source.is_file() and not _is_plan_of_real_run(source):
-        reduced = shrink_simulated(_resolve_file(source), store, given.time_limit, given.jobs, given.anomaly, report)
+        reduced = shrink_simulated(_resolve_file(source), store, args.time_limit, args.jobs, args.anomaly, report)
     else:
-        run = open_run(source.parent) if source.is_file() and source == given.run else _open_trusted(source)
-        plan = resolve(with_commands(run.plan(), arguments.given_options(given))).plan
+        run = open_run(source.parent) if source.is_file() and source == args.run else _open_trusted(source)
+        plan = resolve(with_commands(run.plan(), arguments.given_options(args))).plan
         reduced = reduce_finding(
-            run, plan, store, time_limit_s=given.time_limit, jobs=given.jobs, anomaly=given.anomaly, report=report
+            run, plan, store, time_limit_s=args.time_limit, jobs=args.jobs, anomaly=args.anomaly, report=report
         )
     if reduced.shrunk is None:
-        print_result(reduced.run, reduced.result, reduced.story, as_json=given.json)
-    elif given.json:
+        print_result(reduced.run, reduced.result, reduced.story, as_json=args.json)
+    elif args.json:
         arguments.print_json(msgspec.json.decode(reduced.run.read_optional("shrunk.json")))
     else:
         _print_listing(reduced, reduced.shrunk)
@@ -141,13 +141,13 @@ def _resolve_file(path: Path) -> Test:
     return resolve(fields)
 
 
-def _shrink_bugs(given: Any) -> int:
+def _shrink_bugs(args: Any) -> int:
     """Shrink the first failure of each bug, and print a table; returns 2 if one was not found, else 1."""
     sizes = ("operations", "faults", "clients", "nodes")
     bugs = planted_bugs.load()
     rows = []
-    table = MarkdownTable(("bug", "anomaly", *sizes, "runs", "seconds", "minimal"), quiet=given.json)
-    for name in bugs.choose(given.bugs):
+    table = MarkdownTable(("bug", "anomaly", *sizes, "runs", "seconds", "minimal"), quiet=args.json)
+    for name in bugs.choose(args.bugs):
         _, first = bugs.first_failure(name, 1, SEARCH_LIMIT)
         if first is None or first.exact is None:
             rows.append({"bug": name, "found": False})
@@ -155,7 +155,7 @@ def _shrink_bugs(given: Any) -> int:
             continue
         failing = execute_in_scratch(resolve(first.exact))
         wanted = choose_anomalies(failing.result)
-        shrunk, test = shrink_run(failing, wanted, given.time_limit or SIMULATED_LIMIT_S, given.jobs)
+        shrunk, test = shrink_run(failing, wanted, args.time_limit or SIMULATED_LIMIT_S, args.jobs)
         anomaly = find_wanted(execute_in_scratch(test), wanted)
         if anomaly is None:
             raise SplitbrainError(f"The shrunk plan of {name} failed a moment ago, but not now.")
@@ -164,7 +164,7 @@ def _shrink_bugs(given: Any) -> int:
         changes = (f"{facts['before'][size]} → {facts['after'][size]}" for size in sizes)
         minimal = "yes" if shrunk.is_minimal else "no"
         table.add(name, anomaly.name, *changes, shrunk.runs, facts["seconds"], minimal)
-    if given.json:
+    if args.json:
         arguments.print_json(rows)
     return 1 if all(row["found"] for row in rows) else 2
 

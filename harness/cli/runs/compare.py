@@ -35,15 +35,15 @@ def main(argv: Sequence[str]) -> int:
     from splitbrain.reports.comparison import compare
     from splitbrain.reports.terminal.comparison import print_comparison
 
-    given = build_parser().parse_args(argv)
-    folder = given.html.resolve().parent if given.html else Path()
-    comparison = compare(read_side(given.a, folder), read_side(given.b, folder))
+    args = build_parser().parse_args(argv)
+    folder = args.html.resolve().parent if args.html else Path()
+    comparison = compare(read_side(args.a, folder), read_side(args.b, folder))
     print_comparison(comparison)
-    if given.html:
+    if args.html:
         from splitbrain.reports.html.compare_page import render_comparison
 
-        pages.save_page(given.html, render_comparison(comparison))
-        sys.stdout.write(f"\n{given.html}\n")
+        pages.save_page(args.html, render_comparison(comparison))
+        sys.stdout.write(f"\n{args.html}\n")
     return 0
 
 

@@ -26,8 +26,8 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """Write the page and print its path; returns 0."""
-    given = build_parser().parse_args(argv)
-    page = write_index(given.store or default_store(), given.known, again=given.again)
+    args = build_parser().parse_args(argv)
+    page = write_index(args.store or default_store(), args.known, again=args.again)
     sys.stdout.write(f"{page}\n")
     return 0
 

@@ -33,10 +33,10 @@ def main(argv: Sequence[str]) -> int:
     from splitbrain.reports.text import format_count, sanitize
 
     parser = build_parser()
-    given = parser.parse_args(argv)
-    store = given.store or default_store()
-    if given.finding is None:
-        triaged = overview.triage_store(store, given.known)
+    args = parser.parse_args(argv)
+    store = args.store or default_store()
+    if args.finding is None:
+        triaged = overview.triage_store(store, args.known)
         if not triaged.findings:
             runs = sum(record.runs for record in triaged.records)
             sys.stderr.write(f"{store}: no findings in {format_count(runs, 'run')}.\n")
@@ -44,9 +44,9 @@ def main(argv: Sequence[str]) -> int:
             where = describe_place(finding)
             sys.stdout.write(f"{finding.id}  {finding.word:<10}  {sanitize(finding.headline)}  ({where})\n")
         return 0
-    if not given.reason:
+    if not args.reason:
         parser.error("why is it known? Say it in a few words after the finding")
-    mark = overview.mark_known(store, given.known, given.finding, given.reason, given.link)
+    mark = overview.mark_known(store, args.known, args.finding, args.reason, args.link)
     marked = sanitize(f"{mark.anomaly} of {mark.configuration}, {mark.fault}")
-    sys.stdout.write(f"{given.known}: {marked}, is known.\n")
+    sys.stdout.write(f"{args.known}: {marked}, is known.\n")
     return 0

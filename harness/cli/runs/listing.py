@@ -21,8 +21,8 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """Print the list; returns 0."""
-    given = build_parser().parse_args(argv)
-    print_runs(given.store or default_store())
+    args = build_parser().parse_args(argv)
+    print_runs(args.store or default_store())
     return 0
 
 

@@ -51,8 +51,8 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """Serve until Ctrl-C; returns 0."""
-    given = build_parser().parse_args(argv)
-    with make_server(given.store or default_store(), given.known, given.port) as server:
+    args = build_parser().parse_args(argv)
+    with make_server(args.store or default_store(), args.known, args.port) as server:
         sys.stdout.write(f"http://{HOST}:{server.server_port}/{server.token}/  (keep it private; Ctrl-C ends it)\n")
         sys.stdout.flush()
         try:
@@ -221,5 +221,5 @@ class _Handler(BaseHTTPRequestHandler):
         self.wfile.write(content)
 
 
-def _is_equal(given: str, token: str) -> bool:
-    return secrets.compare_digest(given.encode(), token.encode())
+def _is_equal(args: str, token: str) -> bool:
+    return secrets.compare_digest(args.encode(), token.encode())

@@ -31,14 +31,14 @@ def build_parser() -> Parser:
 
 def main(argv: Sequence[str]) -> int:
     """Merge and summarize; the exit code is that of `splitbrain nightly`, or of a shard if that is more urgent."""
-    given = build_parser().parse_args(argv)
+    args = build_parser().parse_args(argv)
     merged = merge_night(
-        given.store,
-        given.sources,
-        pipeline=given.pipeline,
-        expected_jobs=given.expect_jobs,
-        marks=read_marks(given.known),
-        only_new_fails=given.fail_on == "new",
+        args.store,
+        args.sources,
+        pipeline=args.pipeline,
+        expected_jobs=args.expect_jobs,
+        marks=read_marks(args.known),
+        only_new_fails=args.fail_on == "new",
     )
-    made = [Run(given.store / record.run) for record in merged.records]
-    return night_summary.finish_night(merged.night, made, merged.gaps, given)
+    made = [Run(args.store / record.run) for record in merged.records]
+    return night_summary.finish_night(merged.night, made, merged.gaps, args)

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 
-from splitbrain.harness.cli import planning
+from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.generator import clients, limit
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.product_protocol import members_at
@@ -25,7 +25,7 @@ SEND = [["send", "k0", 7]]
 
 
 def plan_of(*words):
-    return planning.parse(["--system", "kafka", *words])[1].plan
+    return plan_arguments.parse(["--system", "kafka", *words])[1].plan
 
 
 def message(offset, value=b"", error=None):
@@ -167,4 +167,4 @@ def test_the_drain_of_all_partitions_is_repeated_until_it_succeeds():
 def test_the_defaults_of_a_product_yield_to_options_and_are_repeated(words, target):
     plan = plan_of(*words)
     assert (plan.workload, plan.target) == ("kafka", target)
-    assert planning.parse(shlex.split(repeat_command(plan))[2:])[1].plan == plan
+    assert plan_arguments.parse(shlex.split(repeat_command(plan))[2:])[1].plan == plan

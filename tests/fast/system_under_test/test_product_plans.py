@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.harness.base.errors import PlanError
 from splitbrain.harness.campaigns.matrix import TableOptions, plan_of
-from splitbrain.harness.cli import planning
+from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.interfaces.matrix import Cell
 from splitbrain.harness.runs.resolve import Test, fill_in_options, select
 from splitbrain.harness.runs.suites import judged_guarantees
@@ -12,7 +12,7 @@ from splitbrain.reports.story.why import explain_promise
 
 
 def parts_of(arguments: str) -> Test:
-    return planning.parse(["--system", *arguments.split()])[1]
+    return plan_arguments.parse(["--system", *arguments.split()])[1]
 
 
 @pytest.mark.parametrize(
@@ -61,7 +61,9 @@ def test_every_workload_of_a_table_judges_one_of_its_promises(system: str) -> No
     ],
 )
 def test_documented_behaviour_gets_its_reason_and_is_no_bug(arguments: str, guarantee: str, reason: str) -> None:
-    selection = select(planning.parse_fields(["--system", *arguments.split()])[1])  # power faults need loop devices
+    selection = select(
+        plan_arguments.parse_fields(["--system", *arguments.split()])[1]
+    )  # power faults need loop devices
     explanation = explain_promise(
         selection.system.promises, fill_in_options(selection), selection.plan.nemesis, guarantee
     )

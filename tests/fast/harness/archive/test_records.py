@@ -31,9 +31,9 @@ def test_the_image_of_a_product_is_named_by_its_digest() -> None:
 
 @pytest.mark.parametrize(("replication", "promised"), [("async", False), ("quorum", True)])
 def test_the_system_says_whether_it_promises_what_broke(replication: str, promised: bool) -> None:
-    from splitbrain.harness.cli import planning
+    from splitbrain.harness.cli import plan_arguments
 
-    plan = planning.parse(["--replication", replication, "--seed", "1"])[1].plan
+    plan = plan_arguments.parse(["--replication", replication, "--seed", "1"])[1].plan
     assert is_promised(plan, ["partition"], "lost-write", ("durability",)) is promised
     assert is_promised(plan, ["partition"], "odd", ("no-such-guarantee",)) is None
 

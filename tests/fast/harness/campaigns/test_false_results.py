@@ -18,7 +18,7 @@ from splitbrain.harness.archive.receipts import Receipt
 from splitbrain.harness.campaigns import matrix
 from splitbrain.harness.campaigns.cases import CaseResult
 from splitbrain.harness.campaigns.hunt.rounds import Round
-from splitbrain.harness.cli import main, planning
+from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.runs.resolve import resolve, select
 from splitbrain.harness.testing import simulate
 from splitbrain.system_under_test.leader_follower.client import StoreClient
@@ -167,7 +167,7 @@ def test_a_missing_shard_is_in_the_reports_until_the_night_is_repeated(monkeypat
 
 def test_shards_without_a_seed_take_it_from_the_environment_if_they_can(monkeypatch):
     monkeypatch.setenv("SPLITBRAIN_SEED", "41")
-    assert planning.parse_fields(["--runs", "2", "--shard", "1/2"])[1]["seed"] == 41
+    assert plan_arguments.parse_fields(["--runs", "2", "--shard", "1/2"])[1]["seed"] == 41
 
 
 def receipt(number, day, campaign="a", **fields):

@@ -10,7 +10,7 @@ import pytest
 from splitbrain.harness.campaigns.known_anomalies.document import render_document
 from splitbrain.harness.campaigns.known_anomalies.entries import KnownAnomaly, read_entries
 from splitbrain.harness.campaigns.known_anomalies.results import Results
-from splitbrain.harness.cli import planning
+from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.faults.catalogue import validate_names
 from splitbrain.harness.plan import Plan
 from tests.support import ROOT
@@ -20,7 +20,7 @@ ENTRIES = read_entries()
 
 
 def plan_of(arguments: str) -> Plan:
-    given, parts = planning.parse(shlex.split(arguments))
+    given, parts = plan_arguments.parse(shlex.split(arguments))
     validate_names(parts.plan)
     assert given.seed is None
     assert parts.plan.on == "docker"

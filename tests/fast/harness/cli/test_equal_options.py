@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.campaigns import matrix
-from splitbrain.harness.cli import planning
+from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.interfaces.matrix import Cell
 from splitbrain.harness.interfaces.options import own_options
 from splitbrain.harness.products import Option
@@ -43,7 +43,7 @@ def parse_plan(monkeypatch: pytest.MonkeyPatch) -> Any:
         names = staticmethod(registry.names)
 
     monkeypatch.setattr(resolve, "registry", Registry)
-    return lambda words: planning.parse(["--system", "etcd", *shlex.split(words)])[1].plan
+    return lambda words: plan_arguments.parse(["--system", "etcd", *shlex.split(words)])[1].plan
 
 
 def test_each_owner_gets_its_own_value(parse_plan: Any) -> None:

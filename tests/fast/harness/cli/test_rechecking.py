@@ -8,7 +8,7 @@ import pytest
 from splitbrain.checkers.protocol import Budget
 from splitbrain.checkers.streaming.files import check_stream
 from splitbrain.harness.cli import main
-from splitbrain.harness.cli.printing import print_result
+from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.history import Header
 from splitbrain.harness.history.op import Op
 from splitbrain.harness.runs import stories

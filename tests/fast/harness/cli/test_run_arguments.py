@@ -12,7 +12,7 @@ import pytest
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.base.errors import InfrastructureError
-from splitbrain.harness.cli import main, planning, run, subject
+from splitbrain.harness.cli import main, plan_arguments, run, subject
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
 from splitbrain.harness.environments.local.environment import LocalEnvironment
 from splitbrain.harness.runs.repeat_command import format_value, repeat_command
@@ -82,7 +82,7 @@ def test_faults_means_nemesis(capsys: Output) -> None:
 
 
 def test_the_repeat_command_names_the_system_first() -> None:
-    plan = planning.parse(["etcd", "--seed", "1", "--read", "serializable"])[1].plan
+    plan = plan_arguments.parse(["etcd", "--seed", "1", "--read", "serializable"])[1].plan
     assert repeat_command(plan) == "splitbrain run etcd --on docker --seed 1 --nodes 3 --read serializable"
 
 

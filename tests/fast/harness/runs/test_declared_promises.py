@@ -11,7 +11,7 @@ import pytest
 
 from splitbrain.harness.archive.store import create_run
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.cli import planning
+from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.runs import judge, stories
 from splitbrain.harness.runs.promises import classify_anomalies, find_promised, find_untested_promises, may_kill_all
 from splitbrain.harness.runs.records import is_promised
@@ -22,7 +22,7 @@ OWN = "--on running --addresses 127.0.0.1:1 --client ask --nemesis none"
 
 
 def parse(arguments: str) -> Test:
-    return planning.parse([*shlex.split(arguments), "--seed", "1"])[1]
+    return plan_arguments.parse([*shlex.split(arguments), "--seed", "1"])[1]
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_a_setting_excuses_only_the_anomalies_that_it_explains(
 def test_transactions_are_judged_by_the_level_that_is_asked_for_or_else_promised(arguments: str, level: str) -> None:
     test = parse(arguments)
     assert test.workload.header(test.plan).level == level
-    assert planning.parse(shlex.split(repeat_command(test.plan))[2:])[1].plan == test.plan
+    assert plan_arguments.parse(shlex.split(repeat_command(test.plan))[2:])[1].plan == test.plan
 
 
 @pytest.mark.parametrize(

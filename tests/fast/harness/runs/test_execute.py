@@ -11,7 +11,7 @@ import pytest
 from splitbrain import Observer, Plan, execute, keep, resolve, run_plan
 from splitbrain.harness.archive import index
 from splitbrain.harness.base.errors import PlanError, SetupError
-from splitbrain.harness.cli import main, planning
+from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.history.op import FINAL_READS
 from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.finished import RunInterrupted
@@ -27,7 +27,9 @@ def test_fields_that_are_not_set_get_the_defaults_of_the_system_wherever_the_pla
 
     file = tmp_path / "plan.toml"
     file.write_text('system = "etcd-watch"\nseed = 1\n')
-    assert planning.parse([str(file)])[1].plan == planning.parse(["etcd-watch", "--seed", "1"])[1].plan == plan
+    assert (
+        plan_arguments.parse([str(file)])[1].plan == plan_arguments.parse(["etcd-watch", "--seed", "1"])[1].plan == plan
+    )
 
 
 def test_a_field_that_is_set_to_the_usual_default_stays_so():

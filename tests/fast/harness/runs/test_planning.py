@@ -5,7 +5,7 @@ import shlex
 import pytest
 
 from splitbrain.harness.base.errors import PlanError, SplitbrainError, UsageError
-from splitbrain.harness.cli import planning
+from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.interfaces.system import System
 from splitbrain.harness.plan import Plan, Thresholds
 from splitbrain.harness.runs.repeat_command import repeat_command
@@ -13,11 +13,11 @@ from splitbrain.harness.runs.resolve import require_available, resolve
 
 
 def plan_of(*argv):
-    return planning.parse(argv)[1].plan
+    return plan_arguments.parse(argv)[1].plan
 
 
 def parts_of(*argv):
-    return planning.parse(argv)[1]
+    return plan_arguments.parse(argv)[1]
 
 
 @pytest.mark.parametrize("argv", [[], ["--seed", "3"], ["--on", "docker"], ["--time-limit", "300"], ["--json"]])

@@ -21,7 +21,7 @@ from splitbrain.harness.base import output, shutdown
 from splitbrain.harness.campaigns.cases import Case
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.runner import run_campaign
-from splitbrain.harness.cli import main, planning
+from splitbrain.harness.cli import main, plan_arguments
 from splitbrain.harness.generator.steering import Steering
 from splitbrain.harness.products import own_server
 from splitbrain.harness.runs.execute import execute
@@ -62,7 +62,7 @@ class DiesOnce(Case[None]):
 
 
 def run_dying(tmp_path, *words):
-    _, test = planning.parse([*words, *SHORT.split()])
+    _, test = plan_arguments.parse([*words, *SHORT.split()])
     campaign = Listed([DiesOnce(name="a", plan=test.plan, has_died=tmp_path / "died")])
     with open_workers(1, None, []) as workers:
         code = run_campaign(campaign, workers, tmp_path / "store").finish()

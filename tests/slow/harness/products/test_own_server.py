@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.base.errors import SetupError, UsageError
-from splitbrain.harness.cli.planning import parse, parse_fields
+from splitbrain.harness.cli.plan_arguments import parse, parse_fields
 from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.products.client_programs import ProgramClient
 from splitbrain.harness.products.own_server import SYSTEM, fill_in

@@ -6,11 +6,11 @@ These tests start a process, open a socket or take long; the others are in tests
 import pytest
 
 from splitbrain.harness.base.errors import PlanError
-from splitbrain.harness.cli import planning
+from splitbrain.harness.cli import plan_arguments
 
 
 def parts_of(*argv):
-    return planning.parse(argv)[1]
+    return plan_arguments.parse(argv)[1]
 
 
 @pytest.mark.parametrize(

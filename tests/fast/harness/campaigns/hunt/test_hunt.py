@@ -19,7 +19,7 @@ from splitbrain.harness.campaigns.hunt.rounds import Broken, RoundFacts, describ
 from splitbrain.harness.campaigns.options import Shard
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main
-from splitbrain.harness.cli.stored import find_latest, find_run
+from splitbrain.harness.cli.stored_runs import find_latest, find_run
 from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.profile import Profile
 from splitbrain.harness.plan import Plan

@@ -22,23 +22,23 @@ from splitbrain.harness.runs import overview
 from splitbrain.harness.runs.records import read_story
 
 
-def run_seeds(plan: Plan, runs: int, given: argparse.Namespace) -> int:
+def run_seeds(plan: Plan, runs: int, args: argparse.Namespace) -> int:
     """Make the runs, and print a line for each and a summary; returns the campaign's exit code."""
-    store = given.store or default_store()
+    store = args.store or default_store()
     made: list[dict[str, Any]] = []
 
     def on_run(seed: int, result: CaseResult[None]) -> None:
         assert result.run is not None, "every run is kept"
-        if given.json or given.keep:
+        if args.json or args.keep:
             made.append({"seed": seed, "outcome": result.outcome, "reason": result.reason, "run": str(result.run.path)})
-        if not given.json:
+        if not args.json:
             _print_run(seed, result, result.run)
 
-    campaign = SeedsCampaign(plan, runs, given.shard or WHOLE, on_run, given.base_image)
-    with open_workers(given.jobs, given.executor, [plan]) as workers:
+    campaign = SeedsCampaign(plan, runs, args.shard or WHOLE, on_run, args.base_image)
+    with open_workers(args.jobs, args.executor, [plan]) as workers:
         result = run_campaign(campaign, workers, store)
     total = result.total
-    if given.json:
+    if args.json:
         print_json(
             {
                 "runs": total.runs,
@@ -56,8 +56,8 @@ def run_seeds(plan: Plan, runs: int, given: argparse.Namespace) -> int:
         )
     elif total.runs:
         sys.stdout.write(f"\n{total.describe()}\n")
-    if given.keep:
-        overview.prune(store, given.keep, find_marks(given.plan), [Run(Path(each["run"])) for each in made])
+    if args.keep:
+        overview.prune(store, args.keep, find_marks(args.plan), [Run(Path(each["run"])) for each in made])
         overview.refresh(store, after_batch=True)
     return result.finish()
 

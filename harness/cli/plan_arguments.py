@@ -26,8 +26,8 @@ from splitbrain.harness.runs.resolve import Test, resolve, select
 
 def parse(argv: Sequence[str], base: Fields | None = None) -> tuple[argparse.Namespace, Test]:
     """Like `parse_fields`, and resolve the plan."""
-    given, fields = parse_fields(argv, base)
-    return given, resolve(fields, base_image=given.base_image)
+    args, fields = parse_fields(argv, base)
+    return args, resolve(fields, base_image=args.base_image)
 
 
 def parse_fields(
@@ -75,26 +75,26 @@ def parse_fields(
         parser.exit()
     parser.prog = command
     parser.other_flags = [] if caller is None else caller.list_flags()
-    given = parser.parse_args(subject.options)
-    given.plan = subject.plan
+    args = parser.parse_args(subject.options)
+    args.plan = subject.plan
 
-    typed = _find_typed(given, FLAGS)
-    typed["options"] = arguments.given_options(given)
+    typed = _find_typed(args, FLAGS)
+    typed["options"] = arguments.given_options(args)
     if early.service and "service" in typed["options"]:
         # `--service a --service b` means both, not only the last.
         typed["options"]["service"] = ",".join(early.service)
-    bounds = _find_typed(given, [f"threshold:{name}" for name in THRESHOLDS])
+    bounds = _find_typed(args, [f"threshold:{name}" for name in THRESHOLDS])
     typed["thresholds"] = {name.removeprefix("threshold:"): bound for name, bound in bounds.items()}
     fields = merge_fields(fields, typed)
     _require_utf8(fields)
     if "seed" not in fields:
-        fields["seed"] = _choose_seed(is_shard=given.shard is not None)
-    return given, fields
+        fields["seed"] = _choose_seed(is_shard=args.shard is not None)
+    return args, fields
 
 
-def hint_at_time_limit(given: argparse.Namespace, plan: Plan) -> None:
+def hint_at_time_limit(args: argparse.Namespace, plan: Plan) -> None:
     """Tell a user who seems to take --duration for the length of the run."""
-    if given.duration_s is None or (plan.nemesis and plan.duration_s < plan.time_limit_s):
+    if args.duration_s is None or (plan.nemesis and plan.duration_s < plan.time_limit_s):
         return
     sys.stderr.write(
         f"hint: --duration is the length of one fault ({plan.duration_s:g} s);"
@@ -130,9 +130,9 @@ def _require_utf8(fields: Fields) -> None:
             raise UsageError(f"The value of {name} must be text in UTF-8, not {value!r}.")
 
 
-def _find_typed(given: argparse.Namespace, names: Iterable[str]) -> dict[str, Any]:
+def _find_typed(args: argparse.Namespace, names: Iterable[str]) -> dict[str, Any]:
     """The values of those arguments that the user typed."""
-    return {name: getattr(given, name) for name in names if getattr(given, name) is not None}
+    return {name: getattr(args, name) for name in names if getattr(args, name) is not None}
 
 
 def _choose_seed(*, is_shard: bool) -> int:
