@@ -5,7 +5,7 @@ with an older generation refuses the write, and steps down if it leads. So a cli
 one, even if that is cut off from all other nodes.
 
     >>> from random import Random
-    >>> from splitbrain.system_under_test.leader_follower.core.node import Configuration, Node
+    >>> from splitbrain.system_under_test.leader_follower.core.node import Configuration, StoreNode
     >>> state = StoreNode(Configuration("n1", ("n1", "n2", "n3")), Random(1)).state
     >>> refuses(state, Request((1, 1), "write", "x", 5, generation=state.generation + 1))
     True

@@ -7,7 +7,7 @@
   Otherwise the read falls back to `leader`, or is refused with "no-lease" under `async`.
 - `leader-local`: a leader answers at once, even if it was replaced without noticing it.
 - `follower`: any node answers at once from what it has applied, which may be arbitrarily stale.
-- `session`: as `follower`, once the node has applied the position in the client's token. OperationRefused with
+- `session`: as `follower`, once the node has applied the position in the client's token. Refused with
   "not-caught-up" after `wait_ms`.
 - `bounded`: as `follower`, if the node can prove that it has all writes acknowledged more than `max_lag_ms` ago
   (`rounds.py`); else refused with "too-stale". Under `async`, the bound covers only the writes of the leader that the

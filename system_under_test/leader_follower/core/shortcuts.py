@@ -4,7 +4,7 @@ A correct node decides a command when it applies the entry (`store.py`). These b
 the request arrives, and log the result. So they miss the entries that are still in flight.
 
 >>> from random import Random
->>> from splitbrain.system_under_test.leader_follower.core.node import Configuration, Node
+>>> from splitbrain.system_under_test.leader_follower.core.node import Configuration, StoreNode
 >>> state = StoreNode(Configuration("n1", ("n1",), bug="cas-outside-log"), Random(1)).state
 >>> rewrite_command(state, ["cas", "x", None, 6])    # x holds nothing yet
 ['write', 'x', 6]
