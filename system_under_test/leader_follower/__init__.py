@@ -1,27 +1,31 @@
-"""A small replicated key-value store after the Leader and Followers pattern. Each guarantee can be switched off.
+"""A small replicated key-value store that follows the Leader and Followers pattern. Each guarantee can be switched off.
 
-One node is the leader: it takes all writes, decides their order by appending them to its write-ahead log, and sends
-that log to the followers, who apply it in the same order and stand ready to be elected. How many followers must have an
-entry before the client is answered (`sync`, `async`, `quorum`), how leaders are chosen and how reads are served are
-options, so that the store can be run with its promises kept, and with each of them broken.
+One node is the leader. It takes all writes, orders them by appending them to its write-ahead log, and sends that log to
+the followers. They apply it in the same order, and elect a new leader if the old one fails. Options choose how many
+nodes must store a write before the client gets its answer, how leaders are elected, and how reads are served. So the
+store can run with its promises kept, or with any of them broken.
 
-Read the files in this order. They are in `core/` down to node.py, and most of the next two lines are in `server/`:
+By default the protocol is Raft, whose "term" is called a generation here. Comments cite two sources:
 
-    messages.py                    messages between nodes, events (input) and effects (output)
-    commands.py, objects.py, sessions.py, store.py                 the replicated state machine
-    log.py, state.py               the log, and all state of one node
-    roles.py, replication.py, writes.py, reads.py, forwarding.py   one file per concern
-    election.py, paxos.py, leading.py, transfer.py                 gaining and losing leadership
-    rounds.py, lease.py            what the answers of a majority prove, and for how long
-    membership.py, changes.py, autopilot.py    who belongs to the cluster
-    status.py                      the answer to a status request
-    node.py      the pure machine: `handle(event, now_ns) -> effects`; no input or output, no clock, no asyncio
-    wal.py, saved.py               what survives a crash
-    wire.py, requests.py, peers.py, server.py, __main__.py         the server around the state machine
-    client.py, connection.py, system.py, admin.py                  clients for the harness and for operators
+- "Raft paper": Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm (extended version), 2014.
+- "Raft thesis": Ongaro, Consensus: Bridging Theory and Practice, Stanford University, 2014.
 
-All but the last line is the server: it imports only the standard library (and, in `__main__`, three such modules of
-the harness), so that the folder runs in a container that has Python and nothing else, and on the simulated loop.
+Read `core/` in this order. The first five lines are the pattern, and the others refine it:
+
+    messages.py, node.py                     what a node receives and does: `handle(event, now_ns) -> effects`
+    log.py, state.py                         the log, and all state of one node
+    election.py, leading.py, roles.py        how a node becomes the leader, and how it steps down
+    writes.py, replication.py, answers.py    a write's way from the client into every log, and back
+    reads.py, rounds.py                      how a leader proves that it still leads before it serves a read
+    store.py, commands.py, objects.py        the state machine to which the log is applied
+    sessions.py, forwarding.py, fencing.py   retried writes, writes sent to followers, outdated leaders
+    lease.py, transfer.py, paxos.py          reads without messages, planned handover, another way to elect
+    snapshots.py                             how the log is kept short
+    membership.py, changes.py, autopilot.py  who belongs to the cluster
+
+`core/` does no input or output. `server/` connects it to sockets (server.py, peers.py, wire.py) and to a disk (wal.py,
+state_files.py). Both import only the standard library, so they run in a container that has nothing but Python, and in
+the simulation. client.py and system.py connect the store to the harness, and admin.py is a command for operators.
 
 Limits: the state is held in memory, and every snapshot saves all of it. The addresses of all future members must be
 known from the start.

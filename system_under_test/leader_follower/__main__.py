@@ -3,8 +3,8 @@
     python3 -m splitbrain.system_under_test.leader_follower --node n1 --data /var/lib/splitbrain --replication quorum \\
         --peers n1=10.0.0.1:7000,n2=10.0.0.2:7000,n3=10.0.0.3:7000
 
-`--peers` lists the whole cluster, in the same order everywhere. Ends with status 1 and one sentence on a damaged disk,
-a taken address or a bad option.
+`--peers` lists the whole cluster, in the same order everywhere. If the disk is damaged, the address is taken or an
+option is invalid, the node prints one sentence and exits with status 1.
 """
 
 from __future__ import annotations
@@ -45,18 +45,19 @@ class RealMachine:
 
 
 def parse_peers(text: str) -> dict[str, tuple[str, int]]:
-    """'n1=host:port,n2=...' as addresses by node, in that order; ValueError names the part that is wrong."""
+    """Parse "n1=host:port,n2=…" into addresses by node, in that order. Raises ValueError for an invalid part."""
     addresses: dict[str, tuple[str, int]] = {}
     for part in text.split(","):
         node, _, address = part.partition("=")
         host, _, port = address.rpartition(":")
-        if not node or not host or not port.isdigit() or not 0 < int(port) < 65536 or node in addresses:
+        is_valid_port = port.isdigit() and 0 < int(port) < 65536
+        if not node or not host or not is_valid_port or node in addresses:
             raise ValueError(f"--peers has {part!r}; expected NODE=HOST:PORT, each node once")
         addresses[node] = (host, int(port))
     return addresses
 
 
-def _parser() -> argparse.ArgumentParser:
+def _build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python3 -m splitbrain.system_under_test.leader_follower",
         description="One node of the leader-follower store.",
@@ -76,8 +77,8 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def main() -> int:
-    """Run until killed."""
-    arguments = vars(_parser().parse_args())
+    """Run the node until it is killed or fails, and return the exit status."""
+    arguments = vars(_build_parser().parse_args())
     for field in dataclasses.fields(Configuration):
         if isinstance(field.default, bool):
             arguments[field.name] = arguments[field.name] == "true"

@@ -19,44 +19,60 @@ from typing import Any
 from .connection import ask_once
 
 TIMEOUT_S = 5.0
+EXIT_OK = 0
+EXIT_REFUSED = 1
+EXIT_UNKNOWN = 2
 COMMANDS = ("status", "transfer", "add-node", "remove-node")
 HEADER = ("follower", "match", "lag", "lag ms", "heard ms ago", "member")
 
 
-def describe(status: dict[str, Any]) -> str:
+def format_status(status: dict[str, Any]) -> str:
     """Format a node's status as text."""
     lag = "unknown" if status["lag_ms"] is None else f"{status['lag_ms']} ms"
+    leader = status["leader"] or "unknown"
+    disk = "full" if status["disk_full"] else "takes data"
     lines = [
-        f"{status['role']} in generation {status['generation']}, leader {status['leader'] or 'unknown'}",
+        f"{status['role']} in generation {status['generation']}, leader {leader}",
         f"members {', '.join(status['members'])}",
         f"log to {status['last_index']}, durable to {status['durable_index']}, committed to {status['commit_index']}",
-        f"lag {lag}, lease for {status['lease_ms']} ms, disk {'full' if status['disk_full'] else 'takes data'}",
+        f"lag {lag}, lease for {status['lease_ms']} ms, disk {disk}",
     ]
     if status["transferring_to"]:
         lines.append(f"handing over to {status['transferring_to']}")
     if status["joining"]:
         lines.append(f"bringing {status['joining']} up to date")
-    rows = [HEADER] + [
-        (
-            name,
-            *(str(follower[field]) for field in ("match_index", "lag", "lag_ms", "heard_ms")),
-            str(follower["member"]).lower(),
-        )
-        for name, follower in sorted(status["followers"].items())
-    ]
-    widths = [max(len(row[column]) for row in rows) for column in range(len(HEADER))]
-    table = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
-    return "\n".join(lines + (table if status["followers"] else []))
+    if status["followers"]:
+        lines += _format_followers(status["followers"])
+    return "\n".join(lines)
 
 
-def conclude(command: str, answer: dict[str, Any] | None) -> tuple[str, int]:
-    """What to print, and the exit status."""
+def _format_followers(followers: dict[str, dict[str, Any]]) -> list[str]:
+    """Format a table with aligned columns, one line per follower."""
+    rows = [list(HEADER)]
+    for name, follower in sorted(followers.items()):
+        numbers = [str(follower[field]) for field in ("match_index", "lag", "lag_ms", "heard_ms")]
+        rows.append([name, *numbers, str(follower["member"]).lower()])
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    lines = []
+    for row in rows:
+        cells = [cell.ljust(width) for cell, width in zip(row, widths, strict=True)]
+        lines.append("  ".join(cells).rstrip())
+    return lines
+
+
+def interpret_answer(command: str, answer: dict[str, Any] | None) -> tuple[str, int]:
+    """Return the text to print and the exit status."""
     if answer is None:
-        return "no answer", 2
+        return "no answer", EXIT_UNKNOWN
     if answer["status"] == "ok":
-        return (describe(answer["value"]) if command == "status" else "done"), 0
-    hint = f"; the leader is {answer['leader']}" if answer.get("leader") else ""
-    return f"{answer['status']}: {answer['error']}{hint}", 2 if answer["status"] == "indeterminate" else 1
+        text = format_status(answer["value"]) if command == "status" else "done"
+        return text, EXIT_OK
+    text = f"{answer['status']}: {answer['error']}"
+    if answer.get("leader"):
+        text += f"; the leader is {answer['leader']}"
+    if answer["status"] == "indeterminate":
+        return text, EXIT_UNKNOWN
+    return text, EXIT_REFUSED
 
 
 def main() -> int:
@@ -67,16 +83,20 @@ def main() -> int:
     parser.add_argument("address", help="HOST:PORT of a node")
     parser.add_argument("command", choices=COMMANDS)
     parser.add_argument("node", nargs="?", help="the node to transfer to, add or remove")
-    given = parser.parse_args()
-    host, _, port = given.address.rpartition(":")
+    arguments = parser.parse_args()
+    host, _, port = arguments.address.rpartition(":")
     if not host or not port.isdigit():
-        parser.error(f"{given.address!r} is no address; wanted HOST:PORT")
-    if (given.node is None) != (given.command == "status"):
-        parser.error(f"{given.command} wants {'no node' if given.command == 'status' else 'a node'}")
-    request = {"f": given.command, "key": given.node}
-    text, code = conclude(given.command, asyncio.run(ask_once((host, int(port)), request, TIMEOUT_S)))
-    print(text)  # noqa: T201 - what the command is for
-    return code
+        parser.error(f"{arguments.address!r} is no address; wanted HOST:PORT")
+    if arguments.command == "status" and arguments.node is not None:
+        parser.error("status wants no node")
+    if arguments.command != "status" and arguments.node is None:
+        parser.error(f"{arguments.command} wants a node")
+
+    request = {"f": arguments.command, "key": arguments.node}
+    answer = asyncio.run(ask_once((host, int(port)), request, TIMEOUT_S))
+    text, exit_status = interpret_answer(arguments.command, answer)
+    print(text)  # noqa: T201 - the command's output
+    return exit_status
 
 
 if __name__ == "__main__":

@@ -26,16 +26,14 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class BugSetting:
-    """The workload, faults and options of a search. The buggy and the correct store use the same ones.
+    """The workload, faults and options with which to search for a bug. The correct store is run with the same ones.
+
+    The attributes are those of a plan, except:
 
     Attributes:
-        workload: its registered name; nodes: how many.
-        nemesis, target, partition, combine: as in a plan.
-        options: options of the store and the workload, by name.
-        world: simulation settings.
-        interval_s, duration_s: mean pause between faults, and mean length of one.
-        time_limit_s, quiet_s, rate, concurrency: as in a plan.
-        recovery_s_max: the longest that recovery from a fault may take; None: any.
+        options: Options of the store and the workload, as (name, value).
+        world: Settings of the simulation, as (name, value).
+        recovery_s_max: The longest that recovery from a fault may take; None if there is no limit.
     """
 
     workload: str = "register"
@@ -55,7 +53,7 @@ class BugSetting:
     recovery_s_max: float | None = None
 
     def as_fields(self) -> dict[str, Any]:
-        """The same as the fields of a plan."""
+        """Convert the setting to the fields of a plan."""
         fields = asdict(self)
         fields["options"] = dict(self.options)
         fields["world"] = dict(self.world)
@@ -63,7 +61,7 @@ class BugSetting:
         return fields
 
 
-_QUICK = (("heartbeat_ms", 20), ("election_timeout_ms", 100), ("wait_ms", 300))
+_FAST_FAILOVER = (("heartbeat_ms", 20), ("election_timeout_ms", 100), ("wait_ms", 300))
 """Fail-over in a fraction of a second, so that a short run sees several."""
 _LEASE = (("read", "lease"), ("lease", "monotonic"), ("lease_ms", 400))
 """Leases that are longer than an election takes."""
@@ -73,70 +71,85 @@ _CONTESTED = (("heartbeat_ms", 15), ("election_timeout_ms", 60), ("wait_ms", 300
 """Makes nodes that start together become candidates within milliseconds of each other."""
 
 
-def _rapid(workload: str, nemesis: tuple[str, ...], target: str = "leader", **others: Any) -> BugSetting:
-    """Short faults in quick succession, with quick fail-over."""
-    options = (*_QUICK, *others.pop("options", ()))
-    return BugSetting(workload=workload, nemesis=nemesis, target=target, options=options, **others)
+def _rapid_faults(*, options: tuple[tuple[str, str | int | bool], ...] = (), **fields: Any) -> BugSetting:
+    """Build a setting with short faults in quick succession, by default on the leader, and fast failover."""
+    fields.setdefault("target", "leader")
+    return BugSetting(options=(*_FAST_FAILOVER, *options), **fields)
 
 
 SETTINGS: dict[str, BugSetting] = {
-    "leader cut off": _rapid("register", ("partition",)),
-    "leader cut off, members replaced": _rapid("register", ("partition",), options=_AUTOPILOT),
-    "leader killed, busy": _rapid(
-        "register", ("kill",), options=(("keys", 1), ("write-once", 0)), rate=800.0, time_limit_s=2.5, duration_s=0.2
+    "leader cut off": _rapid_faults(workload="register", nemesis=("partition",)),
+    "leader cut off, members replaced": _rapid_faults(workload="register", nemesis=("partition",), options=_AUTOPILOT),
+    "leader killed, busy": _rapid_faults(
+        workload="register",
+        nemesis=("kill",),
+        options=(("keys", 1), ("write-once", 0)),
+        rate=800.0,
+        time_limit_s=2.5,
+        duration_s=0.2,
     ),
-    "cuts and kills": _rapid("register", ("partition", "kill"), "random", combine=True),
+    "cuts and kills": _rapid_faults(workload="register", nemesis=("partition", "kill"), target="random", combine=True),
     "contested elections": BugSetting(
         nemesis=("kill",), target="all", options=_CONTESTED, interval_s=0.15, duration_s=0.05, time_limit_s=4.0
     ),
-    "power cuts": _rapid("register", ("power",), "majority", duration_s=0.1),
+    "power cuts": _rapid_faults(workload="register", nemesis=("power",), target="majority", duration_s=0.1),
     "one key, no faults": BugSetting(
         nemesis=(), options=(("keys", 1),), rate=1500.0, concurrency=8, time_limit_s=0.5, quiet_s=0.3
     ),
-    "sessions": _rapid("session", ("partition", "kill"), "random", combine=True, options=(("read", "session"),)),
-    "sessions, leader cut off": _rapid("session", ("partition",), options=(("read", "session"),)),
-    "sessions, halves of five": _rapid(
-        "session", ("partition",), nodes=5, partition="halves", options=(("read", "session"),)
+    "sessions": _rapid_faults(
+        workload="session", nemesis=("partition", "kill"), target="random", combine=True, options=(("read", "session"),)
     ),
-    "leader cut off, hardly any load": _rapid(
-        "register",
-        ("partition",),
+    "sessions, leader cut off": _rapid_faults(
+        workload="session", nemesis=("partition",), options=(("read", "session"),)
+    ),
+    "sessions, halves of five": _rapid_faults(
+        workload="session", nemesis=("partition",), nodes=5, partition="halves", options=(("read", "session"),)
+    ),
+    "leader cut off, hardly any load": _rapid_faults(
+        workload="register",
+        nemesis=("partition",),
         options=(("keys", 1),),
         interval_s=0.01,
         duration_s=0.22,
         time_limit_s=20.0,
         rate=30.0,
     ),
-    "leader deaf or mute": _rapid("register", ("partition",), partition="one-way"),
-    "leader cut off and killed": _rapid("register", ("partition", "kill"), combine=True, concurrency=10),
-    "snapshots": _rapid("register", ("kill",), "majority", options=(("snapshot_entries", 10),), rate=300.0),
-    "sessions, snapshots": _rapid(
-        "session",
-        ("kill",),
-        "random",
+    "leader deaf or mute": _rapid_faults(workload="register", nemesis=("partition",), partition="one-way"),
+    "leader cut off and killed": _rapid_faults(
+        workload="register", nemesis=("partition", "kill"), combine=True, concurrency=10
+    ),
+    "snapshots": _rapid_faults(
+        workload="register", nemesis=("kill",), target="majority", options=(("snapshot_entries", 10),), rate=300.0
+    ),
+    "sessions, snapshots": _rapid_faults(
+        workload="session",
+        nemesis=("kill",),
+        target="random",
         options=(("snapshot_entries", 20), ("read", "session")),
         interval_s=0.1,
         duration_s=0.1,
         time_limit_s=4.0,
         rate=300.0,
     ),
-    "transactions": _rapid("txn", ("kill",), time_limit_s=2.0),
-    "leases": _rapid("register", ("partition",), options=_LEASE),
-    "leases, clocks": _rapid(
-        "register",
-        ("partition", "clock"),
-        "random",
+    "transactions": _rapid_faults(workload="txn", nemesis=("kill",), time_limit_s=2.0),
+    "leases": _rapid_faults(workload="register", nemesis=("partition",), options=_LEASE),
+    "leases, clocks": _rapid_faults(
+        workload="register",
+        nemesis=("partition", "clock"),
+        target="random",
         combine=True,
         options=(*_LEASE, ("lease_ms", 1000)),  # outlasts an election and a client's wait at the old leader
         duration_s=1.0,
         time_limit_s=8.0,
         rate=80.0,
     ),
-    "counters": _rapid("counter", ("kill",), rate=500.0, time_limit_s=2.0),
-    "counters retried": _rapid("counter", ("kill",), options=(("exactly_once", True),), time_limit_s=4.0),
-    "leader cut off now and then, one client": _rapid(
-        "register",
-        ("partition",),
+    "counters": _rapid_faults(workload="counter", nemesis=("kill",), rate=500.0, time_limit_s=2.0),
+    "counters retried": _rapid_faults(
+        workload="counter", nemesis=("kill",), options=(("exactly_once", True),), time_limit_s=4.0
+    ),
+    "leader cut off now and then, one client": _rapid_faults(
+        workload="register",
+        nemesis=("partition",),
         recovery_s_max=1.5,
         concurrency=1,
         interval_s=2.0,
@@ -145,17 +158,17 @@ SETTINGS: dict[str, BugSetting] = {
         quiet_s=0.5,
         rate=20.0,
     ),
-    "sets, disks that misread": _rapid(
-        "set",
-        ("kill",),
-        "all",
+    "sets, disks that misread": _rapid_faults(
+        workload="set",
+        nemesis=("kill",),
+        target="all",
         world=(("flipped_reads", 0.1),),
         interval_s=0.3,
         duration_s=0.05,
         time_limit_s=5.0,
     ),
-    "queues": _rapid("queue", ("kill",), rate=500.0, time_limit_s=2.0),
-    "locks": _rapid("lock", ("kill",), rate=300.0, time_limit_s=2.0),
+    "queues": _rapid_faults(workload="queue", nemesis=("kill",), rate=500.0, time_limit_s=2.0),
+    "locks": _rapid_faults(workload="lock", nemesis=("kill",), rate=300.0, time_limit_s=2.0),
 }
 
 
@@ -164,10 +177,10 @@ class Bug:
     """One planted bug.
 
     Attributes:
-        name: as given to `--bug`.
-        safeguard: one sentence: what is switched off.
-        made_by: the real system, and the report that describes the mistake.
-        setting: the entry of `SETTINGS` in which the bug must be found.
+        name: The value of `--bug`.
+        safeguard: One sentence that says what the store does wrong.
+        made_by: A real system that had this bug, and the report that describes it.
+        setting: The key of the entry in `SETTINGS` with which the bug must be found.
     """
 
     name: str
@@ -176,208 +189,232 @@ class Bug:
     setting: str
 
 
-_ALL = (
+_ALL_BUGS = (
     Bug(
-        "no-fencing",
-        "Followers accept entries from any leader, and a leader stays despite a newer one or a lost majority.",
-        "Redis Sentinel: a demoted master kept taking writes beside the new one (Jepsen, Redis, 2013)",
-        "leader cut off",
+        name="no-fencing",
+        safeguard=(
+            "Followers accept entries from any leader, and a leader stays despite a newer one or a lost majority."
+        ),
+        made_by="Redis Sentinel: a demoted master kept taking writes beside the new one (Jepsen, Redis, 2013)",
+        setting="leader cut off",
     ),
     Bug(
-        "apply-before-commit",
-        "A follower applies what it receives, and does not wait until the leader says that it is committed.",
-        "MongoDB: reads showed writes that were later rolled back (Jepsen, MongoDB stale reads, 2015)",
-        "sessions, halves of five",
+        name="apply-before-commit",
+        safeguard="A follower applies what it receives, and does not wait until the leader says that it is committed.",
+        made_by="MongoDB: reads showed writes that were later rolled back (Jepsen, MongoDB stale reads, 2015)",
+        setting="sessions, halves of five",
     ),
     Bug(
-        "reordered-apply",
-        "A follower that has several committed entries to apply applies the newest first.",
-        "MySQL: parallel appliers without slave_preserve_commit_order commit in another order than the source",
-        "sessions",
+        name="reordered-apply",
+        safeguard="A follower that has several committed entries to apply applies the newest first.",
+        made_by="MySQL: parallel appliers without slave_preserve_commit_order commit in another order than the source",
+        setting="sessions",
     ),
     Bug(
-        "divergent-tail-kept",
-        "A follower whose log disagrees with the leader's keeps its own entries.",
-        "Apache Kafka: replicas diverged after fail-over, truncating by high watermark only (KIP-101, 2016)",
-        "sessions, leader cut off",
+        name="divergent-tail-kept",
+        safeguard="A follower whose log disagrees with the leader's keeps its own entries.",
+        made_by="Apache Kafka: replicas diverged after fail-over, truncating by high watermark only (KIP-101, 2016)",
+        setting="sessions, leader cut off",
     ),
     Bug(
-        "ack-on-receive",
-        "A follower acknowledges entries when it receives them, before they are on its disk.",
-        "NATS JetStream: acknowledged before fsync, lost on coordinated power failure (Jepsen, NATS 2.12.1, 2025)",
-        "power cuts",
+        name="ack-on-receive",
+        safeguard="A follower acknowledges entries when it receives them, before they are on its disk.",
+        made_by=(
+            "NATS JetStream: acknowledged before fsync, lost on coordinated power failure (Jepsen, NATS 2.12.1, 2025)"
+        ),
+        setting="power cuts",
     ),
     Bug(
-        "minority-quorum",
-        "A majority is half of the nodes, rounded down.",
-        "akka-raft: quorum computed wrongly (Scott et al., Minimizing Faulty Executions, NSDI 2016)",
-        "contested elections",
+        name="minority-quorum",
+        safeguard="A majority is half of the nodes, rounded down.",
+        made_by="akka-raft: quorum computed wrongly (Scott et al., Minimizing Faulty Executions, NSDI 2016)",
+        setting="contested elections",
     ),
     Bug(
-        "no-up-to-date-check",
-        "A voter gives its vote to a candidate whose log lacks entries that its own has.",
-        "Apache Kafka: unclean election of a replica that was behind (Jepsen, Kafka, 2013)",
-        "cuts and kills",
+        name="no-up-to-date-check",
+        safeguard="A voter gives its vote to a candidate whose log lacks entries that its own has.",
+        made_by="Apache Kafka: unclean election of a replica that was behind (Jepsen, Kafka, 2013)",
+        setting="cuts and kills",
     ),
     Bug(
-        "longest-log-wins",
-        "A voter compares lengths of logs only, not the generations of their last entries.",
-        "MongoDB: protocol version 0 elected by newest timestamp, without terms (Jepsen, MongoDB 3.4.0-rc3, 2017)",
-        "leader cut off and killed",
+        name="longest-log-wins",
+        safeguard="A voter compares lengths of logs only, not the generations of their last entries.",
+        made_by=(
+            "MongoDB: protocol version 0 elected by newest timestamp, without terms (Jepsen, MongoDB 3.4.0-rc3, 2017)"
+        ),
+        setting="leader cut off and killed",
     ),
     Bug(
-        "votes-twice",
-        "A voter votes for every candidate that asks in a generation.",
-        "Zeebe: two leaders elected in one term (camunda issue 5356, 2020)",
-        "contested elections",
+        name="votes-twice",
+        safeguard="A voter votes for every candidate that asks in a generation.",
+        made_by="Zeebe: two leaders elected in one term (camunda issue 5356, 2020)",
+        setting="contested elections",
     ),
     Bug(
-        "vote-not-persisted",
-        "Generation and vote are not persisted, so a restarted node forgets them.",
-        "PySyncObj: term and vote were reset at every start, and logs diverged (PySyncObj pull request 202, 2026)",
-        "contested elections",
+        name="vote-not-persisted",
+        safeguard="Generation and vote are not persisted, so a restarted node forgets them.",
+        made_by=(
+            "PySyncObj: term and vote were reset at every start, and logs diverged (PySyncObj pull request 202, 2026)"
+        ),
+        setting="contested elections",
     ),
     Bug(
-        "trial-votes-counted",
-        "Answers to a trial election (pre-vote) that come late count as votes in the real one.",
-        "Canonical raft (dqlite): pre-vote results taken for votes (canonical/raft issue 196, 2021)",
-        "contested elections",
+        name="trial-votes-counted",
+        safeguard="Answers to a trial election (pre-vote) that come late count as votes in the real one.",
+        made_by="Canonical raft (dqlite): pre-vote results taken for votes (canonical/raft issue 196, 2021)",
+        setting="contested elections",
     ),
     Bug(
-        "old-generation-counted",
-        "A leader begins with no entry of its own, and commits an older leader's entries once a majority has them.",
-        "PySyncObj: entries of older terms committed by counting (PySyncObj issue 169, 2022)",
-        "leader cut off, hardly any load",
+        name="old-generation-counted",
+        safeguard=(
+            "A leader begins with no entry of its own, and commits an older leader's entries once a majority has them."
+        ),
+        made_by="PySyncObj: entries of older terms committed by counting (PySyncObj issue 169, 2022)",
+        setting="leader cut off, hardly any load",
     ),
     Bug(
-        "read-without-confirmation",
-        "A leader serves reads locally, without asking a majority, and keeps leading when no majority answers.",
-        "etcd and Consul: stale reads from a replaced leader (Jepsen, etcd and Consul, 2014)",
-        "leader cut off",
+        name="read-without-confirmation",
+        safeguard=(
+            "A leader serves reads locally, without asking a majority, and keeps leading when no majority answers."
+        ),
+        made_by="etcd and Consul: stale reads from a replaced leader (Jepsen, etcd and Consul, 2014)",
+        setting="leader cut off",
     ),
     Bug(
-        "read-before-own-entry",
-        "A new leader serves reads at once, before it has committed an entry of its own generation.",
-        "Consul: stale consistent reads while a new leader replays its log (consul issue 2644, 2017)",
-        "leader killed, busy",
+        name="read-before-own-entry",
+        safeguard="A new leader serves reads at once, before it has committed an entry of its own generation.",
+        made_by="Consul: stale consistent reads while a new leader replays its log (consul issue 2644, 2017)",
+        setting="leader killed, busy",
     ),
     Bug(
-        "token-ignored",
-        "A session read is served at once, whatever the session's token says.",
-        "MongoDB: causal sessions below majority concern broke session guarantees (Jepsen, MongoDB 3.6.4, 2018)",
-        "sessions",
+        name="token-ignored",
+        safeguard="A session read is served at once, whatever the session's token says.",
+        made_by=(
+            "MongoDB: causal sessions below majority concern broke session guarantees (Jepsen, MongoDB 3.6.4, 2018)"
+        ),
+        setting="sessions",
     ),
     Bug(
-        "token-without-generation",
-        "A session read waits only until the node's log is as long as its token says: no generation, nothing applied.",
-        "Apache Kafka: positions compared by offset, without leader epoch (KIP-320, 2018)",
-        "sessions",
+        name="token-without-generation",
+        safeguard=(
+            "A session read waits only until the node's log is as long as its token says: no generation,"
+            " nothing applied."
+        ),
+        made_by="Apache Kafka: positions compared by offset, without leader epoch (KIP-320, 2018)",
+        setting="sessions",
     ),
     Bug(
-        "stale-hints",
-        "A node names the first leader that it followed, whoever leads now, and clients follow such hints without end.",
-        "CockroachDB: hints to a leader that had crashed, followed in an endless loop (cockroach issue 3163, 2015)",
-        "leader cut off now and then, one client",
+        name="stale-hints",
+        safeguard=(
+            "A node names the first leader that it followed, whoever leads now,"
+            " and clients follow such hints without end."
+        ),
+        made_by=(
+            "CockroachDB: hints to a leader that had crashed, followed in an endless loop (cockroach issue 3163, 2015)"
+        ),
+        setting="leader cut off now and then, one client",
     ),
     Bug(
-        "cas-outside-log",
-        "The leader evaluates a compare-and-set when the request arrives, and logs a plain write.",
-        "MariaDB Galera: lost updates in a healthy cluster (Jepsen, MariaDB Galera Cluster 12.1.2, 2026)",
-        "one key, no faults",
+        name="cas-outside-log",
+        safeguard="The leader evaluates a compare-and-set when the request arrives, and logs a plain write.",
+        made_by="MariaDB Galera: lost updates in a healthy cluster (Jepsen, MariaDB Galera Cluster 12.1.2, 2026)",
+        setting="one key, no faults",
     ),
     Bug(
-        "doubt-told-as-refusal",
-        "A leader that steps down or times out reports a write as failed, although it is in the log.",
-        "Redis-Raft: writes reported as failed were seen later (Jepsen, Redis-Raft 1b3fbf6, 2020)",
-        "leader deaf or mute",
+        name="doubt-told-as-refusal",
+        safeguard="A leader that steps down or times out reports a write as failed, although it is in the log.",
+        made_by="Redis-Raft: writes reported as failed were seen later (Jepsen, Redis-Raft 1b3fbf6, 2020)",
+        setting="leader deaf or mute",
     ),
     Bug(
-        "ack-before-fsync",
-        "An entry counts as durable when it is written, before it is synced.",
-        "NATS JetStream: synced every two minutes, acknowledged at once (Jepsen, NATS 2.12.1, 2025)",
-        "power cuts",
+        name="ack-before-fsync",
+        safeguard="An entry counts as durable when it is written, before it is synced.",
+        made_by="NATS JetStream: synced every two minutes, acknowledged at once (Jepsen, NATS 2.12.1, 2025)",
+        setting="power cuts",
     ),
     Bug(
-        "torn-tail-accepted",
-        "A torn frame at the end of the log is not cut away, and new ones are written after it.",
-        "LevelDB: logs damaged by appends that a crash had torn (Pillai et al., All File Systems, OSDI 2014)",
-        "power cuts",
+        name="torn-tail-accepted",
+        safeguard="A torn frame at the end of the log is not cut away, and new ones are written after it.",
+        made_by="LevelDB: logs damaged by appends that a crash had torn (Pillai et al., All File Systems, OSDI 2014)",
+        setting="power cuts",
     ),
     Bug(
-        "checksum-ignored",
-        "A node that starts does not compare the checksums of its log and its snapshot.",
-        "Redis: damaged append-only files were loaded and sent to replicas (Ganesan et al., FAST 2017)",
-        "sets, disks that misread",
+        name="checksum-ignored",
+        safeguard="A node that starts does not compare the checksums of its log and its snapshot.",
+        made_by="Redis: damaged append-only files were loaded and sent to replicas (Ganesan et al., FAST 2017)",
+        setting="sets, disks that misread",
     ),
     Bug(
-        "increment-outside-log",
-        "The leader computes an increment when the request arrives, and logs the sum.",
-        "MariaDB Galera: increments lost in a healthy cluster (Jepsen, MariaDB Galera Cluster 12.1.2, 2026)",
-        "counters",
+        name="increment-outside-log",
+        safeguard="The leader computes an increment when the request arrives, and logs the sum.",
+        made_by="MariaDB Galera: increments lost in a healthy cluster (Jepsen, MariaDB Galera Cluster 12.1.2, 2026)",
+        setting="counters",
     ),
     Bug(
-        "duplicate-on-retry",
-        "Retried requests are not deduplicated, so they are applied again.",
-        "Apache Kafka: producers' retries appended twice before idempotent producers (KIP-98, 2016)",
-        "counters retried",
+        name="duplicate-on-retry",
+        safeguard="Retried requests are not deduplicated, so they are applied again.",
+        made_by="Apache Kafka: producers' retries appended twice before idempotent producers (KIP-98, 2016)",
+        setting="counters retried",
     ),
     Bug(
-        "dequeue-outside-log",
-        "The leader hands out the head of a queue when it is asked, before the entry that removes it is committed.",
-        "RabbitMQ: a queue's one message, used as a mutex, held by several (Jepsen, RabbitMQ, 2014)",
-        "queues",
+        name="dequeue-outside-log",
+        safeguard=(
+            "The leader hands out the head of a queue when it is asked, before the entry that removes it is committed."
+        ),
+        made_by="RabbitMQ: a queue's one message, used as a mutex, held by several (Jepsen, RabbitMQ, 2014)",
+        setting="queues",
     ),
     Bug(
-        "lock-released-by-other",
-        "Any client can release a lock, with any token.",
-        "Redis: locks deleted by clients that no longer held them (Redis documentation, distributed locks)",
-        "locks",
+        name="lock-released-by-other",
+        safeguard="Any client can release a lock, with any token.",
+        made_by="Redis: locks deleted by clients that no longer held them (Redis documentation, distributed locks)",
+        setting="locks",
     ),
     Bug(
-        "partial-transaction",
-        "The last key that a transaction wrote changes only after the next entry.",
-        "MongoDB: read skew, transactions seen in part (Jepsen, MongoDB 4.2.6, 2020)",
-        "transactions",
+        name="partial-transaction",
+        safeguard="The last key that a transaction wrote changes only after the next entry.",
+        made_by="MongoDB: read skew, transactions seen in part (Jepsen, MongoDB 4.2.6, 2020)",
+        setting="transactions",
     ),
     Bug(
-        "snapshot-loses-last-entry",
-        "A snapshot says that it holds one entry more than it does.",
-        "Redis-Raft: logs and snapshots that did not fit together (RedisLabs raft issue 49, 2021)",
-        "snapshots",
+        name="snapshot-loses-last-entry",
+        safeguard="A snapshot says that it holds one entry more than it does.",
+        made_by="Redis-Raft: logs and snapshots that did not fit together (RedisLabs raft issue 49, 2021)",
+        setting="snapshots",
     ),
     Bug(
-        "snapshot-wrong-generation",
-        "A node that loads a snapshot gives its last entry the node's current generation.",
-        "CCF: the index of a snapshot was given the term of the node that began with it (CCF issue 2648, 2021)",
-        "sessions, snapshots",
+        name="snapshot-wrong-generation",
+        safeguard="A node that loads a snapshot gives its last entry the node's current generation.",
+        made_by="CCF: the index of a snapshot was given the term of the node that began with it (CCF issue 2648, 2021)",
+        setting="sessions, snapshots",
     ),
     Bug(
-        "changes-overlap",
-        "A change of the membership is begun while another one is not committed.",
-        "Redis-Raft: several changes of the configuration under way at once (redisraft pull request 20, 2020)",
-        "leader cut off, members replaced",
+        name="changes-overlap",
+        safeguard="A change of the membership is begun while another one is not committed.",
+        made_by="Redis-Raft: several changes of the configuration under way at once (redisraft pull request 20, 2020)",
+        setting="leader cut off, members replaced",
     ),
     Bug(
-        "lease-too-long",
-        "A leader trusts its lease four times as long as its followers promised.",
-        "YugabyteDB: stale reads by a leader whose lease was over (yugabyte-db issue 16, 2018)",
-        "leases",
+        name="lease-too-long",
+        safeguard="A leader trusts its lease four times as long as its followers promised.",
+        made_by="YugabyteDB: stale reads by a leader whose lease was over (yugabyte-db issue 16, 2018)",
+        setting="leases",
     ),
     Bug(
-        "lease-on-wall-clock",
-        "Leases are measured on wall clocks, which jump.",
-        "TiKV: leader leases were not measured on a monotonic clock (tikv issue 964, 2016)",
-        "leases, clocks",
+        name="lease-on-wall-clock",
+        safeguard="Leases are measured on wall clocks, which jump.",
+        made_by="TiKV: leader leases were not measured on a monotonic clock (tikv issue 964, 2016)",
+        setting="leases, clocks",
     ),
     Bug(
-        "lease-not-honoured",
-        "Followers help to elect another leader although they promised the old one a lease.",
-        "Consul: a replaced leader could serve stale reads in its lease (consul issue 54, 2014)",
-        "leases",
+        name="lease-not-honoured",
+        safeguard="Followers help to elect another leader although they promised the old one a lease.",
+        made_by="Consul: a replaced leader could serve stale reads in its lease (consul issue 54, 2014)",
+        setting="leases",
     ),
 )
 
-BUGS: dict[str, Bug] = {bug.name: bug for bug in _ALL}
+BUGS: dict[str, Bug] = {bug.name: bug for bug in _ALL_BUGS}
 """Every planted bug by its name."""
 
 

@@ -2,15 +2,15 @@
 
 By default, it never retries a request that may have arrived. It maps answers to outcomes like this:
 
-    what came back                            a write, cas, ... is  a read is
-    ok                                        ok                    ok
-    mismatch (the cas was decided, not done)  fail, with current    -
-    failed (decided, not done: "empty", ...)  fail                  -
-    refused: nothing was done                 fail                  fail
-    no connection: nothing was sent           fail                  fail
-    indeterminate, or a malformed answer      info                  fail: it had no effect anyway
-    connection lost after sending             info                  fail
-    nothing, for longer than a node may wait  (the harness' deadline: info)  fail
+    answer                                       write, cas, …                     read
+    ok                                           ok                                ok
+    mismatch: the cas found another value        fail, with that value             -
+    failed: "empty", "held", …                   fail                              -
+    refused: the node did nothing                fail                              fail
+    no connection: nothing was sent              fail                              fail
+    indeterminate, or malformed                  info                              fail: it has no effect anyway
+    connection lost after sending                info                              fail
+    none for longer than a node may wait         info, at the harness' deadline    fail
 
 If a refusal names the leader, the client follows that hint, at most twice. This is safe because a refused request had
 no effect. After two hints, or a hint from an outdated generation, it moves on to the next node. With fencing, every
@@ -43,7 +43,7 @@ from splitbrain.harness.interfaces.protocols import Cluster
 from .connection import ClientConnection, ConnectionLost, Unreachable
 from .core.commands import ARGUMENTS
 from .core.fencing import FENCED
-from .core.messages import NOTHING, Version
+from .core.messages import NO_VERSION, Version
 from .core.reads import LEADER_MODES
 from .core.sessions import EXPIRED
 
@@ -51,7 +51,7 @@ REDIRECTS_MAX = 2
 CONNECT_TIMEOUT_S = 1.0
 READ_SLACK_S = 0.5
 """How much longer than a node's longest wait a read may take."""
-REPETITION_PAUSE_S = 0.05
+RETRY_PAUSE_S = 0.05
 REDIRECT_ERRORS = ("not-leader", FENCED)
 """Refusals after which the request may go to the leader instead."""
 RETURNS_VALUE = ("read", "increment", "txn", "dequeue", "acquire", "open")
@@ -64,8 +64,9 @@ class StoreClient:
     def __init__(self, cluster: Cluster, home: str, options: Mapping[str, Any]) -> None:
         self._cluster = cluster
         self._home = home
-        self._first = home
-        self._mode = str(options.get("read", "leader"))
+        self._first_node = home
+        """The node to ask while the leader is unknown."""
+        self._read_mode = str(options.get("read", "leader"))
         self._forward = bool(options.get("forward", False))
         self._exactly_once = bool(options.get("exactly_once", False))
         self._wait_s = int(options.get("wait_ms", 1000)) / 1000
@@ -74,28 +75,25 @@ class StoreClient:
         self._connections: dict[str, ClientConnection] = {}
         self._leader: str | None = None
         self._session: int | None = None
-        self._number = 0
+        self._sequence_number = 0
         self._generation = 0
-        self.token: Version = NOTHING
+        """The newest generation that any answer has shown."""
+        self.token: Version = NO_VERSION
 
     async def invoke(self, op: Op) -> Op:
-        if op.f == "contains":  # a read of the whole set, so that the read mode applies
-            read = await self.invoke(structs.replace(op, f="read"))
-            is_member = isinstance(read.value, list) and op.value in read.value
-            return structs.replace(read, f=op.f, value=is_member if read.type == "ok" else op.value)
+        if op.f == "contains":
+            return await self._check_contains(op)
         try:
             request = self._build_request(op)
         except ValueError as error:
             return op.fail(f"bad-request: {error}")
         now_s = asyncio.get_running_loop().time()
         if op.f == "read":
-            # A read is given up before the harness' deadline, which would make it indeterminate and retire the session.
-            return await self._ask_with_redirects(op, request, now_s + self._wait_s + READ_SLACK_S)
-        return await (
-            self._ask_exactly_once(op, request, now_s)
-            if self._exactly_once
-            else self._ask_with_redirects(op, request, None)
-        )
+            # Give up before the harness' deadline, which would make the read indeterminate and end the session.
+            return await self._ask_with_redirects(op, request, deadline=now_s + self._wait_s + READ_SLACK_S)
+        if self._exactly_once:
+            return await self._ask_exactly_once(op, request, now_s)
+        return await self._ask_with_redirects(op, request, deadline=None)
 
     async def close(self) -> None:
         """Drop every connection."""
@@ -103,40 +101,50 @@ class StoreClient:
             connection.close()
         self._connections.clear()
 
-    # ── asking ───────────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── sending requests ─────────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _check_contains(self, op: Op) -> Op:
+        """Read the whole set, so that the read mode applies, and look for the element in it."""
+        read = await self.invoke(structs.replace(op, f="read"))
+        if read.type != "ok":
+            return structs.replace(read, f=op.f, value=op.value)
+        is_member = isinstance(read.value, list) and op.value in read.value
+        return structs.replace(read, f=op.f, value=is_member)
 
     def _build_request(self, op: Op) -> dict[str, Any]:
-        if op.f != "read" and (op.f not in ARGUMENTS or op.f == "open"):
-            raise ValueError(f"this store has no operation {op.f!r}")
         request = {"f": op.f, "key": op.key}
-        if op.f != "read":
-            return {**request, "value": op.value}
-        if self._mode == "session":
-            request["token"] = self.token
-        return {**request, "mode": self._mode}
+        if op.f == "read":
+            if self._read_mode == "session":
+                request["token"] = self.token
+            request["mode"] = self._read_mode
+        elif op.f in ARGUMENTS and op.f != "open":
+            request["value"] = op.value
+        else:
+            raise ValueError(f"this store has no operation {op.f!r}")
+        return request
 
     async def _ask_with_redirects(self, op: Op, request: dict[str, Any], deadline: float | None) -> Op:
         """Send a request, following hints to the leader."""
         node = op.node or self._choose_node(op)
-        hops = 0
+        redirects = 0
         while True:
             answer = await self._ask(node, op, request, deadline)
             hint = self._take_leader_hint(answer, node)
             if hint is None:
                 return self._complete(op, answer)
-            if hops == REDIRECTS_MAX and not self._has_bug("stale-hints"):
+            if redirects == REDIRECTS_MAX and not self._has_bug("stale-hints"):
                 self._leader = None
-                self._rotate_first_node(self._first)
+                self._rotate_first_node(self._first_node)
                 return self._complete(op, answer)
             node = hint
-            hops = hops + 1
+            redirects += 1
 
     def _has_bug(self, name: str) -> bool:
         """Whether a planted bug is active. Some bugs have a part in the client."""
         return name in self._bugs
 
     async def _ask_exactly_once(self, op: Op, request: dict[str, Any], now_s: float) -> Op:
-        """Ask as part of a session, and repeat the request once if its outcome is indeterminate."""
+        """Send a request as part of a session, and retry it if its outcome is indeterminate."""
         first_deadline = now_s + self._wait_s
         retry_deadline = now_s + 2 * self._wait_s
         if self._session is None:
@@ -144,29 +152,34 @@ class StoreClient:
             if opened.type != "ok":
                 return op.fail(f"no-session: {opened.error}")
             self._session = opened.value
-            self._number = 0
-        self._number += 1
-        request = {**request, "session": [self._session, self._number]}
+            self._sequence_number = 0
+        self._sequence_number += 1
+        request = {**request, "session": [self._session, self._sequence_number]}
         answer = await self._ask_with_redirects(op, request, first_deadline)
-        return await self._retry(op, request, answer, retry_deadline) if answer.type == "info" else answer
+        if answer.type == "info":
+            return await self._retry(op, request, answer, retry_deadline)
+        return answer
 
-    async def _retry(self, op: Op, request: dict[str, Any], first: Op, end: float) -> Op:
-        """Repeat a request until the log decides it; otherwise return `first`, which is indeterminate."""
-        anywhere = structs.replace(op, node=None)
-        while asyncio.get_running_loop().time() < end:
-            answer = await self._ask_with_redirects(anywhere, request, end)
-            if answer.type == "info" or answer.version is not None:
+    async def _retry(self, op: Op, request: dict[str, Any], first_attempt: Op, deadline: float) -> Op:
+        """Repeat a request while nodes refuse it. If they all do, the outcome is that of the first attempt."""
+        for_any_node = structs.replace(op, node=None)
+        while asyncio.get_running_loop().time() < deadline:
+            answer = await self._ask_with_redirects(for_any_node, request, deadline)
+            is_decided = answer.version is not None  # only an applied entry has a version
+            if is_decided or answer.type == "info":
                 return answer
-            await asyncio.sleep(REPETITION_PAUSE_S)
-        return first
+            await asyncio.sleep(RETRY_PAUSE_S)
+        return first_attempt
 
     def _needs_leader(self, op: Op) -> bool:
-        return op.f != "read" or self._mode in LEADER_MODES
+        return op.f != "read" or self._read_mode in LEADER_MODES
 
     def _choose_node(self, op: Op) -> str:
         if not self._needs_leader(op):
             return self._home
-        return self._first if self._forward and op.f != "read" else self._leader or self._first
+        if self._forward and op.f != "read":
+            return self._first_node
+        return self._leader or self._first_node
 
     async def _ask(self, node: str, op: Op, request: dict[str, Any], deadline: float | None) -> dict[str, Any] | Op:
         """Return the node's answer, or the completed operation if no answer came."""
@@ -183,10 +196,10 @@ class StoreClient:
             return op.fail(f"unreachable: {node}")
         except ConnectionLost:
             self._give_up(node)
-            return _complete_indeterminate(op, f"connection-lost: {node}", None)
+            return _complete_indeterminate(op, f"connection-lost: {node}", node=None)
         except TimeoutError:
             self._give_up(node)
-            return _complete_indeterminate(op, f"timeout: {node}", None)
+            return _complete_indeterminate(op, f"timeout: {node}", node=None)
         except ValueError as error:
             return op.fail(f"bad-request: {error}")
 
@@ -203,9 +216,9 @@ class StoreClient:
 
     def _rotate_first_node(self, node: str) -> None:
         """If this node is the first to be asked for the leader, ask the next one from now on."""
-        if node == self._first:
+        if node == self._first_node:
             nodes = self._cluster.nodes
-            self._first = nodes[(nodes.index(node) + 1) % len(nodes)]
+            self._first_node = nodes[(nodes.index(node) + 1) % len(nodes)]
 
     def _disconnect(self, node: str) -> None:
         if self._leader == node:
@@ -214,20 +227,23 @@ class StoreClient:
         if connection is not None:
             connection.close()
 
-    # ── concluding ───────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── reading answers ──────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _take_leader_hint(self, answer: dict[str, Any] | Op, asked: str) -> str | None:
-        """The node to which the request should go instead, if it was refused for that."""
+    def _take_leader_hint(self, answer: dict[str, Any] | Op, asked_node: str) -> str | None:
+        """If the answer redirects the request, remember the leader that it names, and return it."""
         if isinstance(answer, Op) or answer.get("status") != "refused" or answer.get("error") not in REDIRECT_ERRORS:
             return None
         leader = answer.get("leader")
         generation = answer.get("generation")
-        generation = generation if type(generation) is int else 0
-        outdated = self._fences and generation < self._generation
-        self._leader = leader if leader in self._cluster.nodes and leader != asked and not outdated else None
+        if type(generation) is not int:
+            generation = 0
+        is_outdated = self._fences and generation < self._generation
         self._generation = max(self._generation, generation)
-        if self._leader is None:
-            self._rotate_first_node(asked)
+        if leader in self._cluster.nodes and leader != asked_node and not is_outdated:
+            self._leader = leader
+        else:
+            self._leader = None
+            self._rotate_first_node(asked_node)
         return self._leader
 
     def _complete(self, op: Op, answer: dict[str, Any] | Op) -> Op:
@@ -242,17 +258,22 @@ class StoreClient:
             except (TypeError, ValueError):
                 return _complete_indeterminate(op, "bad-answer", node)
         if status == "refused":
-            return op.fail(f"{error}: {answer['leader']}" if answer.get("leader") else error, node=node)
+            if answer.get("leader"):
+                error += f": {answer['leader']}"
+            return op.fail(error, node=node)
         if error == EXPIRED:
             self._session = None
-        return _complete_indeterminate(op, error if status == "indeterminate" else "bad-answer", node)
+        if status == "indeterminate":
+            return _complete_indeterminate(op, error, node)
+        return _complete_indeterminate(op, "bad-answer", node)
 
     def _complete_decided(self, op: Op, answer: dict[str, Any], node: str) -> Op:
         version = _parse_version(answer.get("version"))
         applied = _parse_version(answer.get("applied"))
-        sent = self.token if op.f == "read" and self._mode == "session" else None
+        sent_token = self.token if op.f == "read" and self._read_mode == "session" else None
         self.token = max(self.token, version, applied)
-        self._generation = max(self._generation, self.token[0])
+        token_generation, _ = self.token
+        self._generation = max(self._generation, token_generation)
         if self._needs_leader(op):
             self._leader = node
         if answer["status"] == "mismatch":
@@ -261,7 +282,7 @@ class StoreClient:
             return op.fail(str(answer.get("error")), version=version, node=node)
         if op.f == "read":
             read = op.ok(value=answer.get("value"), version=version, node=node)
-            return structs.replace(read, token=sent, applied=applied)
+            return structs.replace(read, token=sent_token, applied=applied)
         if op.f in RETURNS_VALUE:
             return op.ok(value=answer.get("value"), version=version, node=node)
         return op.ok(version=version, node=node)
@@ -269,7 +290,9 @@ class StoreClient:
 
 def _complete_indeterminate(op: Op, error: str, node: str | None) -> Op:
     """Complete as indeterminate; a read fails instead, because it had no effect anyway."""
-    return op.fail(error, node=node) if op.f == "read" else op.info(error, node=node)
+    if op.f == "read":
+        return op.fail(error, node=node)
+    return op.info(error, node=node)
 
 
 def _parse_version(value: Any) -> Version:

@@ -8,18 +8,18 @@ The options:
 - `replication`: who must store a write before it is committed and acknowledged: all nodes (`sync`), a majority
   (`quorum`) or only the leader (`async`).
 - `election`: `raft`, `paxos` (who leads a generation is decided by single-decree Paxos), or `none`: the first node
-  leads for ever.
+  leads forever.
 - `lease`: whether followers promise the leader not to elect another for `lease_ms`, on the clock named. The leader
   trusts that promise for a shorter time, so that it still holds if every clock is wrong by `drift_ppm`.
 - `read`: in which mode the clients of the harness read; see `reads.py`. `max_lag_ms` is for the mode `bounded`.
 - `members`: the initial members, comma-separated; the other nodes wait to be added. Empty: all.
-- `fencing`: whether replication messages of an older generation are refused, and writes of clients that know of a newer
-  one (`fencing.py`). Without it the entries of a replaced leader are taken, and two leaders overwrite each other.
+- `fencing`: whether a node refuses replication messages of an older generation, and writes of clients that know of a
+  newer one (`fencing.py`). Without it, followers accept a replaced leader's entries, which overwrite its successor's.
 - `fsync`: when the log is synced: before every acknowledgement (`always`), every `fsync_interval_ms` (`interval`), or
   whenever the operating system does it (`never`). Generation and vote are always synced, since elections need that.
 - `wait_ms`: how long a client's request may wait inside the node before it is refused.
 - `snapshot_entries`: applied entries between snapshots; 0: no snapshots. `segment_bytes`: size of a log segment.
-- `autopilot_ms`: how long a member may be silent before the leader itself removes it; 0: for ever (`autopilot.py`).
+- `autopilot_ms`: how long a member may be silent before the leader itself removes it; 0: no autopilot (`autopilot.py`).
 - `forward`: whether followers pass writes on to the leader instead of refusing them with its name (`forwarding.py`).
 - `exactly_once`: whether clients retry an indeterminate write. Nodes always deduplicate requests (`sessions.py`).
 - `bug`: comma-separated names of planted bugs (`bugs.py`).
@@ -139,7 +139,8 @@ class Configuration:
             ValueError: An option has an invalid value.
         """
         known = {field.name for field in fields(cls)} - {"name", "nodes"}
-        return cls(name, tuple(nodes), **{key: options[key] for key in sorted(known & set(options))})
+        server_options = {option: value for option, value in options.items() if option in known}
+        return cls(name, tuple(nodes), **server_options)
 
     @cached_property
     def bugs(self) -> frozenset[str]:
@@ -162,7 +163,7 @@ class Configuration:
 
     @cached_property
     def peers(self) -> tuple[str, ...]:
-        """The other nodes that there are addresses for, members or not."""
+        """All other nodes, whether they are members or not."""
         return tuple(node for node in self.nodes if node != self.name)
 
     @cached_property
@@ -172,17 +173,21 @@ class Configuration:
 
     def majority(self, members: int) -> int:
         """Return the size of a majority among this many members."""
-        return max(1, members // 2) if self.bug and self.has_bug("minority-quorum") else members // 2 + 1
+        if self.bug and self.has_bug("minority-quorum"):  # the first test saves a call on a hot path
+            return max(1, members // 2)
+        return members // 2 + 1
 
     def acknowledgements(self, members: int) -> int:
-        """How many of that many members, the leader included, must hold an entry before it is committed."""
+        """Return how many of this many members, including the leader, must store an entry to commit it."""
         if self.replication == "quorum":
             return self.majority(members)
-        return members if self.replication == "sync" else 1
+        if self.replication == "sync":
+            return members
+        return 1
 
     @cached_property
     def election_timeout_ns(self) -> int:
-        """Shortest silence after which a follower stands for election."""
+        """The shortest silence after which a follower starts an election."""
         return self.election_timeout_ms * MILLISECOND_NS
 
     @cached_property
@@ -197,7 +202,7 @@ class Configuration:
 
     @cached_property
     def autopilot_ns(self) -> int:
-        """Longest silence of a member before it is removed; 0: any."""
+        """How long a member may be silent before the leader removes it; 0 if there is no autopilot."""
         return self.autopilot_ms * MILLISECOND_NS
 
     @cached_property
@@ -213,10 +218,14 @@ class Configuration:
         most trusted / (1 - d): the second is never longer than the first. With a lease of 250 ms and clocks that are
         wrong by at most 1000 ppm, the leader trusts it for 249.5 ms.
         """
-        longer = 4 if self.has_bug("lease-too-long") else 1
-        return longer * self.lease_ns * (MILLION - self.drift_ppm) // (MILLION + self.drift_ppm)
+        lease_ns = self.lease_ns
+        if self.has_bug("lease-too-long"):
+            lease_ns *= 4
+        return lease_ns * (MILLION - self.drift_ppm) // (MILLION + self.drift_ppm)
 
     @cached_property
     def quorum_timeout_ns(self) -> int:
         """How long a leader goes on without hearing from a majority: during its lease no other node can be elected."""
-        return max(self.election_timeout_ns, *((self.lease_ns, self.trusted_lease_ns) if self.lease != "off" else (0,)))
+        if self.lease == "off":
+            return self.election_timeout_ns
+        return max(self.election_timeout_ns, self.lease_ns, self.trusted_lease_ns)

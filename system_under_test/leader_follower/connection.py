@@ -12,8 +12,8 @@ from typing import Any
 from .server.wire import BadFrame, Decoder, encode
 
 
-class Unreachable(Exception):  # noqa: N818 - it names what happened, and is read as such
-    """No connection: nothing was sent."""
+class Unreachable(Exception):  # noqa: N818 - the name says what happened
+    """The node refused the connection, or did not accept it in time. Nothing was sent."""
 
 
 class ConnectionLost(Exception):  # noqa: N818 - as above
@@ -28,11 +28,11 @@ class ClientConnection(asyncio.Protocol):
         self._last_id = 0
         self._answer: asyncio.Future[dict[str, Any]] | None = None
         self._transport: Any = None
-        self._lost = ""
+        self._lost_reason = ""
 
     @classmethod
     async def open(cls, address: tuple[str, int], timeout_s: float) -> ClientConnection:
-        """Connect; Unreachable when refused or too slow."""
+        """Connect to a node. Raises Unreachable if that fails or takes longer than `timeout_s`."""
         try:
             async with asyncio.timeout(timeout_s):
                 _, connection = await asyncio.get_running_loop().create_connection(cls, *address)
@@ -44,7 +44,7 @@ class ClientConnection(asyncio.Protocol):
 
     def is_open(self) -> bool:
         """Whether the connection is still open, as far as this side knows."""
-        return not self._lost and not self._transport.is_closing()
+        return not self._lost_reason and not self._transport.is_closing()
 
     async def ask(self, request: dict[str, Any], deadline: float | None = None) -> dict[str, Any]:
         """Send a request and return its answer. Late answers to earlier requests are ignored.
@@ -56,11 +56,13 @@ class ClientConnection(asyncio.Protocol):
         loop = asyncio.get_running_loop()
         self._last_id += 1
         self._transport.write(encode({"id": self._last_id, **request}))
-        if self._lost:
-            raise ConnectionLost(self._lost)
+        if self._lost_reason:
+            raise ConnectionLost(self._lost_reason)
         answer: asyncio.Future[dict[str, Any]] = loop.create_future()
         self._answer = answer
-        timer = None if deadline is None else loop.call_at(deadline, self._fail, TimeoutError())
+        timer = None
+        if deadline is not None:
+            timer = loop.call_at(deadline, self._fail, TimeoutError())
         try:
             return await answer
         finally:
@@ -72,7 +74,7 @@ class ClientConnection(asyncio.Protocol):
         """Close without waiting."""
         self._transport.abort()
 
-    # ── as a protocol ────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── asyncio.Protocol ─────────────────────────────────────────────────────────────────────────────────────────────
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = transport
@@ -81,22 +83,25 @@ class ClientConnection(asyncio.Protocol):
         try:
             answers = self._decoder.feed(data)
         except BadFrame as error:
-            self._lose(str(error))
+            self._on_lost(str(error))
             return
         for answer in answers:
-            waiting = self._answer
-            if isinstance(answer, dict) and answer.get("id") == self._last_id and waiting and not waiting.done():
-                waiting.set_result(answer)
+            is_for_last_request = isinstance(answer, dict) and answer.get("id") == self._last_id
+            if is_for_last_request and self._answer is not None and not self._answer.done():
+                self._answer.set_result(answer)
 
     def eof_received(self) -> None:
-        self._lose("connection closed")
+        self._on_lost("connection closed")
 
     def connection_lost(self, error: Exception | None) -> None:
-        self._lose(getattr(error, "strerror", None) or ("connection lost" if error else "connection closed"))
+        if error is None:
+            self._on_lost("connection closed")
+        else:
+            self._on_lost(getattr(error, "strerror", None) or "connection lost")
 
-    def _lose(self, why: str) -> None:
-        self._lost = self._lost or why
-        self._fail(ConnectionLost(self._lost))
+    def _on_lost(self, reason: str) -> None:
+        self._lost_reason = self._lost_reason or reason
+        self._fail(ConnectionLost(self._lost_reason))
 
     def _fail(self, error: Exception) -> None:
         if self._answer is not None and not self._answer.done():

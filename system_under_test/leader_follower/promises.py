@@ -1,7 +1,7 @@
-"""What the store promises, for each configuration, under each kind of fault; and what it does not.
+"""Which guarantees the store promises, for each configuration and each set of faults.
 
-A guarantee breaks for one of a few reasons, and each of them is a rule over the dimensions: the first rule that
-applies tells why the guarantee may break. If none applies it holds, and one run that breaks it is a bug.
+A guarantee can break for only a few reasons, which `RULES` lists. The first rule that applies explains why it may
+break. If no rule applies, the guarantee holds, and a single run that breaks it shows a bug.
 
     >>> weak = {"replication": "async", "election": "raft", "lease": "off", "read": "leader", "fsync": "always"}
     >>> PROMISES.promise(weak | {"fencing": True}, frozenset({"partition"}), "durability").holds
@@ -9,12 +9,13 @@ applies tells why the guarantee may break. If none applies it holds, and one run
     >>> PROMISES.promise(weak | {"fencing": True}, frozenset(), "durability").holds
     True
 
-Kinds of fault: `partition`, `kill` (the page cache survives), `power` (only what was synced survives, on any number of
-nodes, all included), `pause`, `clock` (the wall clock jumps). "May break" says that nothing in the design forbids it,
-not that it is likely.
+"May break" means that nothing in the design prevents it, not that it is likely.
 
-Guarantees: `linearizability`; `read-your-writes` and `monotonic-reads`, of one session that hops between nodes;
-`durability`: no acknowledged write is lost for good, whoever reads and how.
+The faults are `partition`, `pause`, `kill` (the page cache survives), `power` (only synced data survives, and all nodes
+may fail at once) and `clock` (the wall clock jumps).
+
+The guarantees are `linearizability`, `read-your-writes` and `monotonic-reads` (both for a session that moves between
+nodes), and `durability` (no acknowledged write is lost for good).
 """
 
 from __future__ import annotations
@@ -39,36 +40,36 @@ DIMENSIONS: Final[dict[str, tuple[Setting, ...]]] = {
     "fsync": ("always", "interval", "never"),
     "fencing": (True, False),
 }
-FAULTS: Final[tuple[Faults, ...]] = tuple(
-    frozenset(kinds.split("+")) if kinds else frozenset()
-    for kinds in (
-        "",
-        "partition",
-        "kill",
-        "power",
-        "pause",
-        "clock",
-        "partition+kill",
-        "partition+pause",
-        "partition+clock",
-        "pause+clock",
-        "pause+power",
-        "partition+kill+pause+power",
-        "partition+kill+pause+power+clock",
-    )
+FAULTS: Final[tuple[Faults, ...]] = (
+    frozenset(),
+    frozenset({"partition"}),
+    frozenset({"kill"}),
+    frozenset({"power"}),
+    frozenset({"pause"}),
+    frozenset({"clock"}),
+    frozenset({"partition", "kill"}),
+    frozenset({"partition", "pause"}),
+    frozenset({"partition", "clock"}),
+    frozenset({"pause", "clock"}),
+    frozenset({"pause", "power"}),
+    frozenset({"partition", "kill", "pause", "power"}),
+    frozenset({"partition", "kill", "pause", "power", "clock"}),
 )
 GUARANTEES: Final = ("linearizability", "durability", "read-your-writes", "monotonic-reads")
 WORKLOADS: Final = ("register", "session")
 
 FAILOVER_FAULTS: Final = frozenset({"partition", "kill", "power", "pause"})
 """The faults that can silence a leader, so that another is elected."""
-READS: Final = frozenset(GUARANTEES) - {"durability"}
+READ_GUARANTEES: Final = frozenset(GUARANTEES) - {"durability"}
 """The guarantees that a read alone can break."""
 
 
 @dataclass(frozen=True)
 class Rule:
-    """A condition under which a guarantee may break, and the reason. It loses writes if it applies to durability."""
+    """A reason why a guarantee may break. `applies` takes the store's options, the faults and the guarantee.
+
+    A rule that applies to "durability" is one under which writes are lost.
+    """
 
     applies: Callable[[Switches, Faults, str], bool]
     reason: str
@@ -84,7 +85,7 @@ def _may_fail_over(switches: Switches, faults: Faults) -> bool:
 
 
 def _reads_by(mode: str) -> Callable[[Switches, Faults, str], bool]:
-    return lambda switches, _, guarantee: switches["read"] == mode and guarantee in READS
+    return lambda switches, _, guarantee: switches["read"] == mode and guarantee in READ_GUARANTEES
 
 
 RULES: Final = (
@@ -112,13 +113,13 @@ RULES: Final = (
     ),
     Rule(
         lambda switches, faults, guarantee: (
-            switches["read"] == "leader-local" and guarantee in READS and _may_fail_over(switches, faults)
+            switches["read"] == "leader-local" and guarantee in READ_GUARANTEES and _may_fail_over(switches, faults)
         ),
         "a leader that does not know that it was replaced answers from old data",
     ),
     Rule(
         lambda switches, faults, guarantee: (
-            switches["read"] == "leader-local" and guarantee in READS and bool(faults & {"kill", "power"})
+            switches["read"] == "leader-local" and guarantee in READ_GUARANTEES and bool(faults & {"kill", "power"})
         ),
         "a leader that has just started answers before it knows what was committed",
     ),
@@ -126,7 +127,7 @@ RULES: Final = (
         lambda switches, faults, guarantee: (
             switches["read"] == "lease"
             and switches["lease"] == "wall"
-            and guarantee in READS
+            and guarantee in READ_GUARANTEES
             and "clock" in faults
             and _may_fail_over(switches, faults)
         ),
@@ -155,7 +156,7 @@ class StorePromises:
         return True
 
     def level(self, configuration: Switches) -> str:
-        """A transaction is one entry of the log."""
+        """Transactions are strictly serializable, because each is a single entry of the log."""
         return "strict-serializable"
 
     def promise(self, configuration: Switches, faults: Faults, guarantee: str, anomaly: str = "") -> Promise:
@@ -168,10 +169,10 @@ class StorePromises:
 
 def _explain_guarantee(switches: Switches, guarantee: str) -> str:
     """Explain why a guarantee holds. This assumes that no rule applies."""
-    kept = _explain_durability(switches)
+    durability_reason = _explain_durability(switches)
     if guarantee == "durability":
-        return kept
-    return f"{_explain_reads(switches)}; {kept}"
+        return durability_reason
+    return f"{_explain_reads(switches)}; {durability_reason}"
 
 
 def _explain_durability(switches: Switches) -> str:

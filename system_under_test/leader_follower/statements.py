@@ -1,19 +1,21 @@
-"""The statements of the Leader and Followers pattern, each with the runs that show it.
+"""The claims of the Leader and Followers pattern, each with the runs that demonstrate it.
 
-A scenario is a named row of `splitbrain run leader-follower --matrix`; a statement compares figures of a few of
-them. The
-settings of each scenario are those that show it best: a fixed leader and one paused follower for "one slow node blocks
-the cluster", a leader that is cut off again and again for "loses acknowledged writes on failover".
+A scenario is a named row of `splitbrain run leader-follower --matrix`, and a statement compares the figures of a few
+rows. Each scenario has the settings that show its effect best: a fixed leader and one paused follower for "one slow
+node blocks the cluster", or a leader that is cut off again and again for "failover loses acknowledged writes".
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from splitbrain.harness.interfaces.matrix.figures import Figures
 from splitbrain.harness.interfaces.matrix.promise import NamedRow, Statement
 from splitbrain.harness.plan import Setting
+
+Judge = Callable[[Mapping[str, Figures]], tuple[bool, str]]
+"""Takes the figures of each row by its name. Returns whether they show the statement, and the evidence in words."""
 
 SAFE: Final[dict[str, Setting]] = {
     "replication": "quorum",
@@ -26,12 +28,12 @@ SAFE: Final[dict[str, Setting]] = {
 """The default configuration, which each scenario modifies."""
 MODES: Final = ("sync", "quorum", "async")
 BLOCKED_SHARE: Final = 0.2
-"""Below this share of its usual rate of writes, a cluster counts as blocked; above its complement it does not."""
+"""A cluster is blocked if its write rate falls below this share, and unaffected if it falls by less than this share."""
 
 _FAILOVER: Final[dict[str, Any]] = {"target": "leader", "interval_s": 0.7, "duration_s": 0.9}
 _SPACED_FAILOVER: Final[dict[str, Any]] = {**_FAILOVER, "interval_s": 2.0, "time_limit_s": 9.0}
 """Synchronous replication serves nobody during a cut, so it needs time between the cuts to acknowledge writes."""
-_REPLACED: Final[dict[str, Any]] = {
+_FREQUENT_FAILOVER: Final[dict[str, Any]] = {
     "target": "leader",
     "nodes": 3,
     "interval_s": 0.3,
@@ -40,8 +42,8 @@ _REPLACED: Final[dict[str, Any]] = {
     "rate": 400.0,
 }
 """Many failovers and many reads, because an old leader serves stale data only briefly before it steps down."""
-_SLOW: Final[dict[str, Any]] = {"target": "n3", "interval_s": 0.7, "duration_s": 0.9}
-_RIVALS: Final[dict[str, Any]] = {
+_SLOW_FOLLOWER: Final[dict[str, Any]] = {"target": "n3", "interval_s": 0.7, "duration_s": 0.9}
+_RIVAL_LEADERS: Final[dict[str, Any]] = {
     "target": "leader",
     "interval_s": 2.0,
     "duration_s": 0.9,
@@ -49,7 +51,7 @@ _RIVALS: Final[dict[str, Any]] = {
     "time_limit_s": 9.0,
 }
 """The timeout is so short that some clients abandon the old leader and find the new one."""
-_SET_CLOCKS: Final[dict[str, Any]] = {
+_CLOCK_JUMPS: Final[dict[str, Any]] = {
     "target": "followers",
     "interval_s": 0.5,
     "duration_s": 1.2,
@@ -57,99 +59,118 @@ _SET_CLOCKS: Final[dict[str, Any]] = {
     "time_limit_s": 15.0,
 }
 """The followers are cut off and their clocks jump ahead, so their promises expire before the leader's lease."""
-_LAG: Final[dict[str, Any]] = {"target": "random", "interval_s": 0.7, "duration_s": 0.9}
+_RANDOM_CUTS: Final[dict[str, Any]] = {"target": "random", "interval_s": 0.7, "duration_s": 0.9}
 
 
-def _with(**switches: Setting) -> dict[str, Setting]:
+def _safe_except(**switches: Setting) -> dict[str, Setting]:
     return {**SAFE, **switches}
 
 
-SCENARIOS: Final = (
-    *(
-        NamedRow(name=f"{mode} at rest", workload="register", configuration=_with(replication=mode, election="none"))
-        for mode in MODES
-    ),
-    *(
-        NamedRow(
-            name=f"{mode} with one node paused",
-            workload="register",
-            configuration=_with(replication=mode, election="none"),
-            faults=("pause",),
-            settings=_SLOW,
+def _build_replication_rows() -> list[NamedRow]:
+    """Compare the replication modes: without faults, with a slow follower, and during failover."""
+    rows = []
+    for mode in MODES:
+        fixed_leader = _safe_except(replication=mode, election="none")
+        rows.append(NamedRow(name=f"{mode} at rest", workload="register", configuration=fixed_leader))
+    for mode in MODES:
+        rows.append(
+            NamedRow(
+                name=f"{mode} with one node paused",
+                workload="register",
+                configuration=_safe_except(replication=mode, election="none"),
+                faults=("pause",),
+                settings=_SLOW_FOLLOWER,
+            )
         )
-        for mode in MODES
-    ),
-    *(
-        NamedRow(
-            name=f"{mode} with the leader cut off",
-            workload="register",
-            configuration=_with(replication=mode),
-            faults=("partition",),
-            settings=_SPACED_FAILOVER if mode == "sync" else _FAILOVER,
-            docker=mode != "sync",
+    for mode in MODES:
+        settings = _SPACED_FAILOVER if mode == "sync" else _FAILOVER
+        rows.append(
+            NamedRow(
+                name=f"{mode} with the leader cut off",
+                workload="register",
+                configuration=_safe_except(replication=mode),
+                faults=("partition",),
+                settings=settings,
+                docker=mode != "sync",
+            )
         )
-        for mode in MODES
-    ),
-    NamedRow(
-        name="quorum with a minority killed",
-        workload="register",
-        configuration=_with(),
-        faults=("kill",),
-        settings={"target": "minority", "nodes": 5, "interval_s": 0.7, "duration_s": 0.9},
-        docker=True,
-    ),
-    *(
+    rows.append(
         NamedRow(
-            name=f"{read} reads",
-            workload="session",
-            configuration=_with(read=read),
-            faults=("partition",),
-            settings=_LAG,
+            name="quorum with a minority killed",
+            workload="register",
+            configuration=_safe_except(),
+            faults=("kill",),
+            settings={"target": "minority", "nodes": 5, "interval_s": 0.7, "duration_s": 0.9},
             docker=True,
         )
-        for read in ("follower", "session")
-    ),
-    *(
-        NamedRow(
-            name=f"{read} reads of a leader cut off",
-            workload="register",
-            configuration=_with(read=read),
-            faults=("partition",),
-            settings=_REPLACED,
-        )
-        for read in ("leader", "leader-local")
-    ),
-    *(
-        NamedRow(
-            name=f"lease on the {clock} clock",
-            workload="register",
-            configuration=_with(read="lease", lease=clock),
-            faults=("clock", "partition"),
-            settings=_SET_CLOCKS,
-            options={"lease_ms": 1500},
-        )
-        for clock in ("monotonic", "wall")
-    ),
-    *(
-        NamedRow(
-            name=f"two leaders {word} fencing",
-            workload="register",
-            configuration=_with(replication="async", fencing=word == "with"),
-            faults=("partition",),
-            settings=_RIVALS,
-        )
-        for word in ("with", "without")
-    ),
-    *(
-        NamedRow(
-            name=f"power loss with fsync {policy}",
-            workload="register",
-            configuration=_with(fsync=policy),
-            faults=("power",),
-            settings={"target": "all", "interval_s": 0.7, "duration_s": 0.7},
-        )
-        for policy in ("always", "never")
-    ),
+    )
+    return rows
+
+
+def _build_follower_read_row(read: str) -> NamedRow:
+    return NamedRow(
+        name=f"{read} reads",
+        workload="session",
+        configuration=_safe_except(read=read),
+        faults=("partition",),
+        settings=_RANDOM_CUTS,
+        docker=True,
+    )
+
+
+def _build_leader_read_row(read: str) -> NamedRow:
+    return NamedRow(
+        name=f"{read} reads of a leader cut off",
+        workload="register",
+        configuration=_safe_except(read=read),
+        faults=("partition",),
+        settings=_FREQUENT_FAILOVER,
+    )
+
+
+def _build_lease_row(clock: str) -> NamedRow:
+    return NamedRow(
+        name=f"lease on the {clock} clock",
+        workload="register",
+        configuration=_safe_except(read="lease", lease=clock),
+        faults=("clock", "partition"),
+        settings=_CLOCK_JUMPS,
+        options={"lease_ms": 1500},
+    )
+
+
+def _build_fencing_row(name: str, *, fencing: bool) -> NamedRow:
+    return NamedRow(
+        name=name,
+        workload="register",
+        configuration=_safe_except(replication="async", fencing=fencing),
+        faults=("partition",),
+        settings=_RIVAL_LEADERS,
+    )
+
+
+def _build_power_loss_row(fsync: str) -> NamedRow:
+    return NamedRow(
+        name=f"power loss with fsync {fsync}",
+        workload="register",
+        configuration=_safe_except(fsync=fsync),
+        faults=("power",),
+        settings={"target": "all", "interval_s": 0.7, "duration_s": 0.7},
+    )
+
+
+SCENARIOS: Final = (
+    *_build_replication_rows(),
+    _build_follower_read_row("follower"),
+    _build_follower_read_row("session"),
+    _build_leader_read_row("leader"),
+    _build_leader_read_row("leader-local"),
+    _build_lease_row("monotonic"),
+    _build_lease_row("wall"),
+    _build_fencing_row("two leaders with fencing", fencing=True),
+    _build_fencing_row("two leaders without fencing", fencing=False),
+    _build_power_loss_row("always"),
+    _build_power_loss_row("never"),
 )
 
 
@@ -159,139 +180,160 @@ def _describe_losses(name: str, figures: Mapping[str, Figures]) -> str:
     return f"{name}: {at_least}{row.lost:,} of {row.acked:,} acknowledged writes lost"
 
 
-def _sync_is_slow(figures: Mapping[str, Figures]) -> tuple[bool, str]:
-    names = [f"{mode} at rest" for mode in MODES]
-    slow, middle, fast = (figures[name].write_ms_p50 for name in names)
-    text = ", ".join(f"{mode} {figures[f'{mode} at rest'].write_ms_p50:.1f} ms" for mode in MODES)
-    return fast < middle < slow, f"half of the writes acknowledged within: {text}"
+def _judge_latency(figures: Mapping[str, Figures]) -> tuple[bool, str]:
+    median_ms = {mode: figures[f"{mode} at rest"].write_ms_p50 for mode in MODES}
+    text = ", ".join(f"{mode} {median_ms[mode]:.1f} ms" for mode in MODES)
+    is_shown = median_ms["async"] < median_ms["quorum"] < median_ms["sync"]
+    return is_shown, f"half of the writes acknowledged within: {text}"
 
 
-def _sync_blocks(figures: Mapping[str, Figures]) -> tuple[bool, str]:
-    names = [f"{mode} with one node paused" for mode in MODES]
-    shares = [figures[name].acked_per_s_in_faults / max(figures[name].acked_per_s_outside, 1e-9) for name in names]
-    text = ", ".join(
-        f"{mode} {figures[name].acked_per_s_in_faults:.0f} (otherwise {figures[name].acked_per_s_outside:.0f})"
-        for mode, name in zip(MODES, names, strict=True)
-    )
-    shown = shares[0] < BLOCKED_SHARE and min(shares[1:]) > 1 - BLOCKED_SHARE
-    return shown, f"writes acknowledged per second while one node of three is paused: {text}"
+def _judge_paused_node(figures: Mapping[str, Figures]) -> tuple[bool, str]:
+    share = {}  # of the usual write rate, during the pause
+    rates = []
+    for mode in MODES:
+        row = figures[f"{mode} with one node paused"]
+        share[mode] = row.acked_per_s_in_faults / max(row.acked_per_s_outside, 1e-9)
+        rates.append(f"{mode} {row.acked_per_s_in_faults:.0f} (otherwise {row.acked_per_s_outside:.0f})")
+    is_shown = share["sync"] < BLOCKED_SHARE and min(share["quorum"], share["async"]) > 1 - BLOCKED_SHARE
+    return is_shown, f"writes acknowledged per second while one node of three is paused: {', '.join(rates)}"
 
 
-def _loses_nothing(mode: str) -> Statement:
-    name = f"{mode} with the leader cut off"
-    words = {"sync": "Synchronous replication", "quorum": "Replication to a majority"}[mode]
-    return Statement(
-        f"{words} loses no acknowledged write.",
-        (name,),
-        lambda figures: (figures[name].lost == 0 and figures[name].acked > 0, _describe_losses(name, figures)),
-    )
+def _require_no_loss(name: str) -> Judge:
+    """Return a judge that requires the row to acknowledge writes, and to lose none."""
+
+    def judge(figures: Mapping[str, Figures]) -> tuple[bool, str]:
+        return figures[name].lost == 0 and figures[name].acked > 0, _describe_losses(name, figures)
+
+    return judge
 
 
-def _loses_on_failover(figures: Mapping[str, Figures]) -> tuple[bool, str]:
+def _judge_async_failover(figures: Mapping[str, Figures]) -> tuple[bool, str]:
     name = "async with the leader cut off"
     return figures[name].lost > 0, _describe_losses(name, figures)
 
 
-def _survives(figures: Mapping[str, Figures]) -> tuple[bool, str]:
+def _judge_minority_killed(figures: Mapping[str, Figures]) -> tuple[bool, str]:
     name = "quorum with a minority killed"
     row = figures[name]
     text = f"{_describe_losses(name, figures)}; the longest time without any answer was {row.unavailable_s_max:.2f} s"
     return row.lost == 0 and row.acked_per_s_in_faults > 0, text
 
 
-def _breaks(*pairs: tuple[str, str]) -> Any:
-    """Return a judge that requires, for each (row, guarantee), a run that broke the guarantee."""
+def _require_broken(name: str, *guarantees: str) -> Judge:
+    """Return a judge that requires each guarantee to be broken in some run of the row."""
 
     def judge(figures: Mapping[str, Figures]) -> tuple[bool, str]:
-        text = [f"{guarantee} broken in {_describe_share(figures[name], guarantee)} runs" for name, guarantee in pairs]
-        return all(figures[name].broken.get(guarantee, 0) for name, guarantee in pairs), "; ".join(text)
+        row = figures[name]
+        text = "; ".join(_describe_broken(row, guarantee) for guarantee in guarantees)
+        return all(_is_broken(row, guarantee) for guarantee in guarantees), text
 
     return judge
 
 
-def _keeps(name: str, *guarantees: str) -> Any:
+def _require_kept(name: str, *guarantees: str) -> Judge:
     """Return a judge that requires all runs of the row to keep these guarantees."""
 
     def judge(figures: Mapping[str, Figures]) -> tuple[bool, str]:
-        text = [f"{guarantee} broken in {_describe_share(figures[name], guarantee)} runs" for guarantee in guarantees]
-        return not any(figures[name].broken.get(guarantee, 0) for guarantee in guarantees), "; ".join(text)
+        row = figures[name]
+        text = "; ".join(_describe_broken(row, guarantee) for guarantee in guarantees)
+        return not any(_is_broken(row, guarantee) for guarantee in guarantees), text
 
     return judge
 
 
-def _describe_share(figures: Figures, guarantee: str) -> str:
-    return f"{figures.broken.get(guarantee, 0)} of {figures.runs}"
-
-
-def _contrast(kept: str, broken: str, guarantee: str) -> Any:
-    """Return a judge that requires the row `kept` to keep the guarantee, and the row `broken` to break it."""
+def _require_contrast(guarantee: str, *, kept_in: str, broken_in: str) -> Judge:
+    """Return a judge that requires one row to keep the guarantee, and another to break it."""
 
     def judge(figures: Mapping[str, Figures]) -> tuple[bool, str]:
-        text = "; ".join(
-            f"{name}: {guarantee} broken in {_describe_share(figures[name], guarantee)} runs" for name in (kept, broken)
-        )
-        return not figures[kept].broken.get(guarantee) and bool(figures[broken].broken.get(guarantee)), text
+        text = "; ".join(f"{name}: {_describe_broken(figures[name], guarantee)}" for name in (kept_in, broken_in))
+        return not _is_broken(figures[kept_in], guarantee) and _is_broken(figures[broken_in], guarantee), text
 
     return judge
 
 
-def _two_leaders(figures: Mapping[str, Figures]) -> tuple[bool, str]:
-    names = [f"two leaders {word} fencing" for word in ("with", "without")]
-    fenced, unfenced = (figures[name].deposed_acks_clear for name in names)
+def _is_broken(row: Figures, guarantee: str) -> bool:
+    return row.broken.get(guarantee, 0) > 0
+
+
+def _describe_broken(row: Figures, guarantee: str) -> str:
+    return f"{guarantee} broken in {row.broken.get(guarantee, 0)} of {row.runs} runs"
+
+
+def _judge_fencing(figures: Mapping[str, Figures]) -> tuple[bool, str]:
+    fenced = figures["two leaders with fencing"].deposed_acks_clear
+    unfenced = figures["two leaders without fencing"].deposed_acks_clear
     text = (
         "writes that a replaced leader acknowledged although it could have known, a second or more after the partition"
         f" was healed: {fenced:,} with fencing, {unfenced:,} without"
     )
-    return fenced == 0 < unfenced, text
+    return fenced == 0 and unfenced > 0, text
 
 
 STATEMENTS: Final = (
     Statement(
-        "Synchronous replication has the highest latency, asynchronous the lowest.",
-        tuple(f"{mode} at rest" for mode in MODES),
-        _sync_is_slow,
+        sentence="Synchronous replication has the highest latency, asynchronous the lowest.",
+        scenarios=tuple(f"{mode} at rest" for mode in MODES),
+        judge=_judge_latency,
     ),
     Statement(
-        "One slow node blocks a cluster that replicates synchronously, and no other.",
-        tuple(f"{mode} with one node paused" for mode in MODES),
-        _sync_blocks,
-    ),
-    _loses_nothing("sync"),
-    _loses_nothing("quorum"),
-    Statement(
-        "Asynchronous replication loses acknowledged writes when the leader fails.",
-        ("async with the leader cut off",),
-        _loses_on_failover,
-    ),
-    Statement("A majority survives the loss of a minority.", ("quorum with a minority killed",), _survives),
-    Statement(
-        "Reads from followers break read-your-writes and monotonic reads.",
-        ("follower reads",),
-        _breaks(("follower reads", "read-your-writes"), ("follower reads", "monotonic-reads")),
+        sentence="One slow node blocks a cluster that replicates synchronously, and no other.",
+        scenarios=tuple(f"{mode} with one node paused" for mode in MODES),
+        judge=_judge_paused_node,
     ),
     Statement(
-        "A version that the client carries restores both.",
-        ("session reads",),
-        _keeps("session reads", "read-your-writes", "monotonic-reads"),
+        sentence="Synchronous replication loses no acknowledged write.",
+        scenarios=("sync with the leader cut off",),
+        judge=_require_no_loss("sync with the leader cut off"),
     ),
     Statement(
-        "Without fencing two leaders are accepted.",
-        tuple(f"two leaders {word} fencing" for word in ("with", "without")),
-        _two_leaders,
+        sentence="Replication to a majority loses no acknowledged write.",
+        scenarios=("quorum with the leader cut off",),
+        judge=_require_no_loss("quorum with the leader cut off"),
     ),
     Statement(
-        "A leader that does not ask whether it still leads serves stale reads.",
-        ("leader reads of a leader cut off", "leader-local reads of a leader cut off"),
-        _contrast("leader reads of a leader cut off", "leader-local reads of a leader cut off", "linearizability"),
+        sentence="Asynchronous replication loses acknowledged writes when the leader fails.",
+        scenarios=("async with the leader cut off",),
+        judge=_judge_async_failover,
     ),
     Statement(
-        "A lease keeps a second leader away, but not on a clock that can be set.",
-        ("lease on the monotonic clock", "lease on the wall clock"),
-        _contrast("lease on the monotonic clock", "lease on the wall clock", "linearizability"),
+        "A majority survives the loss of a minority.", ("quorum with a minority killed",), _judge_minority_killed
     ),
     Statement(
-        "Only what is synced before it is acknowledged survives a loss of power.",
-        ("power loss with fsync always", "power loss with fsync never"),
-        _contrast("power loss with fsync always", "power loss with fsync never", "durability"),
+        sentence="Reads from followers break read-your-writes and monotonic reads.",
+        scenarios=("follower reads",),
+        judge=_require_broken("follower reads", "read-your-writes", "monotonic-reads"),
+    ),
+    Statement(
+        sentence="A version that the client carries restores both.",
+        scenarios=("session reads",),
+        judge=_require_kept("session reads", "read-your-writes", "monotonic-reads"),
+    ),
+    Statement(
+        sentence="Without fencing two leaders are accepted.",
+        scenarios=("two leaders with fencing", "two leaders without fencing"),
+        judge=_judge_fencing,
+    ),
+    Statement(
+        sentence="A leader that does not ask whether it still leads serves stale reads.",
+        scenarios=("leader reads of a leader cut off", "leader-local reads of a leader cut off"),
+        judge=_require_contrast(
+            "linearizability",
+            kept_in="leader reads of a leader cut off",
+            broken_in="leader-local reads of a leader cut off",
+        ),
+    ),
+    Statement(
+        sentence="A lease keeps a second leader away, but not on a clock that can be set.",
+        scenarios=("lease on the monotonic clock", "lease on the wall clock"),
+        judge=_require_contrast(
+            "linearizability", kept_in="lease on the monotonic clock", broken_in="lease on the wall clock"
+        ),
+    ),
+    Statement(
+        sentence="Only what is synced before it is acknowledged survives a loss of power.",
+        scenarios=("power loss with fsync always", "power loss with fsync never"),
+        judge=_require_contrast(
+            "durability", kept_in="power loss with fsync always", broken_in="power loss with fsync never"
+        ),
     ),
 )

@@ -37,8 +37,9 @@ HARNESS_FILES = (
     "randomness/__init__.py",
     "randomness/streams.py",
 )
-"""What the server's `__main__` takes from the harness; these import nothing but the standard library."""
+"""The harness' modules that the server's `__main__` needs. They import nothing but the standard library."""
 CLIENT_FILES = ("admin.py", "client.py", "connection.py", "system.py", "promises.py", "statements.py")
+"""The modules of this package that are not copied to the nodes."""
 
 HELP = {
     "replication": "who must store a write before it is acknowledged",
@@ -62,8 +63,10 @@ HELP = {
     "exactly_once": "clients retry an indeterminate write, and nodes apply it only once",
     "bug": "comma-separated planted bugs: see `splitbrain demo bugs --list`",
 }
-OPTIONS = tuple(Option(name, getattr(Configuration, name), text, CHOICES.get(name, ())) for name, text in HELP.items())
-"""The defaults are those of `Configuration`."""
+OPTIONS = tuple(
+    Option(name, default=getattr(Configuration, name), help=text, choices=CHOICES.get(name, ()))
+    for name, text in HELP.items()
+)
 
 
 EVENTS = {
@@ -124,7 +127,8 @@ class LeaderFollower(System):
         answer = await ask_once((node.host, node.ports["client"]), {"f": "status"}, STATUS_TIMEOUT_S)
         if answer is None or answer.get("status") != "ok":
             return Status(leads=False, missing="no answer")
-        return Status(answer["value"]["role"] == "leader", answer["value"]["generation"])
+        status = answer["value"]
+        return Status(leads=status["role"] == "leader", term=status["generation"])
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> Client:
         return StoreClient(cluster, home, options)
@@ -150,42 +154,46 @@ class LeaderFollower(System):
 
     async def situation(self, cluster: Cluster) -> Situation:
         """Find the leader, the old leaders that still claim to lead, and the members that are catching up."""
-        statuses = {node: status for node, status in (await _fetch_statuses(cluster)).items() if status is not None}
+        statuses = _drop_silent(await _fetch_statuses(cluster))
         claims = sorted((status["generation"], node) for node, status in statuses.items() if status["role"] == "leader")
         if not claims:
             return Situation(None)
-        leader = claims[-1][1]
-        behind = {
-            node
-            for node, progress in statuses[leader]["followers"].items()
-            if progress["lag_ms"] >= CATCHING_UP_MS > progress["heard_ms"]
-        }
-        behind |= {statuses[leader]["joining"]} - {None}
-        return Situation(leader, frozenset(node for _, node in claims[:-1]), frozenset(behind))
+        *old_leaders, leader = [node for _, node in claims]
+        catching_up = set()
+        for node, progress in statuses[leader]["followers"].items():
+            # A follower that is behind and silent is down or cut off, not catching up.
+            if progress["lag_ms"] >= CATCHING_UP_MS and progress["heard_ms"] < CATCHING_UP_MS:
+                catching_up.add(node)
+        if statuses[leader]["joining"] is not None:
+            catching_up.add(statuses[leader]["joining"])
+        return Situation(leader, claimants=frozenset(old_leaders), catching_up=frozenset(catching_up))
 
     async def members(self, cluster: Cluster) -> tuple[str, ...] | None:
         """The members according to the leader with the highest generation; None while there is no leader."""
-        claims = [
-            (status["generation"], tuple(status["members"]))
-            for status in (await _fetch_statuses(cluster)).values()
-            if status is not None and status["role"] == "leader"
-        ]
-        return max(claims)[1] if claims else None
+        statuses = _drop_silent(await _fetch_statuses(cluster)).values()
+        claims = [(status["generation"], tuple(status["members"])) for status in statuses if status["role"] == "leader"]
+        if not claims:
+            return None
+        _, members = max(claims)
+        return members
 
     async def remove_node(self, cluster: Cluster, node: str) -> str | None:
-        return await self._change(cluster, "remove-node", node)
+        return await self._change_members(cluster, "remove-node", node)
 
     async def add_node(self, cluster: Cluster, node: str) -> str | None:
-        return await self._change(cluster, "add-node", node)
+        return await self._change_members(cluster, "add-node", node)
 
-    async def _change(self, cluster: Cluster, command: str, node: str) -> str | None:
+    async def _change_members(self, cluster: Cluster, command: str, node: str) -> str | None:
+        """Ask the leader to add or remove a node. Returns None on success, or else the reason."""
         leader = await self.leader(cluster)
         if leader is None:
             return "the cluster has no leader"
         answer = await ask_once(cluster.address(leader), {"f": command, "key": node}, CHANGE_TIMEOUT_S)
         if answer is None:
             return f"no answer from {leader}"
-        return None if answer["status"] == "ok" else f"{leader}: {answer['error']}"
+        if answer["status"] != "ok":
+            return f"{leader}: {answer['error']}"
+        return None
 
     def program(
         self, machine: Machine, addresses: Mapping[str, tuple[str, int]], options: Mapping[str, Any]
@@ -193,16 +201,19 @@ class LeaderFollower(System):
         return serve(machine, addresses, Configuration.from_options(machine.name, tuple(addresses), options))
 
     def files(self) -> Mapping[str, bytes | Path]:
-        """The server's files and those of the harness that it needs, as they are."""
+        """Return the files that a node needs, by their path on the node."""
         folder = Path(__file__).parent
         harness_folder = Path(str(harness.__file__)).parent
-        server = [path for path in sorted(folder.rglob("*.py")) if path.name not in CLIENT_FILES]
-        return {
+        files: dict[str, bytes | Path] = {
             "splitbrain/__init__.py": b"",
             "splitbrain/system_under_test/__init__.py": folder.parent / "__init__.py",
-            **{f"splitbrain/system_under_test/leader_follower/{path.relative_to(folder)}": path for path in server},
-            **{f"splitbrain/harness/{name}": harness_folder / name for name in HARNESS_FILES},
         }
+        for path in sorted(folder.rglob("*.py")):
+            if path.name not in CLIENT_FILES:
+                files[f"splitbrain/system_under_test/leader_follower/{path.relative_to(folder)}"] = path
+        for name in HARNESS_FILES:
+            files[f"splitbrain/harness/{name}"] = harness_folder / name
+        return files
 
 
 def _build_arguments(node: Node, cluster: Members, options: Mapping[str, Any]) -> list[str]:
@@ -219,13 +230,17 @@ def _build_arguments(node: Node, cluster: Members, options: Mapping[str, Any]) -
 
 async def _fetch_statuses(cluster: Cluster) -> dict[str, dict[str, Any] | None]:
     """Ask all nodes for their status concurrently; None for a node that does not answer."""
-    answers = await asyncio.gather(
-        *(ask_once(cluster.address(node), {"f": "status"}, STATUS_TIMEOUT_S) for node in cluster.nodes)
-    )
-    return {
-        node: answer["value"] if answer is not None and answer.get("status") == "ok" else None
-        for node, answer in zip(cluster.nodes, answers, strict=True)
-    }
+    requests = [ask_once(cluster.address(node), {"f": "status"}, STATUS_TIMEOUT_S) for node in cluster.nodes]
+    answers = await asyncio.gather(*requests)
+    statuses: dict[str, dict[str, Any] | None] = dict.fromkeys(cluster.nodes)
+    for node, answer in zip(cluster.nodes, answers, strict=True):
+        if answer is not None and answer.get("status") == "ok":
+            statuses[node] = answer["value"]
+    return statuses
+
+
+def _drop_silent(statuses: Mapping[str, dict[str, Any] | None]) -> dict[str, dict[str, Any]]:
+    return {node: status for node, status in statuses.items() if status is not None}
 
 
 def _explain_not_ready(statuses: Mapping[str, dict[str, Any] | None]) -> str | None:
@@ -233,16 +248,23 @@ def _explain_not_ready(statuses: Mapping[str, dict[str, Any] | None]) -> str | N
     silent = [node for node, status in statuses.items() if status is None]
     if silent:
         return f"no answer from {', '.join(silent)}"
-    ready = {node: status for node, status in statuses.items() if status is not None}
-    leaders = [node for node, status in ready.items() if status["role"] == "leader" and status["ready"]]
-    if len(leaders) != 1:
-        return "no leader is ready" if not leaders else f"{' and '.join(leaders)} both lead"
-    members = ready[leaders[0]]["members"]
-    not_following = [node for node, status in ready.items() if node in members and status["leader"] != leaders[0]]
+
+    answered = _drop_silent(statuses)
+    leaders = [node for node, status in answered.items() if status["role"] == "leader" and status["ready"]]
+    if not leaders:
+        return "no leader is ready"
+    if len(leaders) > 1:
+        return f"{' and '.join(leaders)} both lead"
+
+    (leader,) = leaders
+    members = answered[leader]["members"]
+    not_following = [node for node, status in answered.items() if node in members and status["leader"] != leader]
     if not_following:
-        return f"{', '.join(not_following)} not following {leaders[0]}"
-    behind = [node for node, progress in ready[leaders[0]]["followers"].items() if progress["lag"]]
-    return f"{', '.join(behind)} behind {leaders[0]}" if behind else None
+        return f"{', '.join(not_following)} not following {leader}"
+    behind = [node for node, progress in answered[leader]["followers"].items() if progress["lag"]]
+    if behind:
+        return f"{', '.join(behind)} behind {leader}"
+    return None
 
 
 SYSTEM = LeaderFollower()

@@ -18,90 +18,63 @@ from .sessions import EXPIRED, FORGOTTEN, TOO_LATE, CommandResult
 from .state import State
 
 
-def served(state: State, reference: Reference, status: str, value: Any, version: Version) -> None:
-    """Answer with a value, its version and the node's applied position.
-
-    Args:
-        state: This node; changed in place.
-        reference: Who waits for the answer, and the number of the request.
-        status: "ok" or "mismatch".
-        value: Any JSON value.
-        version: Its (generation, log index).
-    """
+def send_value(state: State, reference: Reference, status: str, value: Any, version: Version) -> None:
+    """Answer with a value and the version of the entry that wrote it. `status` is "ok" or "mismatch"."""
     answer = {"status": status, "value": value, "version": version, "applied": state.applied()}
     _reply(state, reference, answer)
 
 
-def decided(state: State, reference: Reference, outcome: CommandResult) -> None:
-    """Answer with the outcome of an applied entry.
-
-    Args:
-        state: This node; changed in place.
-        reference: Who waits for the answer, and the number of the request.
-        outcome: The value, version and error from applying it.
-    """
-    if outcome.error in (EXPIRED, FORGOTTEN, TOO_LATE):
-        indeterminate(state, reference, outcome.error)
-    elif outcome.error in (None, "mismatch"):
-        served(state, reference, outcome.error or "ok", outcome.value, outcome.version)
+def send_result(state: State, reference: Reference, result: CommandResult) -> None:
+    """Answer with the result of an applied entry."""
+    if result.error is None:
+        send_value(state, reference, "ok", result.value, result.version)
+    elif result.error == "mismatch":
+        send_value(state, reference, "mismatch", result.value, result.version)
+    elif result.error in (EXPIRED, FORGOTTEN, TOO_LATE):
+        # This entry was not applied, but an earlier attempt of the same request may have been.
+        send_indeterminate(state, reference, result.error)
     else:
-        answer = {"status": "failed", "error": outcome.error, "value": outcome.value, "version": outcome.version}
-        _reply(state, reference, {**answer, "applied": state.applied()})
+        answer = {
+            "status": "failed",
+            "error": result.error,
+            "value": result.value,
+            "version": result.version,
+            "applied": state.applied(),
+        }
+        _reply(state, reference, answer)
 
 
-def refused(state: State, reference: Reference, error: str) -> None:
-    """Answer that the request had no effect, with the leader and its generation as a hint, if known.
-
-    Args:
-        state: This node; changed in place.
-        reference: Who waits for the answer, and the number of the request.
-        error: A short code, such as "not-leader".
-    """
+def refuse(state: State, reference: Reference, error: str) -> None:
+    """Answer that the request had no effect, with the leader and its generation as a hint, if known."""
     leader = state.first_leader if state.has_bug("stale-hints") else state.leader
-    answer = {"status": "refused", "error": error, "leader": leader}
-    _reply(state, reference, answer if leader is None else {**answer, "generation": state.generation})
+    answer: dict[str, Any] = {"status": "refused", "error": error, "leader": leader}
+    if leader is not None:
+        answer["generation"] = state.generation
+    _reply(state, reference, answer)
 
 
-def interrupted_write(state: State, reference: Reference, error: str) -> None:
-    """Answer about a write that is in the log, and that the next leader may or may not have.
-
-    Args:
-        state: This node; changed in place.
-        reference: Who waits for the answer, and the number of the request.
-        error: A short code, such as "leader-changed".
-    """
+def send_interrupted(state: State, reference: Reference, error: str) -> None:
+    """Stop waiting for a write that is in the log. This leader or the next may still commit it."""
     if state.has_bug("doubt-told-as-refusal"):
-        refused(state, reference, error)
+        refuse(state, reference, error)
     else:
-        indeterminate(state, reference, error)
+        send_indeterminate(state, reference, error)
 
 
-def indeterminate(state: State, reference: Reference, error: str) -> None:
-    """Answer that the request may or may not take effect.
-
-    Args:
-        state: This node; changed in place.
-        reference: Who waits for the answer, and the number of the request.
-        error: A short code, such as "leader-silent".
-    """
+def send_indeterminate(state: State, reference: Reference, error: str) -> None:
+    """Answer that the request may or may not take effect."""
     _reply(state, reference, {"status": "indeterminate", "error": error, "leader": state.leader})
 
 
-def relayed(state: State, reference: Reference, answer: dict[str, Any]) -> None:
-    """Deliver a finished answer to the client, or to the follower that forwarded its request.
-
-    Args:
-        state: This node; changed in place.
-        reference: Who waits for the answer, and the number of the request.
-        answer: The JSON object for the client.
-    """
-    to, number = reference
-    if isinstance(to, str):
-        state.send(to, ForwardAnswer(number, answer))
+def deliver(state: State, reference: Reference, answer: dict[str, Any]) -> None:
+    """Deliver a finished answer to the client, or to the follower that forwarded its request."""
+    origin, number = reference
+    if isinstance(origin, str):  # the name of a follower, not the number of a connection
+        state.send(origin, ForwardAnswer(number, answer))
     elif reference != NO_CLIENT:
-        state.effects.append(Reply((to, number), answer))
+        state.effects.append(Reply((origin, number), answer))
 
 
 def _reply(state: State, reference: Reference, answer: dict[str, Any]) -> None:
     answer["node"] = state.configuration.name
-    relayed(state, reference, answer)
+    deliver(state, reference, answer)

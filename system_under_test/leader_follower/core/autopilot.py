@@ -4,8 +4,6 @@ It makes one change at a time (`changes.py`). It first removes the member that h
 than `autopilot_ms`. If none is silent, it invites a node that is not a member. So a cluster of five that loses two
 nodes in turn continues as three, and can lose one more.
 
-    n1 leads n1 n2 n3 │ n3 silent: remove-node n3 │ n1 n2 │ n3 invited, comes, and is brought up to date │ n1 n2 n3
-
 Safety rests on `changes.py` alone. An isolated leader may try to remove all other members, but it cannot commit the
 first removal, which blocks the rest.
 
@@ -31,6 +29,7 @@ def tick(state: State) -> None:
         return
     period_ns = state.configuration.autopilot_ns
     state.autopilot_due_ns = state.now_ns + period_ns // 2
+    # `on_change` refuses a change while another is under way, so normally only the first of these takes effect.
     for name in _find_silent_members(state, period_ns):
         changes.on_change(state, Request(NO_CLIENT, "remove-node", name))
     non_members = [node for node in state.configuration.nodes if node not in state.members]

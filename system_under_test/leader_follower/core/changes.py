@@ -2,10 +2,14 @@
 
     {"id": 1, "f": "add-node", "key": "n4"}        ok once the entry is committed; the value is the node
 
-A change is refused while another one is not committed: two at once could leave two majorities without a common node. It
-is also refused before the leader has committed an entry of its own generation: an uncommitted change of an earlier
-leader may be about to come back (Ongaro, raft-dev, 2015). A node to be added is first brought up to date as a follower
-that does not count, so that the cluster does not wait for it once it does.
+Three rules apply:
+
+- A change is refused while another one is uncommitted. Two changes at once could leave two majorities without a common
+  node (Raft thesis, 4.1).
+- A change is refused until the leader has committed an entry of its own generation. Before that, another node may hold
+  an uncommitted change of an earlier leader, and win an election with it (Ongaro, raft-dev mailing list, 2015).
+- A new node first catches up as a follower that does not count towards a majority. Otherwise commits could have to wait
+  until it has copied the whole log (Raft thesis, 4.2.1).
 
 The leader may remove itself. It keeps leading, without counting itself, until the removal is committed.
 The last member cannot be removed.
@@ -17,20 +21,20 @@ from . import answers, replication
 from .messages import Reference, Request
 from .state import Joining, Progress, State, WaitingWrite
 
-CLOSE_ENTRIES = 64
-"""A joining node that lacks no more than this counts as up to date."""
+CAUGHT_UP_ENTRIES = 64
+"""A joining node that lacks at most this many entries counts as up to date."""
 
 
 def on_change(state: State, request: Request) -> None:
     """Begin to add or remove a node, or refuse it."""
     refusal = _find_refusal(state, request)
     if refusal is not None:
-        answers.refused(state, request.reference, refusal)
+        answers.refuse(state, request.reference, refusal)
     elif request.f == "remove-node":
-        _append(state, "remove-node", request.key, request.reference)
+        _append_change(state, "remove-node", request.key, request.reference)
     else:
         deadline_ns = state.now_ns + state.configuration.wait_ns
-        state.joining = Joining(request.key, deadline_ns, request.reference)
+        state.joining = Joining(name=request.key, deadline_ns=deadline_ns, reference=request.reference)
         state.followers[request.key] = Progress(state.log.last_index + 1, heard_ns=state.now_ns)
         state.note(f"bringing {request.key} up to date")
         replication.broadcast(state)
@@ -42,9 +46,9 @@ def on_progress(state: State) -> None:
     if joining is None or state.role != "leader":
         return
     progress = state.followers[joining.name]
-    if not progress.probing and state.log.last_index - progress.match_index <= CLOSE_ENTRIES:
+    if not progress.probing and state.log.last_index - progress.match_index <= CAUGHT_UP_ENTRIES:
         state.joining = None
-        _append(state, "add-node", joining.name, joining.reference)
+        _append_change(state, "add-node", joining.name, joining.reference)
 
 
 def expire(state: State) -> None:
@@ -53,7 +57,7 @@ def expire(state: State) -> None:
         joining = state.joining
         state.joining = None
         del state.followers[joining.name]
-        answers.refused(state, joining.reference, "not-caught-up")
+        answers.refuse(state, joining.reference, "not-caught-up")
 
 
 def _find_refusal(state: State, request: Request) -> str | None:
@@ -72,13 +76,17 @@ def _find_refusal(state: State, request: Request) -> str | None:
     if request.f == "add-node":
         if name not in state.configuration.nodes:
             return f"no-address: {name}"
-        return f"member-already: {name}" if name in state.members else None
+        if name in state.members:
+            return f"member-already: {name}"
+        return None
     if name not in state.members:
         return f"no-member: {name}"
-    return "last-member" if len(state.members) == 1 else None
+    if len(state.members) == 1:
+        return "last-member"
+    return None
 
 
-def _append(state: State, f: str, name: str, reference: Reference) -> None:
+def _append_change(state: State, f: str, name: str, reference: Reference) -> None:
     entry = replication.append_as_leader(state, [f, name])
     deadline_ns = state.now_ns + state.configuration.wait_ns
     state.writes[entry.index] = WaitingWrite(deadline_ns, entry.generation, reference)

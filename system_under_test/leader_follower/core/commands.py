@@ -19,7 +19,7 @@ sequence number: ["once", 12, 3, ["increment", "x", 3]].
 
 A transaction can also read a range, ["rr", [first key, last key], null], or by a predicate, ["rp", [">", 100], null].
 
->>> command_of("cas", "x", [5, 6])
+>>> build_command("cas", "x", [5, 6])
 ['cas', 'x', 5, 6]
 >>> is_command(["cas", "x", 5]), is_command(["format", "x"])
 (False, False)
@@ -68,7 +68,7 @@ def is_count(value: Any) -> bool:
     return type(value) is int and 0 <= value < NUMBER_MAX
 
 
-def _is_number(value: Any) -> bool:
+def _is_integer(value: Any) -> bool:
     return type(value) is int and is_scalar(value)
 
 
@@ -79,25 +79,27 @@ def _is_owner(value: Any) -> bool:
 def _is_transaction(value: Any) -> bool:
     if not isinstance(value, list) or not 0 < len(value) <= PARTS_MAX:
         return False
-    return all(map(_is_part, value)) and len(json.dumps(value)) <= TRANSACTION_BYTES_MAX
+    return all(map(_is_transaction_part, value)) and len(json.dumps(value)) <= TRANSACTION_BYTES_MAX
 
 
-def _is_part(part: Any) -> bool:
+def _is_transaction_part(part: Any) -> bool:
     match part:
         case ["rr", [str(), str()], None]:
             return True
         case ["rp", [str(sign), bound], None]:
-            return sign in COMPARISONS and _is_number(bound)
-    if not isinstance(part, list) or len(part) != 3 or part[0] not in ("r", "w", "append"):
-        return False
-    return is_key(part[1]) and is_scalar(part[2]) and (part[0] != "r" or part[2] is None)
+            return sign in COMPARISONS and _is_integer(bound)
+        case ["r", key, None]:
+            return is_key(key)
+        case ["w" | "append", key, value]:
+            return is_key(key) and is_scalar(value)
+    return False
 
 
 ARGUMENTS: dict[str, tuple[Callable[[Any], bool], ...]] = {
     "write": (is_scalar,),
     "cas": (is_scalar, is_scalar),
     "delete": (),
-    "increment": (_is_number,),
+    "increment": (_is_integer,),
     "append": (is_scalar,),
     "add": (is_scalar,),
     "remove": (is_scalar,),
@@ -122,19 +124,28 @@ _EXPECTED_VALUES = {
 }
 
 
-def command_of(f: str, key: Any, value: Any) -> list[Any]:
+def build_command(f: str, key: Any, value: Any) -> list[Any]:
     """Build the command for a request's `f`, `key` and `value`. Raises BadRequest if they are invalid."""
     if f not in ARGUMENTS:
         raise BadRequest(f"f must be one of {', '.join(ARGUMENTS)}")
-    if not is_key(key) or (f in KEYLESS and key is not None):
-        expected = "null" if f in KEYLESS else f"a string, a whole number or null ({SIZE_LIMITS})"
-        raise BadRequest(f"key must be {expected}")
-    count = len(ARGUMENTS[f])
-    arguments = [] if count == 0 and value is None else value if count == 2 and isinstance(value, list) else [value]
-    command = [f, key, *arguments]
+    if f in KEYLESS and key is not None:
+        raise BadRequest("key must be null")
+    if not is_key(key):
+        raise BadRequest(f"key must be a string, a whole number or null ({SIZE_LIMITS})")
+
+    argument_count = len(ARGUMENTS[f])
+    if argument_count == 0 and value is None:
+        command = [f, key]
+    elif argument_count == 2 and isinstance(value, list):
+        command = [f, key, *value]
+    else:
+        command = [f, key, value]
+
     if not _has_valid_arguments(command):
-        expected = "null" if count == 0 else _EXPECTED_VALUES.get(f, "a JSON scalar")
-        raise BadRequest(f"value must be {expected} ({SIZE_LIMITS})" if count else f"value must be {expected}")
+        if argument_count == 0:
+            raise BadRequest("value must be null")
+        expected = _EXPECTED_VALUES.get(f, "a JSON scalar")
+        raise BadRequest(f"value must be {expected} ({SIZE_LIMITS})")
     return command
 
 
@@ -145,12 +156,12 @@ def is_command(value: Any) -> bool:
     if len(value) == 2 and value[0] in CHANGES:
         return isinstance(value[1], str)
     if len(value) == 4 and value[0] == "once":
-        _, session, number, value = value
-        return is_count(session) and is_count(number) and isinstance(value, list) and _has_valid_arguments(value)
+        _, session, number, wrapped = value
+        return is_count(session) and is_count(number) and isinstance(wrapped, list) and _has_valid_arguments(wrapped)
     return _has_valid_arguments(value)
 
 
-def once(session: tuple[int, int] | None, command: list[Any]) -> list[Any]:
+def wrap_in_session(session: tuple[int, int] | None, command: list[Any]) -> list[Any]:
     """Wrap a command with its (session, sequence number), if it has one."""
     return command if session is None else ["once", *session, command]
 
@@ -159,9 +170,12 @@ def _has_valid_arguments(command: list[Any]) -> bool:
     if len(command) < 2 or not is_key(command[1]):
         return False
     f = command[0]
-    checks = ARGUMENTS.get(f) if isinstance(f, str) else None
-    if checks is None or len(checks) != len(command) - 2:
+    if not isinstance(f, str) or f not in ARGUMENTS:
         return False
-    if len(checks) == 1:
-        return checks[0](command[2])
-    return all(check(command[index]) for index, check in enumerate(checks, 2))
+    validators = ARGUMENTS[f]
+    arguments = command[2:]
+    if len(arguments) != len(validators):
+        return False
+    if len(arguments) == 1:  # a shortcut for the common case: every follower checks every entry
+        return validators[0](arguments[0])
+    return all(is_valid(argument) for is_valid, argument in zip(validators, arguments, strict=True))

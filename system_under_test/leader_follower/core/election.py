@@ -1,10 +1,16 @@
-"""Leader election by Raft's rules (Ongaro and Ousterhout 2014, 5.2, 5.4.1). For Paxos, see `paxos.py`.
+"""Leader election by Raft's rules (Raft paper, 5.2 and 5.4.1). For Paxos, see `paxos.py`.
 
-A follower that has not heard from a leader for one to two election timeouts first holds a pre-vote, called `trial` here
-(Ongaro 2014, 9.6). This keeps a node that returns from a partition from disrupting a working leader. If a majority
-agrees, it becomes a candidate: it increments the generation, votes for itself, persists both, and requests votes. A
-node votes once per generation, only for a candidate whose log is at least as up to date as its own, and persists its
-vote before it answers.
+    follower ──timeout──▶ pre-candidate ──majority of pre-votes──▶ candidate ──majority of votes──▶ leader
+
+A follower that has not heard from a leader for one to two election timeouts first holds a pre-vote (Raft thesis, 9.6).
+This keeps a node that returns from a partition from disrupting a working leader. If a majority agrees, it becomes a
+candidate: it increments the generation, votes for itself, saves both, and requests votes.
+
+Two rules for voters make this safe. Both work because any two majorities share a node.
+
+1. A node votes once per generation, and saves its vote before it answers. So a generation has at most one leader.
+2. A node votes only for a candidate whose log is at least as up to date as its own. A committed entry is on a majority
+   of nodes, so every later leader has it.
 
 A node that granted the leader a lease neither votes nor campaigns, and ignores a candidate's newer generation, until
 the lease expires (`lease.py`). Nodes also vote for non-members, since the candidate may know of a newer membership
@@ -24,7 +30,7 @@ from .state import State
 
 
 def start(state: State) -> None:
-    """Begin as a follower; the fixed leader begins to lead."""
+    """Start as a follower. With election `none`, the first node starts as the leader."""
     state.known_generation = state.barred_generation = state.generation
     restart_election_timer(state)
     lease.start(state)
@@ -44,119 +50,143 @@ def tick(state: State) -> None:
         if state.now_ns >= state.heartbeat_deadline_ns:
             broadcast(state)
     elif state.now_ns >= state.election_deadline_ns:
-        # A removed node may have to campaign: the others may need its log until its removal is committed.
-        if not (state.is_member() or state.is_changing()) or lease.is_promised(state):
-            # Poll instead of waiting for the end of the lease, because a wall clock may jump meanwhile.
-            state.election_deadline_ns = state.now_ns + state.configuration.heartbeat_ns
-        else:
-            _campaign(state, trial=True)
+        _on_election_timeout(state)
 
 
 def on_vote_request(state: State, source: str, message: VoteRequest) -> None:
-    """Grant or refuse the vote or pre-vote that `source` requests.
-
-    Args:
-        state: This node; changed in place.
-        source: The sender's name.
-        message: The generation that it stands for, and the end of its log.
-    """
-    promised = lease.is_promised(state, message.released)
-    if message.trial:
-        granted = _is_electable(state, message) and not _has_leader(state) and not promised
+    """Grant or refuse the vote or pre-vote that `source` requests."""
+    bound_by_lease = lease.is_promised(state, message.released)
+    if message.pre_vote:
+        # A pre-vote only says "I would vote for you". It changes nothing here.
+        granted = _is_electable(state, message) and not _has_leader(state) and not bound_by_lease
         generation = message.generation if granted else state.generation
-        state.send(source, VoteAnswer(generation, granted, True))
+        state.send(source, VoteAnswer(generation, granted=granted, pre_vote=True))
         return
-    if promised:
-        state.send(source, VoteAnswer(state.generation, False, False))
+    if bound_by_lease:
+        state.send(source, VoteAnswer(state.generation, granted=False, pre_vote=False))
         return
+
     if message.generation > state.generation:
-        become_follower(state, message.generation, None)
+        become_follower(state, message.generation, leader=None)
+    # The same candidate may ask twice, since messages can be duplicated.
     may_vote = state.vote in (None, source) or state.has_bug("votes-twice")
     granted = message.generation == state.generation and may_vote and _is_up_to_date(state, message)
     if granted:
         if state.vote is None:
             state.vote = source
-            save_hard_state(state)
+            save_hard_state(state)  # before the answer: a node that forgot its vote in a crash could vote again
         restart_election_timer(state)
-    state.send(source, VoteAnswer(state.generation, granted, False))
+    state.send(source, VoteAnswer(state.generation, granted=granted, pre_vote=False))
 
 
 def on_vote_answer(state: State, source: str, message: VoteAnswer) -> None:
-    """Count a vote from `source`, or adopt the newer generation of a refusal.
-
-    Args:
-        state: This node; changed in place.
-        source: The sender's name.
-        message: Its vote or pre-vote.
-    """
+    """Count a vote from `source`, or adopt the newer generation of a refusal."""
     if not message.granted:
         if message.generation > state.generation:
-            become_follower(state, message.generation, None)
-        return
-    expected = ("pre-candidate", _next_generation(state)) if message.trial else ("candidate", state.generation)
-    late = message.trial and state.has_bug("trial-votes-counted") and state.role == "candidate"
-    if (state.role, message.generation) == expected or (late and message.generation == state.generation):
+            become_follower(state, message.generation, leader=None)
+    elif _is_for_current_campaign(state, message):
         state.votes.add(source)
         _count_votes(state)
 
 
 def on_stand_now(state: State, source: str, message: StandNow) -> None:
-    """Campaign without a pre-vote, because the leader `source` is transferring leadership to this node.
-
-    Args:
-        state: This node; changed in place.
-        source: The sender's name.
-        message: Ignored unless it is of the current generation.
-    """
-    if (message.generation, source, state.role) == (state.generation, state.leader, "follower") and state.is_member():
-        _campaign(state, trial=False, released=message.generation)
+    """Campaign without a pre-vote, because the leader is transferring its leadership to this node."""
+    from_current_leader = message.generation == state.generation and source == state.leader
+    if from_current_leader and state.role == "follower" and state.is_member():
+        _start_election(state, released=message.generation)
 
 
-def _campaign(state: State, trial: bool, released: int = 0) -> None:
-    """Request pre-votes for the next generation, or enter that generation and request real votes."""
-    if not trial and state.configuration.election == "paxos":
+def _on_election_timeout(state: State) -> None:
+    # A removed node may still have to campaign: until its removal is committed, the others may need its log
+    # (Raft thesis, 4.2.2).
+    may_lead = state.is_member() or state.is_changing()
+    if may_lead and not lease.is_promised(state):
+        _start_pre_vote(state)
+    else:
+        # Poll instead of waiting for the end of the lease, because a wall clock may jump meanwhile.
+        state.election_deadline_ns = state.now_ns + state.configuration.heartbeat_ns
+
+
+def _start_pre_vote(state: State) -> None:
+    """Ask whether a majority would vote for this node in the next generation."""
+    state.role = "pre-candidate"
+    _request_votes(state, _next_generation(state), pre_vote=True)
+
+
+def _start_election(state: State, released: int = 0) -> None:
+    """Enter the next generation and ask for votes. `released` is as in `VoteRequest`."""
+    if state.configuration.election == "paxos":
         paxos.propose(state, released)
         return
-    if not trial:
-        _increment_generation(state)
-        state.note(f"standing for election in generation {state.generation}")
-    state.role = "pre-candidate" if trial else "candidate"
+    _increment_generation(state)
+    state.note(f"standing for election in generation {state.generation}")
+    state.role = "candidate"
+    _request_votes(state, state.generation, pre_vote=False, released=released)
+
+
+def _request_votes(state: State, generation: int, *, pre_vote: bool, released: int = 0) -> None:
     state.leader = None
     state.votes = {state.configuration.name}
-    restart_election_timer(state)
-    generation = _next_generation(state) if trial else state.generation
+    restart_election_timer(state)  # if no majority answers in time, the node tries again
+    last_generation, last_index = state.log.last_version()
+    request = VoteRequest(
+        generation=generation,
+        last_generation=last_generation,
+        last_index=last_index,
+        pre_vote=pre_vote,
+        released=released,
+    )
     for peer in state.other_members():
-        state.send(peer, VoteRequest(generation, *state.log.last_version(), trial, released))
-    _count_votes(state)
+        state.send(peer, request)
+    _count_votes(state)  # in a cluster of one, the node's own vote is a majority
+
+
+def _is_for_current_campaign(state: State, vote: VoteAnswer) -> bool:
+    """Whether a vote answers the question that this node is asking now. Votes can arrive late."""
+    is_candidate = state.role == "candidate" and vote.generation == state.generation
+    if not vote.pre_vote:
+        return is_candidate
+    if is_candidate and state.has_bug("trial-votes-counted"):
+        return True
+    return state.role == "pre-candidate" and vote.generation == _next_generation(state)
 
 
 def _count_votes(state: State) -> None:
     if len(state.votes.intersection(state.members)) < state.majority:
         return
     if state.role == "pre-candidate":
-        _campaign(state, trial=False)
+        _start_election(state)
     else:
         become_leader(state)
 
 
 def _next_generation(state: State) -> int:
-    return paxos.next_generation(state) if state.configuration.election == "paxos" else state.generation + 1
+    if state.configuration.election == "paxos":
+        return paxos.next_generation(state)
+    return state.generation + 1
 
 
 def _increment_generation(state: State) -> None:
-    state.generation, state.vote = state.generation + 1, state.configuration.name
+    """Enter the next generation, with a vote for this node."""
+    state.generation += 1
+    state.vote = state.configuration.name
     save_hard_state(state)
 
 
 def _is_electable(state: State, message: VoteRequest) -> bool:
     """Whether to grant a pre-vote. Under `paxos`, only the candidate's membership must be up to date, not its log."""
     if state.configuration.election == "paxos":
-        known = (message.last_generation, message.last_index) >= state.memberships[-1].version
-        return message.generation >= state.generation and known
+        knows_members = (message.last_generation, message.last_index) >= state.memberships[-1].version
+        return message.generation >= state.generation and knows_members
     return message.generation > state.generation and _is_up_to_date(state, message)
 
 
 def _is_up_to_date(state: State, message: VoteRequest) -> bool:
+    """Whether the candidate's log is at least as up to date as this node's (Raft paper, 5.4.1).
+
+    The generation of the last entry decides, and the length only breaks ties: a replaced leader can have a long log of
+    entries that were never committed.
+    """
     if state.has_bug("no-up-to-date-check"):
         return True
     if state.has_bug("longest-log-wins"):

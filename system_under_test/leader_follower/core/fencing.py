@@ -7,7 +7,7 @@ one, even if that is cut off from all other nodes.
     >>> from random import Random
     >>> from splitbrain.system_under_test.leader_follower.core.node import Configuration, StoreNode
     >>> state = StoreNode(Configuration("n1", ("n1", "n2", "n3")), Random(1)).state
-    >>> refuses(state, Request((1, 1), "write", "x", 5, generation=state.generation + 1))
+    >>> refuse_if_outdated(state, Request((1, 1), "write", "x", 5, generation=state.generation + 1))
     True
 
 The node does not adopt the client's generation: only elections create generations, and the client may be wrong. In that
@@ -27,12 +27,12 @@ from .state import State
 FENCED = "older-generation"
 
 
-def refuses(state: State, request: Request) -> bool:
+def refuse_if_outdated(state: State, request: Request) -> bool:
     """Refuse a write whose client knows of a newer generation than this node. Returns whether it was refused."""
     if not state.configuration.fences or request.generation <= state.generation:
         return False
     if state.role == "leader" and state.configuration.election != "none":
         state.note(f"a client knows of generation {request.generation}, newer than {state.generation}")
-        become_follower(state, state.generation, None)
-    answers.refused(state, request.reference, FENCED)
+        become_follower(state, state.generation, leader=None)
+    answers.refuse(state, request.reference, FENCED)
     return True

@@ -15,59 +15,58 @@ from . import answers, writes
 from .messages import Forward, ForwardAnswer, Request
 from .state import State, WaitingWrite
 
-PASSED_ON_MAX = 4096
-TAKEN_MAX = 16384
+FORWARDED_MAX = 4096
+SEEN_FORWARDS_MAX = 16384
 """How many recent commands the leader remembers, to detect duplicates."""
-NUMBERS = 1 << 52
+FIRST_NUMBER_MAX = 1 << 52
+"""A follower's first number is drawn below this, so that it is very unlikely to reuse one from before a restart."""
 
 
-def pass_on(state: State, request: Request) -> None:
+def forward(state: State, request: Request) -> None:
     """Send a client's command to the leader, and let the client wait."""
-    if state.leader in (None, state.configuration.name):
-        answers.refused(state, request.reference, "not-leader")
-    elif len(state.passed_on) >= PASSED_ON_MAX:
-        answers.refused(state, request.reference, "busy")
-    else:
-        if state.last_number == 0:
-            state.last_number = int(state.random.random() * NUMBERS)
-        state.last_number += 1
-        deadline_ns = state.now_ns + state.configuration.wait_ns
-        state.passed_on[state.last_number] = WaitingWrite(deadline_ns, state.generation, request.reference)
-        state.send(str(state.leader), Forward(state.generation, state.last_number, writes.command_in(request)))
+    if state.leader is None or state.leader == state.configuration.name:
+        answers.refuse(state, request.reference, "not-leader")
+        return
+    if len(state.forwarded) >= FORWARDED_MAX:
+        answers.refuse(state, request.reference, "busy")
+        return
+    if state.last_forward_number == 0:
+        state.last_forward_number = int(state.random.random() * FIRST_NUMBER_MAX)
+    state.last_forward_number += 1
+    number = state.last_forward_number
+    deadline_ns = state.now_ns + state.configuration.wait_ns
+    state.forwarded[number] = WaitingWrite(deadline_ns, state.generation, request.reference)
+    state.send(state.leader, Forward(state.generation, number, writes.build_request_command(request)))
 
 
 def on_forward(state: State, source: str, message: Forward) -> None:
-    """Accept a command that the follower `source` forwarded, unless it is a duplicate.
-
-    Args:
-        state: This node; changed in place.
-        source: The sender's name.
-        message: The command, with a number that identifies duplicates.
-    """
+    """Accept a command that the follower `source` forwarded, unless it is a duplicate."""
     reference = (source, message.number)
-    if reference in state.taken:
+    if reference in state.seen_forwards:
         return
-    state.taken[reference] = None
-    if len(state.taken) > TAKEN_MAX:
-        del state.taken[next(iter(state.taken))]
+    state.seen_forwards[reference] = None
+    if len(state.seen_forwards) > SEEN_FORWARDS_MAX:
+        oldest = next(iter(state.seen_forwards))
+        del state.seen_forwards[oldest]
     if message.generation == state.generation or not state.configuration.fences:
-        writes.take(state, reference, message.command)
+        writes.submit(state, reference, message.command)
     else:
-        answers.refused(state, reference, "not-leader")
+        answers.refuse(state, reference, "not-leader")
 
 
 def on_answer(state: State, message: ForwardAnswer) -> None:
     """Relay the leader's answer to the client, if it is still waiting."""
-    waiting = state.passed_on.pop(message.number, None)
+    waiting = state.forwarded.pop(message.number, None)
     if waiting is not None:
-        answers.relayed(state, waiting.reference, message.answer)
+        answers.deliver(state, waiting.reference, message.answer)
 
 
 def expire(state: State) -> None:
     """Answer `indeterminate` for forwarded commands that timed out or whose leader was replaced."""
-    while state.passed_on and next_deadline_ns(state) <= state.now_ns:
-        waiting = state.passed_on.pop(next(iter(state.passed_on)))
-        answers.indeterminate(state, waiting.reference, "leader-silent")
+    while state.forwarded and next_deadline_ns(state) <= state.now_ns:
+        oldest_number = next(iter(state.forwarded))
+        waiting = state.forwarded.pop(oldest_number)
+        answers.send_indeterminate(state, waiting.reference, "leader-silent")
 
 
 def next_deadline_ns(state: State) -> int:
@@ -75,6 +74,6 @@ def next_deadline_ns(state: State) -> int:
 
     Commands wait in order of their numbers, which is also the order of deadlines and generations.
     """
-    oldest = next(iter(state.passed_on.values()))
-    followed = state.leader is not None and oldest.generation == state.generation
-    return oldest.deadline_ns if followed else state.now_ns
+    oldest = next(iter(state.forwarded.values()))
+    has_same_leader = state.leader is not None and oldest.generation == state.generation
+    return oldest.deadline_ns if has_same_leader else state.now_ns

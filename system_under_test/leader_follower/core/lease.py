@@ -1,5 +1,7 @@
 """Leases let a leader serve reads locally, because no other leader can be elected for a while.
 
+They replace the round of messages that confirms a read by an assumption about clocks (Raft thesis, 6.4.1).
+
 A follower that hears from the leader promises not to help elect another one for `lease_ms` on its own clock: it does
 not vote, campaign or promise a ballot in any generation. The leader counts from the moment when it *sent* the round
 that a majority answered, which precedes all those promises. It also shortens the lease, so that its own ends first even
@@ -53,7 +55,8 @@ def is_promised(state: State, released: int = 0) -> bool:
     if state.has_bug("lease-not-honoured"):
         return False
     # A promise that seems longer than a lease was made before the wall clock was set back.
-    return 0 < state.promised_until_ns - state.lease_clock_ns() <= state.configuration.lease_ns
+    remaining_ns = state.promised_until_ns - state.lease_clock_ns()
+    return 0 < remaining_ns <= state.configuration.lease_ns
 
 
 # ── the leader's side ────────────────────────────────────────────────────────────────────────────────────────────────
@@ -63,9 +66,9 @@ def renew(state: State) -> None:
     """Extend the lease from the latest round that a majority has answered."""
     if state.configuration.lease == "off" or state.lease_released:
         return
-    sent = state.round_sent.get(rounds.confirmed(state))
-    if sent is not None:
-        state.lease_until_ns = sent[1] + state.configuration.trusted_lease_ns
+    round_start = state.round_starts.get(rounds.find_confirmed_round(state))
+    if round_start is not None:
+        state.lease_until_ns = round_start.lease_clock_ns + state.configuration.trusted_lease_ns
 
 
 def holds(state: State) -> bool:
@@ -79,6 +82,6 @@ def release(state: State) -> None:
     state.lease_until_ns = -NEVER_NS
 
 
-def serves(state: State, request: Request) -> bool:
+def covers_read(state: State, request: Request) -> bool:
     """Whether the lease covers this read, and the leader has committed all that earlier leaders acknowledged."""
     return request.mode == "lease" and holds(state) and state.is_ready_leader()

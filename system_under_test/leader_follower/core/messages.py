@@ -12,7 +12,9 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 Version = tuple[int, int]
-"""(generation, log index), compared lexicographically; (0, 0) is before everything."""
+"""(generation, log index) of an entry. Versions compare by generation first."""
+NO_VERSION: Version = (0, 0)
+"""Comes before every entry."""
 Reference = tuple[int | str, int]
 """Identifies a request: (connection, request id), or (node, number) if a follower forwarded it."""
 NO_CLIENT: Reference = (0, 0)
@@ -20,7 +22,6 @@ NO_CLIENT: Reference = (0, 0)
 Command = list[Any] | None
 """["write", key, value], ["cas", key, old, new], ... (`commands.py`); None: a new leader's no-op entry."""
 
-NOTHING: Version = (0, 0)
 Vote = str | list[Any] | None
 """The persistent election state of the current generation.
 
@@ -57,27 +58,35 @@ class Snapshot(NamedTuple):
     state: str
     """`StateMachine.dump()` as ASCII JSON; empty for the initial state."""
 
+    @property
+    def last_index(self) -> int:
+        """The index of the last entry that the snapshot covers."""
+        return self.version[1]
+
 
 # ── between nodes ────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 class VoteRequest(NamedTuple):
-    """Requests a vote for this generation. With `trial` it is a pre-vote, which changes no node's generation."""
+    """Asks for a vote in this generation (Raft's RequestVote). A pre-vote changes no node's generation.
+
+    `last_generation` and `last_index` identify the last entry in the candidate's log.
+    """
 
     generation: int
     last_generation: int
     last_index: int
-    trial: bool
+    pre_vote: bool
     released: int = 0
     """The generation whose leader released its lease for this candidate; 0 if none did."""
 
 
 class VoteAnswer(NamedTuple):
-    """The answer; `generation` is the one asked for when granted, else the voter's own."""
+    """Grants or refuses a vote. A grant repeats the requested generation; a refusal carries the voter's own."""
 
     generation: int
     granted: bool
-    trial: bool
+    pre_vote: bool
 
 
 class PrepareRequest(NamedTuple):
@@ -119,7 +128,7 @@ class AcceptRequest(NamedTuple):
 
 
 class AcceptAnswer(NamedTuple):
-    """Whether it was accepted."""
+    """Paxos, phase 2: whether the acceptor accepted the ballot with this number."""
 
     generation: int
     number: int
@@ -140,11 +149,14 @@ class StandNow(NamedTuple):
 
 
 class AppendRequest(NamedTuple):
-    """Entries that follow (`previous_generation`, `previous_index`); without entries, a heartbeat.
+    """Entries that follow the entry (`previous_generation`, `previous_index`). Without entries, it is a heartbeat.
 
-    `commit_index` is how far the leader's log is committed. `round` numbers the leader's latest question "do you still
-    follow me?", by which reads are confirmed. `vouched_round` is the latest answer of this follower after which a
-    majority was still seen to follow, so that `commit_index` covers all that was acknowledged before that answer.
+    This is Raft's AppendEntries, with two more fields for `rounds.py`.
+
+    Attributes:
+        commit_index: The leader's log is committed up to here.
+        round: The leader's latest confirmation round. The follower repeats it in its answer.
+        vouched_round: `commit_index` covers all writes acknowledged before the follower answered that round.
     """
 
     generation: int
@@ -157,7 +169,11 @@ class AppendRequest(NamedTuple):
 
 
 class AppendAnswer(NamedTuple):
-    """`matched`: the follower's log equals the leader's up to `index`, durably. Otherwise: try again after `index`."""
+    """A follower's answer to entries or a heartbeat.
+
+    If `matched`, its log equals the leader's up to `index`, and is on disk up to there. Otherwise the logs differ, and
+    the leader should try again with the entries after `index`.
+    """
 
     generation: int
     matched: bool
@@ -201,7 +217,7 @@ class Forward(NamedTuple):
 
 
 class ForwardAnswer(NamedTuple):
-    """The answer for the client whose command had that number."""
+    """The leader's answer to the forwarded command with this number."""
 
     number: int
     answer: dict[str, Any]
@@ -228,7 +244,7 @@ Message = (
 
 
 class Started(NamedTuple):
-    """The node is up, with what it had on disk."""
+    """The node has started, and has loaded what it had on disk."""
 
 
 class Tick(NamedTuple):
@@ -240,14 +256,14 @@ class Flush(NamedTuple):
 
 
 class Received(NamedTuple):
-    """A message came in."""
+    """A message from the node `source` has arrived."""
 
     source: str
     message: Message
 
 
 class Persisted(NamedTuple):
-    """All that was appended up to this entry is as durable as the fsync policy makes it."""
+    """The log up to this entry is on disk, as durably as the `fsync` option makes it."""
 
     generation: int
     index: int  # type: ignore[assignment]  # hides tuple.index, which is not used
@@ -271,7 +287,7 @@ class Request(NamedTuple):
     key: Any = None
     value: Any = None
     mode: str = "leader"
-    token: Version = NOTHING
+    token: Version = NO_VERSION
     session: tuple[int, int] | None = None
     generation: int = 0
 
@@ -282,7 +298,7 @@ Event = Started | Tick | Flush | Received | Persisted | DiskFull | Request
 
 
 class SaveHardState(NamedTuple):
-    """Make this durable before any later effect is carried out."""
+    """Save generation and vote (Raft's persistent state) before any later effect is carried out."""
 
     generation: int
     vote: Vote

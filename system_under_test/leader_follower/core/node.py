@@ -32,13 +32,13 @@ from . import (
     reads,
     replication,
     snapshots,
+    status,
     transfer,
     writes,
 )
-from . import status as statuses
 from .log import Log
 from .messages import (
-    NOTHING,
+    NO_VERSION,
     AcceptAnswer,
     AcceptRequest,
     AppendAnswer,
@@ -85,21 +85,30 @@ class StoreNode:
         entries: Iterable[Entry] = (),
         snapshot: Snapshot | None = None,
     ) -> None:
-        log = Log(entries, NOTHING if snapshot is None else snapshot.version)
-        self.state = State(configuration, random, log, generation, vote, durable_index=log.last_index)
+        base = NO_VERSION if snapshot is None else snapshot.version
+        log = Log(entries, base)
+        self.state = State(
+            configuration=configuration,
+            random=random,
+            log=log,
+            generation=generation,
+            vote=vote,
+            durable_index=log.last_index,
+        )
         if snapshot is None:
-            membership.begin(self.state)
+            membership.rebuild(self.state)
         else:
-            snapshots.begin(self.state, snapshot)
-        # Without fencing, or with a planted bug, the log can hold entries of a generation that was never saved.
-        behind = generation < log.last_version()[0]
-        assert not behind or not configuration.fences or configuration.bug, "the log is ahead of the generation"
+            snapshots.load(self.state, snapshot)
+        # A node saves a generation before it logs an entry of it. Only a node without fencing, or with a planted bug,
+        # can break that rule.
+        if configuration.fences and not configuration.bug:
+            last_generation, _ = log.last_version()
+            assert generation >= last_generation, "the log is ahead of the generation"
 
     def handle(self, event: Event, now_ns: int, wall_ns: int = 0) -> list[Effect]:
         """Handle an event and return its effects, in order.
 
         Args:
-            event: What happened.
             now_ns: The node's monotonic clock.
             wall_ns: Its wall clock, which only wall-clock leases use.
         """
@@ -135,7 +144,7 @@ class StoreNode:
         return effects
 
     def next_deadline_ns(self) -> int:
-        """When to send the next `Tick`."""
+        """Return when the driver must send the next `Tick`, on the node's monotonic clock."""
         state = self.state
         if state.role == "leader":
             deadline_ns = min(state.heartbeat_deadline_ns, state.quorum_deadline_ns, state.autopilot_due_ns)
@@ -150,16 +159,18 @@ class StoreNode:
                 deadline_ns = queue[0].deadline_ns
         if state.writes:
             deadline_ns = min(deadline_ns, writes.next_deadline_ns(state))
-        if state.passed_on:
+        if state.forwarded:
             deadline_ns = min(deadline_ns, forwarding.next_deadline_ns(state))
         return deadline_ns
 
     def wants_flush(self) -> bool:
-        """Whether something is held back until the batch is over."""
+        """Whether entries or reads are held back until the current batch of events ends."""
         state = self.state
-        return state.replication_due or (
-            bool(state.reads_next) and not state.reads_in_round and reads.may_start_round(state)
-        )
+        if state.replication_due:
+            return True
+        if not state.reads_next or state.reads_in_round:
+            return False
+        return reads.may_start_round(state)
 
     def _on_message(self, source: str, message: Message) -> None:
         state = self.state
@@ -186,9 +197,9 @@ class StoreNode:
         """Dispatch an election message. `paxos` uses Raft's pre-votes but not its votes; `raft` ignores ballots."""
         by_paxos = self.state.configuration.election == "paxos"
         match message:
-            case VoteRequest() if message.trial or not by_paxos:
+            case VoteRequest() if message.pre_vote or not by_paxos:
                 election.on_vote_request(self.state, source, message)
-            case VoteAnswer() if message.trial or not by_paxos:
+            case VoteAnswer() if message.pre_vote or not by_paxos:
                 election.on_vote_answer(self.state, source, message)
             case StandNow():
                 election.on_stand_now(self.state, source, message)
@@ -204,31 +215,33 @@ class StoreNode:
                 paxos.on_decided(self.state, message)
 
     def _on_request(self, request: Request) -> None:
-        match request.f:
-            case "read":
-                reads.on_read(self.state, request)
-            case "status":
-                answers.served(
-                    self.state, request.reference, "ok", statuses.of(self.state), self.state.log.last_version()
-                )
-            case _ if fencing.refuses(self.state, request):
-                pass
-            case "transfer":
-                transfer.on_transfer(self.state, request)
-            case "add-node" | "remove-node":
-                changes.on_change(self.state, request)
-            case _ if self.state.configuration.forward and self.state.role != "leader":
-                forwarding.pass_on(self.state, request)
-            case _:
-                writes.take(self.state, request.reference, writes.command_in(request))
+        state = self.state
+        if request.f == "read":
+            reads.on_read(state, request)
+            return
+        if request.f == "status":
+            answers.send_value(state, request.reference, "ok", status.describe_node(state), state.log.last_version())
+            return
+
+        # All other requests change something, so an outdated node must not accept them.
+        if fencing.refuse_if_outdated(state, request):
+            return
+        if request.f == "transfer":
+            transfer.on_transfer(state, request)
+        elif request.f in ("add-node", "remove-node"):
+            changes.on_change(state, request)
+        elif state.configuration.forward and state.role != "leader":
+            forwarding.forward(state, request)
+        else:
+            writes.submit(state, request.reference, writes.build_request_command(request))
 
     def _on_persisted(self, generation: int, index: int) -> None:
-        """Entries up to here are durable, unless they were replaced since."""
         state = self.state
         if not state.log.matches(generation, index):
-            return
+            return  # the entry has left the log since it was written
         state.durable_index = max(state.durable_index, index)
         if state.role == "leader":
+            # The leader's own disk counts towards a commit like any follower's (Raft thesis, 10.2.1).
             replication.advance_commit(state)
         elif state.answer_due:
             state.answer_due = state.durable_index < state.verified_index

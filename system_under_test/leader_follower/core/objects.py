@@ -15,8 +15,8 @@ Operations are deterministic, so every node gets the same result.
 A lock's token is the index of the entry that acquired it. Tokens therefore grow, and a guarded resource can reject an
 older one. Locks do not time out and are not reentrant.
 
->>> lock = Object("lock")
->>> change(lock, "acquire", ["alice"], 7), change(lock, "release", [7], 8)
+>>> lock = StoredObject("lock")
+>>> apply_operation(lock, "acquire", ["alice"], 7), apply_operation(lock, "release", [7], 8)
 (7, None)
 
 Limits: an object that grows holds at most `OBJECT_BYTES_MAX`, so that a read of it fits into a frame.
@@ -31,9 +31,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from .commands import NUMBER_MAX
-from .messages import NOTHING, Version
+from .messages import NO_VERSION, Version
 
 OBJECT_BYTES_MAX = 512 * 1024
+
+COLLECTIONS = ("list", "set", "queue")
 
 EMPTY: dict[str, Callable[[], Any]] = {
     "register": lambda: None,
@@ -45,7 +47,7 @@ EMPTY: dict[str, Callable[[], Any]] = {
 """The initial content of each kind. A set maps `type_tagged(element)` to element; a held lock is (holder, token)."""
 
 
-class OperationRefused(Exception):  # noqa: N818 - it names what happened, and is read as such
+class OperationRefused(Exception):  # noqa: N818 - a refusal is an answer, not an error
     """The object rejects the operation. `error` is a short code; `value` is its content, where that is useful."""
 
     def __init__(self, error: str, value: Any = None) -> None:
@@ -55,12 +57,12 @@ class OperationRefused(Exception):  # noqa: N818 - it names what happened, and i
 
 
 @dataclass(slots=True)
-class Object:
+class StoredObject:
     """What a key holds. `version` is the entry that changed it last; `size` is a collection's bytes as JSON."""
 
     kind: str = "register"
     content: Any = None
-    version: Version = NOTHING
+    version: Version = NO_VERSION
     size: int = 0
 
     def __post_init__(self) -> None:
@@ -71,16 +73,20 @@ class Object:
         """Whether the key counts as unwritten."""
         return self.kind == "register" and self.content is None
 
-    def copy(self) -> Object:
+    def copy(self) -> StoredObject:
         """Return an independent copy."""
         content = self.content
-        return Object(self.kind, content.copy() if hasattr(content, "copy") else content, self.version, self.size)
+        if self.kind in COLLECTIONS:
+            content = content.copy()
+        return StoredObject(kind=self.kind, content=content, version=self.version, size=self.size)
 
     def render(self) -> Any:
         """Return a copy of the content as plain JSON data, for a read. A free lock reads as null."""
         if self.kind == "set":
-            return [self.content[name] for name in sorted(self.content)]
-        return list(self.content) if self.kind in ("list", "queue") or self.is_held() else self.content
+            return [self.content[tagged] for tagged in sorted(self.content)]
+        if self.kind in ("list", "queue") or self.is_held():
+            return list(self.content)
+        return self.content
 
     def is_held(self) -> bool:
         """Whether this is a lock that somebody holds."""
@@ -91,7 +97,7 @@ class Object:
         return [self.kind, self.render(), list(self.version)]
 
     @classmethod
-    def load(cls, data: list[Any]) -> Object:
+    def load(cls, data: list[Any]) -> StoredObject:
         """Restore an object from the result of `dump`."""
         kind, content, (generation, index) = data
         loaded = cls(kind, version=(generation, index))
@@ -99,10 +105,13 @@ class Object:
             loaded.content = {type_tagged(element): element for element in content}
         elif kind == "queue":
             loaded.content = deque(content)
+        elif kind == "lock" and content is not None:
+            loaded.content = tuple(content)
         else:
-            loaded.content = tuple(content) if kind == "lock" and content is not None else content
-        if kind in ("list", "set", "queue") and content:
-            loaded.size = len(json.dumps(content, separators=(",", ":"))) - 1
+            loaded.content = content
+        if kind in COLLECTIONS and content:
+            # This is the sum of `size_of` over the elements: each has its comma or closing bracket.
+            loaded.size = len(json.dumps(content, separators=(",", ":"))) - len("[")
         return loaded
 
 
@@ -111,17 +120,17 @@ def type_tagged(value: Any) -> tuple[str, Any]:
     return (type(value).__name__, value)
 
 
-def same(one: Any, other: Any) -> bool:
+def is_same(first: Any, second: Any) -> bool:
     """Whether two scalars have the same type and value."""
-    return type(one) is type(other) and bool(one == other)
+    return type(first) is type(second) and bool(first == second)
 
 
 def size_of(element: Any) -> int:
-    """Bytes of an element within an array."""
+    """Return the bytes that an element takes in a JSON array, including its comma."""
     return len(json.dumps(element)) + 1
 
 
-def change(target: Object, f: str, arguments: list[Any], index: int) -> Any:
+def apply_operation(target: StoredObject, f: str, arguments: list[Any], index: int) -> Any:
     """Apply an operation and return its result.
 
     Args:
@@ -129,29 +138,33 @@ def change(target: Object, f: str, arguments: list[Any], index: int) -> Any:
         f, arguments: The operation, as in its command.
         index: The log index of the entry, which becomes a lock's token.
     """
-    return _OPERATIONS[f][1](target, *arguments, *([index] if f == "acquire" else []))
+    _, operation = _OPERATIONS[f]
+    if f == "acquire":
+        return operation(target, *arguments, token=index)
+    return operation(target, *arguments)
 
 
 def kind_of(f: str) -> str:
-    """The kind of object that an operation is for."""
-    return _OPERATIONS[f][0]
+    """Return the kind of object that an operation applies to."""
+    kind, _ = _OPERATIONS[f]
+    return kind
 
 
 # ── registers ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _write(target: Object, value: Any) -> Any:
+def _write(target: StoredObject, value: Any) -> Any:
     target.content = value
     return value
 
 
-def _cas(target: Object, old: Any, new: Any) -> Any:
-    if not same(target.content, old):
+def _cas(target: StoredObject, old: Any, new: Any) -> Any:
+    if not is_same(target.content, old):
         raise OperationRefused("mismatch", target.content)
     return _write(target, new)
 
 
-def _increment(target: Object, delta: int) -> int:
+def _increment(target: StoredObject, delta: int) -> int:
     number = 0 if target.content is None else target.content
     if type(number) is not int:
         raise OperationRefused("wrong-type")
@@ -165,31 +178,33 @@ def _increment(target: Object, delta: int) -> int:
 # ── lists, sets, queues ──────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _grow(target: Object, element: Any) -> None:
+def _grow(target: StoredObject, element: Any) -> None:
     size = target.size + size_of(element)
     if size > OBJECT_BYTES_MAX:
         raise OperationRefused("too-large")
     target.size = size
 
 
-def _append(target: Object, element: Any) -> None:
+def _append(target: StoredObject, element: Any) -> None:
     _grow(target, element)
     target.content.append(element)
 
 
-def _add(target: Object, element: Any) -> None:
-    name = type_tagged(element)
-    if name not in target.content:
+def _add(target: StoredObject, element: Any) -> None:
+    tagged = type_tagged(element)
+    if tagged not in target.content:
         _grow(target, element)
-        target.content[name] = element
+        target.content[tagged] = element
 
 
-def _remove(target: Object, element: Any) -> None:
-    if type_tagged(element) in target.content:
-        target.size -= size_of(target.content.pop(type_tagged(element)))
+def _remove(target: StoredObject, element: Any) -> None:
+    tagged = type_tagged(element)
+    if tagged in target.content:
+        removed = target.content.pop(tagged)
+        target.size -= size_of(removed)
 
 
-def _dequeue(target: Object) -> Any:
+def _dequeue(target: StoredObject) -> Any:
     if not target.content:
         raise OperationRefused("empty")
     element = target.content.popleft()
@@ -200,15 +215,18 @@ def _dequeue(target: Object) -> Any:
 # ── locks ────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _acquire(target: Object, owner: str, token: int) -> int:
+def _acquire(target: StoredObject, owner: str, token: int) -> int:
     if target.is_held():
         raise OperationRefused("held")
     target.content = (owner, token)
     return token
 
 
-def _release(target: Object, token: int) -> None:
-    if not target.is_held() or target.content[1] != token:
+def _release(target: StoredObject, token: int) -> None:
+    if not target.is_held():
+        raise OperationRefused("not-holder")
+    _, holder_token = target.content
+    if token != holder_token:
         raise OperationRefused("not-holder")
     target.content = None
 

@@ -1,7 +1,7 @@
 """Reads, in six modes:
 
 - `leader`: linearizable. The leader serves a read once a majority has answered a round that began after the read
-  arrived, and once it has committed an entry of its own generation (ReadIndex: Ongaro 2014, 6.4). One round serves all
+  arrived, and once it has committed an entry of its own generation (ReadIndex: Raft thesis, 6.4). One round serves all
   earlier reads. With `async` replication there is no round, so a replaced leader serves stale data.
 - `lease`: linearizable if clocks can be trusted. The leader serves at once while its lease holds (`lease.py`).
   Otherwise the read falls back to `leader`, or is refused with "no-lease" under `async`.
@@ -13,12 +13,13 @@
   (`rounds.py`); else refused with "too-stale". Under `async`, the bound covers only the writes of the leader that the
   node follows, not those of an isolated one.
 
-A token is the largest (generation, index) that the session has seen. The node compares it with the version of its
-last applied entry. Along any one log both parts only grow, so as long as committed entries stay
-committed (`quorum`, `sync`), "applied >= token" says exactly that the entry of the token is among those applied.
-Comparing indexes alone would be wrong: a replaced leader may hold a longer log of an older generation. In `async` an
-acknowledged entry can be lost; then a later generation satisfies its token although the write is gone. No comparison
-can bring it back: a token is no promise of durability.
+A token is the largest (generation, index) that the session has seen. The node compares it with the version of its last
+applied entry. Both parts only grow along a log, so as long as committed entries stay committed (`quorum`, `sync`),
+`applied >= token` means that the token's entry is applied. Comparing only indexes would be wrong: a replaced leader may
+hold a longer log of an older generation.
+
+A token does not make a write durable. Under `async`, an acknowledged entry can be lost, and any entry of a later
+generation then satisfies its token.
 """
 
 from __future__ import annotations
@@ -26,39 +27,44 @@ from __future__ import annotations
 from ..configuration import CHOICES
 from . import answers, lease, rounds
 from .messages import Request
-from .state import State, Waiting
+from .state import State, WaitingRead
 
 MODES = CHOICES["read"]
 LEADER_MODES = ("leader", "lease", "leader-local")
 """The modes that only a leader serves."""
-WAITING_READS = 4096
+WAITING_READS_MAX = 4096
 
 
 def on_read(state: State, request: Request) -> None:
-    """Serve a read, or let it wait."""
+    """Refuse a read, serve it at once, or queue it until a round confirms it or its token is applied."""
     if request.mode in LEADER_MODES and state.role != "leader":
-        answers.refused(state, request.reference, "not-leader")
+        answers.refuse(state, request.reference, "not-leader")
     elif request.mode == "lease" and not _has_lease_or_can_ask(state):
-        answers.refused(state, request.reference, "no-lease")
+        answers.refuse(state, request.reference, "no-lease")
     elif request.mode == "bounded" and not rounds.is_fresh(state):
-        answers.refused(state, request.reference, "too-stale")
+        answers.refuse(state, request.reference, "too-stale")
     elif _is_served_at_once(state, request):
         _serve(state, request)
-    elif len(state.reads_next) + len(state.reads_by_token) >= WAITING_READS:
-        answers.refused(state, request.reference, "busy")
+    elif len(state.reads_next) + len(state.reads_by_token) >= WAITING_READS_MAX:
+        answers.refuse(state, request.reference, "busy")
     else:
         queue = state.reads_by_token if request.mode == "session" else state.reads_next
-        queue.append(Waiting(state.now_ns + state.configuration.wait_ns, request))
+        queue.append(WaitingRead(state.now_ns + state.configuration.wait_ns, request))
 
 
 def needs_round(state: State) -> bool:
-    """Return whether the followers must be asked before the waiting reads can be served; serve them if not."""
+    """Take the queued leader reads. Returns True if they need a new round, and serves them now otherwise.
+
+    Reads never join a round that is under way. Its answers may have been sent before those reads arrived, and another
+    leader could have been elected in between.
+    """
     if state.reads_in_round or not state.reads_next or not may_start_round(state):
         return False
-    early = not state.is_ready_leader()
     waiting = state.reads_next
     state.reads_next = []
-    if state.configuration.replication == "async" or early or state.has_bug("read-without-confirmation"):
+    # Only the planted bug "read-before-own-entry" lets a leader get here before it is ready.
+    skips_round_by_bug = not state.is_ready_leader() or state.has_bug("read-without-confirmation")
+    if state.configuration.replication == "async" or skips_round_by_bug:
         _serve_all(state, waiting)
         return False
     state.reads_in_round = waiting
@@ -66,29 +72,34 @@ def needs_round(state: State) -> bool:
 
 
 def on_round_started(state: State) -> None:
-    """Tie the waiting reads to the round that was just asked."""
+    """Let the reads that `needs_round` took wait for the round that has just started."""
     state.reads_round = state.round
     confirm(state)
 
 
 def may_start_round(state: State) -> bool:
     """Whether this leader knows all committed entries, without which a round proves nothing."""
-    early = state.role == "leader" and state.has_bug("read-before-own-entry")
-    return early or state.is_ready_leader()
+    if state.role == "leader" and state.has_bug("read-before-own-entry"):
+        return True
+    return state.is_ready_leader()
 
 
 def confirm(state: State) -> None:
-    """Serve the round's reads once a majority has answered it: all that was committed before is applied by then."""
+    """Serve the round's reads once a majority has answered it.
+
+    The leader applies entries as soon as it commits them. So its state includes every write that was acknowledged
+    before these reads arrived.
+    """
     if not state.reads_in_round:
         return
-    if rounds.confirmed(state) >= state.reads_round:
+    if rounds.find_confirmed_round(state) >= state.reads_round:
         confirmed = state.reads_in_round
         state.reads_in_round = []
         _serve_all(state, confirmed)
 
 
 def on_applied(state: State) -> None:
-    """Serve the session reads whose token is reached."""
+    """Serve the session reads whose token is now applied."""
     if not state.reads_by_token:
         return
     waiting = state.reads_by_token
@@ -108,7 +119,7 @@ def expire(state: State) -> None:
         (state.reads_by_token, "not-caught-up"),
     ):
         while queue and queue[0].deadline_ns <= state.now_ns:
-            answers.refused(state, queue.pop(0).request.reference, error)
+            answers.refuse(state, queue.pop(0).request.reference, error)
 
 
 def _has_lease_or_can_ask(state: State) -> bool:
@@ -122,21 +133,24 @@ def _is_served_at_once(state: State, request: Request) -> bool:
     """Whether the read needs to wait neither for a round nor for its token."""
     if request.mode in ("follower", "leader-local", "bounded"):
         return True
-    return lease.serves(state, request) or _has_reached_token(state, request)
+    return lease.covers_read(state, request) or _has_reached_token(state, request)
 
 
 def _has_reached_token(state: State, request: Request) -> bool:
+    """Whether this is a session read, and the node has applied everything that the session has seen."""
+    if request.mode != "session":
+        return False
     if state.has_bug("token-without-generation"):
-        return request.mode == "session" and state.log.last_index >= request.token[1]
-    reached = state.applied() >= request.token or state.has_bug("token-ignored")
-    return request.mode == "session" and reached
+        _, token_index = request.token
+        return state.log.last_index >= token_index
+    return state.applied() >= request.token or state.has_bug("token-ignored")
 
 
-def _serve_all(state: State, reads: list[Waiting]) -> None:
+def _serve_all(state: State, reads: list[WaitingRead]) -> None:
     for waiting in reads:
         _serve(state, waiting.request)
 
 
 def _serve(state: State, request: Request) -> None:
     value, version = state.store.read(request.key)
-    answers.served(state, request.reference, "ok", value, version)
+    answers.send_value(state, request.reference, "ok", value, version)

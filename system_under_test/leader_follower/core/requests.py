@@ -14,8 +14,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from .commands import ARGUMENTS, CHANGES, NUMBER_MAX, SIZE_LIMITS, BadRequest, command_of, is_count, is_key
-from .messages import NOTHING, Request, Version
+from .commands import ARGUMENTS, CHANGES, SIZE_LIMITS, BadRequest, build_command, is_count, is_key
+from .messages import NO_VERSION, Request, Version
 from .reads import MODES
 
 OPERATIONS = ("read", "status", "transfer", *CHANGES, *ARGUMENTS)
@@ -28,7 +28,7 @@ def request_id(frame: dict[str, Any]) -> int | None:
 
 
 def parse_request(connection: int, frame: dict[str, Any]) -> Request:
-    """The request in a client's frame; BadRequest names the field."""
+    """Validate a client's frame. Raises BadRequest, whose message names the invalid field."""
     number = request_id(frame)
     if number is None:
         raise BadRequest("id must be a whole number")
@@ -38,7 +38,7 @@ def parse_request(connection: int, frame: dict[str, Any]) -> Request:
     if not isinstance(f, str) or f not in OPERATIONS:
         raise BadRequest(f"f must be one of {', '.join(OPERATIONS)}")
     if f in ARGUMENTS:
-        command_of(f, key, value)
+        build_command(f, key, value)  # only to validate key and value
     elif not is_key(key):
         raise BadRequest(f"key must be a string, a whole number or null ({SIZE_LIMITS})")
     mode = frame.get("mode", "leader")
@@ -46,30 +46,44 @@ def parse_request(connection: int, frame: dict[str, Any]) -> Request:
         raise BadRequest(f"mode must be one of {', '.join(MODES)}")
     token = _parse_token(frame.get("token"))
     session = _parse_session(frame.get("session"))
+    generation = _parse_generation(frame.get("generation"))
     return Request(
-        (connection, number), f, key, value, str(mode), token, session, _parse_generation(frame.get("generation"))
+        reference=(connection, number),
+        f=f,
+        key=key,
+        value=value,
+        mode=str(mode),
+        token=token,
+        session=session,
+        generation=generation,
     )
 
 
 def _parse_token(value: Any) -> Version:
     if value is None:
-        return NOTHING
-    if not isinstance(value, list) or len(value) != 2 or any(type(part) is not int or part < 0 for part in value):
+        return NO_VERSION
+    if not _is_pair(value) or not all(type(part) is int and part >= 0 for part in value):
         raise BadRequest("token must be [generation, index]")
-    return (value[0], value[1])
+    generation, index = value
+    return (generation, index)
 
 
 def _parse_generation(value: Any) -> int:
     if value is None:
         return 0
-    if type(value) is not int or not 0 <= value < NUMBER_MAX:
+    if not is_count(value):
         raise BadRequest("generation must be a whole number from 0 to 2^63 - 1")
-    return value
+    return int(value)
 
 
 def _parse_session(value: Any) -> tuple[int, int] | None:
     if value is None:
         return None
-    if not isinstance(value, list) or len(value) != 2 or not all(map(is_count, value)):
+    if not _is_pair(value) or not all(map(is_count, value)):
         raise BadRequest("session must be [session, number]")
-    return (value[0], value[1])
+    session, number = value
+    return (session, number)
+
+
+def _is_pair(value: Any) -> bool:
+    return isinstance(value, list) and len(value) == 2

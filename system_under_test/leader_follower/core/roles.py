@@ -1,4 +1,8 @@
-"""Becoming a follower, which includes answering the waiting clients of a leader that steps down."""
+"""How a node becomes a follower, and what a leader that steps down tells its waiting clients.
+
+A node that learns of a newer generation adopts it and becomes a follower, whatever its role was (Raft paper, 5.1).
+This is how a replaced leader finds out.
+"""
 
 from __future__ import annotations
 
@@ -8,13 +12,7 @@ from .state import NEVER_NS, State
 
 
 def become_follower(state: State, generation: int, leader: str | None) -> None:
-    """Become a follower.
-
-    Args:
-        state: This node; changed in place.
-        generation: At least the current one. A newer one is persisted, and clears the vote.
-        leader: None if it is unknown.
-    """
+    """Follow `leader`, or None if it is unknown. A newer generation is saved, and clears the vote."""
     assert generation >= state.generation, f"generation {generation} after {state.generation}"
     if generation > state.generation:
         state.generation = generation
@@ -29,7 +27,7 @@ def become_follower(state: State, generation: int, leader: str | None) -> None:
 
 def follow(state: State, leader: str | None) -> None:
     """Switch to this leader, and forget how far the log matched the previous one."""
-    if leader not in (None, state.leader):
+    if leader is not None and leader != state.leader:
         state.note(f"following {leader} in generation {state.generation}")
     state.leader = leader
     state.first_leader = state.first_leader or leader
@@ -49,7 +47,10 @@ def save_hard_state(state: State) -> None:
 
 
 def restart_election_timer(state: State) -> None:
-    """Set the election timer to a random time between one and two election timeouts."""
+    """Set the election timer to a random time between one and two election timeouts.
+
+    If all nodes timed out together, they would split the vote again and again (Raft paper, 5.2).
+    """
     if state.configuration.election == "none":
         state.election_deadline_ns = NEVER_NS
         return
@@ -57,24 +58,28 @@ def restart_election_timer(state: State) -> None:
     state.election_deadline_ns = state.now_ns + timeout_ns + int(state.random.random() * timeout_ns)
 
 
-def _resign(state: State, leader: str | None) -> None:
-    """Stop leading. Waiting writes are indeterminate: the next leader may commit them. Reads had no effect."""
+def _resign(state: State, successor: str | None) -> None:
+    """Answer the waiting clients, and drop the state that only a leader has."""
     state.note(f"no longer leader of generation {state.generation}; {len(state.writes)} writes left open")
-    state.leader = leader
+    state.leader = successor  # the answers below name it as a hint
+
+    # A waiting write is in the log, and the next leader may still commit it. A read has no effect, so it is refused.
     for write in state.writes.values():
-        answers.interrupted_write(state, write.reference, "leader-changed")
-    for waiting in state.reads_next + state.reads_in_round:
-        answers.refused(state, waiting.request.reference, "not-leader")
+        answers.send_interrupted(state, write.reference, "leader-changed")
+    for read in state.reads_next + state.reads_in_round:
+        answers.refuse(state, read.request.reference, "not-leader")
+    if state.joining is not None:
+        answers.refuse(state, state.joining.reference, "leader-changed")
+
     state.writes = {}
     state.reads_next = []
     state.reads_in_round = []
+    state.joining = None
     state.followers = {}
-    state.round_sent.clear()
+    state.round_starts.clear()
     state.log_ends.clear()
     state.lease_until_ns = -NEVER_NS
     state.lease_released = False
-    if state.joining is not None:
-        answers.refused(state, state.joining.reference, "leader-changed")
-        state.joining = None
-    state.heartbeat_deadline_ns = state.quorum_deadline_ns = NEVER_NS
+    state.heartbeat_deadline_ns = NEVER_NS
+    state.quorum_deadline_ns = NEVER_NS
     state.replication_due = False

@@ -1,54 +1,59 @@
-"""Rounds: the leader's numbered questions "do you still follow me?", and what their answers prove.
+"""Confirmation rounds: the leader asks "do you still follow me?", and the answers prove that its data is current.
 
-Every heartbeat starts a new round, and a read can start one early. Once a majority has answered round r, this node
-was the only leader that could commit anything at the moment when r was asked. Three things are built on that: reads
-confirmed by a majority (`reads.py`), the lease (`lease.py`), and a follower's freshness (below).
+A leader can be replaced without noticing it, for example behind a partition. So it numbers its broadcasts. Every
+heartbeat starts a new round, and a read can start one early. Once a majority has answered round r, no later leader can
+have been elected when r began, because one of that majority would have known of it (Raft thesis, 6.4).
+
+Three things rest on that: confirmed reads (`reads.py`), the lease (`lease.py`), and a follower's freshness.
 
 A follower cannot tell how old a message is: it may have waited in a buffer while the process was paused. So it measures
-freshness from its own answers:
+its freshness from its own answers:
 
-    follower answers round 5 at its time t ──▶ leader has the answer, and asks round 6 ──▶ a majority answers round 6
-    ◀── the leader's next message says "your answer to round 5 is vouched for", with its commit index
-
-A majority answered round 6 after t, so no other leader had acknowledged anything by t, and the commit index covers all
-that this leader had. Once the follower has applied up to that index, it has every write acknowledged before t. Its lag
-is at most the time since t, measured on its own clock.
+1. The follower answers round 5 at the time t on its own clock.
+2. The leader receives that answer, and later starts round 6.
+3. A majority answers round 6. So no other leader had acknowledged a write by t, and the leader's commit index covers
+   every write that it had acknowledged itself.
+4. The leader *vouches* for the answer: its next message carries `vouched_round=5`, and its commit index.
+5. Once the follower has applied up to that index, it has every write that was acknowledged before t. Its lag is at most
+   the time since t.
 """
 
 from __future__ import annotations
 
 from ..configuration import MILLISECOND_NS
 from .messages import AppendRequest
-from .state import Progress, State
+from .state import FreshnessTarget, PendingVouch, Progress, RoundStart, State
 
 ROUNDS_MAX = 1024
-"""How many unanswered rounds are remembered; an answer to an older one renews nothing."""
+"""The leader remembers the start of this many rounds. An answer to an older round does not renew the lease."""
 
 
 def begin(state: State) -> None:
     """Start the leader's next round. The caller sends the messages."""
     state.round += 1
-    state.round_sent[state.round] = (state.now_ns, state.lease_clock_ns())
+    state.round_starts[state.round] = RoundStart(state.now_ns, state.lease_clock_ns())
     state.log_ends.append((state.now_ns, state.log.last_index))
-    if len(state.round_sent) > ROUNDS_MAX:
-        del state.round_sent[next(iter(state.round_sent))]
+    if len(state.round_starts) > ROUNDS_MAX:
+        oldest_round = next(iter(state.round_starts))
+        del state.round_starts[oldest_round]
     _vouch(state)
 
 
-def on_answer(state: State, progress: Progress, answered: int) -> None:
-    """Record in the leader's `state` that the follower with this `progress` answered the round `answered`."""
-    progress.round = max(progress.round, answered)
-    if progress.to_vouch is None and progress.round > progress.vouched_round:
-        progress.to_vouch = (progress.round, state.round + 1)
+def on_answer(state: State, progress: Progress, answered_round: int) -> None:
+    """Record that the follower with this `progress` has answered a round."""
+    progress.round = max(progress.round, answered_round)
+    if progress.pending_vouch is None and progress.round > progress.vouched_round:
+        # Only a round that starts after this answer arrived proves that this node still led when the answer was sent.
+        progress.pending_vouch = PendingVouch(answered_round=progress.round, needed_round=state.round + 1)
     _vouch(state)
 
 
-def confirmed(state: State) -> int:
-    """The latest round that a majority has answered."""
-    own = state.configuration.name
+def find_confirmed_round(state: State) -> int:
+    """Return the latest round that a majority of the members has answered."""
+    own_name = state.configuration.name
     followers = state.followers
     # A leader that is being removed keeps leading until that is committed, but no longer counts.
-    answered = [state.round if member == own else followers[member].round for member in state.members]
+    answered = [state.round if name == own_name else followers[name].round for name in state.members]
     answered.sort()
     return answered[-state.majority]
 
@@ -57,10 +62,10 @@ def lag_ms(state: State, index: int) -> int:
     """Return how long ago the leader's log ended at `index`, rounded up to a heartbeat; 0 if it still does."""
     if index >= state.log.last_index or not state.log_ends:
         return 0
-    since_ns = state.log_ends[0][0]
-    for at_ns, end in reversed(state.log_ends):
-        if end <= index:
-            since_ns = at_ns
+    since_ns, _ = state.log_ends[0]
+    for time_ns, last_index in reversed(state.log_ends):
+        if last_index <= index:
+            since_ns = time_ns
             break
     return (state.now_ns - since_ns) // MILLISECOND_NS
 
@@ -68,28 +73,36 @@ def lag_ms(state: State, index: int) -> int:
 # ── freshness ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def on_question(state: State, asked: int) -> None:
-    """A follower notes when it first heard of a round, which is not later than its answer."""
-    if not state.rounds_heard or asked > state.rounds_heard[-1][0]:
-        state.rounds_heard.append((asked, state.now_ns))
+def on_round_heard(state: State, round_number: int) -> None:
+    """Record when this follower first heard of a round. It cannot have answered the round before that time."""
+    if state.rounds_heard:
+        latest_round, _ = state.rounds_heard[-1]
+        if round_number <= latest_round:
+            return
+    state.rounds_heard.append((round_number, state.now_ns))
 
 
 def on_vouched(state: State, message: AppendRequest) -> None:
-    """A follower learns that one of its answers is vouched for."""
+    """Aim for the freshness of the latest answer for which the leader's message vouches."""
     vouched_ns = None
-    while state.rounds_heard and state.rounds_heard[0][0] <= message.vouched_round:
-        _, vouched_ns = state.rounds_heard.popleft()
-    # Keep one target until it is reached: a target that moved with every message might never be.
-    if vouched_ns is not None and state.fresher is None:
-        state.fresher = (message.commit_index, vouched_ns)
+    while state.rounds_heard:
+        round_number, heard_ns = state.rounds_heard[0]
+        if round_number > message.vouched_round:
+            break
+        state.rounds_heard.popleft()
+        vouched_ns = heard_ns
+    # Keep a target until it is reached. One that moved with every message might never be reached.
+    if vouched_ns is not None and state.freshness_target is None:
+        state.freshness_target = FreshnessTarget(message.commit_index, vouched_ns)
     on_applied(state)
 
 
 def on_applied(state: State) -> None:
     """Advance the node's freshness once it has applied the vouched commit index."""
-    if state.fresher is not None and state.applied()[1] >= state.fresher[0]:
-        state.fresh_ns = max(state.fresh_ns, state.fresher[1])
-        state.fresher = None
+    target = state.freshness_target
+    if target is not None and state.applied_index >= target.commit_index:
+        state.fresh_ns = max(state.fresh_ns, target.time_ns)
+        state.freshness_target = None
 
 
 def is_fresh(state: State) -> bool:
@@ -98,13 +111,14 @@ def is_fresh(state: State) -> bool:
 
 
 def _vouch(state: State) -> None:
-    """Vouch for each answer that a confirmed round followed, and advance the leader's own freshness."""
+    """Vouch for the answers that arrived before the latest confirmed round, and advance the leader's own freshness."""
     if not state.is_ready_leader():
         return
-    latest = confirmed(state)
-    if latest in state.round_sent:
-        state.fresh_ns = max(state.fresh_ns, state.round_sent[latest][0])
+    confirmed_round = find_confirmed_round(state)
+    if confirmed_round in state.round_starts:
+        state.fresh_ns = max(state.fresh_ns, state.round_starts[confirmed_round].monotonic_ns)
     for progress in state.followers.values():
-        if progress.to_vouch is not None and latest >= progress.to_vouch[1]:
-            progress.vouched_round = progress.to_vouch[0]
-            progress.to_vouch = None
+        pending = progress.pending_vouch
+        if pending is not None and confirmed_round >= pending.needed_round:
+            progress.vouched_round = pending.answered_round
+            progress.pending_vouch = None

@@ -1,7 +1,7 @@
-"""Deduplicates retried requests. The replicated state holds each session's last request and its outcome.
+"""Deduplicates retried requests. The replicated state holds each session's last request and its result.
 
-A client opens a session with a log entry, whose index becomes the session's id (Ongaro 2014, 6.3). It numbers its
-requests and sends one at a time. An entry that repeats the last number gets the stored outcome instead of being applied
+A client opens a session with a log entry, whose index becomes the session's id (Raft thesis, 6.3). It numbers its
+requests and sends one at a time. An entry that repeats the last number gets the stored result instead of being applied
 again. An entry with an older number is not applied at all.
 
 The table is bounded and evicts the least recently used session. The log alone decides which that is, so all nodes
@@ -22,7 +22,7 @@ from __future__ import annotations
 import json
 from typing import Any, NamedTuple
 
-from .messages import NOTHING, Version
+from .messages import NO_VERSION, Version
 
 SESSIONS_MAX = 1024
 REMEMBERED_BYTES_MAX = 4096
@@ -40,48 +40,56 @@ class CommandResult(NamedTuple):
 
 
 class SessionTable:
-    """Each session's last request number and outcome, least recently used first."""
+    """Each session's last request number and result, least recently used first."""
 
-    def __init__(self, most: int = SESSIONS_MAX) -> None:
-        self._most = most
-        self._last: dict[int, tuple[int, CommandResult | None]] = {}
+    def __init__(self, capacity: int = SESSIONS_MAX) -> None:
+        self._capacity = capacity
+        self._last_requests: dict[int, tuple[int, CommandResult | None]] = {}
 
     def __len__(self) -> int:
-        return len(self._last)
+        return len(self._last_requests)
 
     def open(self, session: int) -> None:
         """Open a session, and evict the least recently used one if the table is full."""
-        self._last[session] = (0, None)
-        if len(self._last) > self._most:
-            del self._last[next(iter(self._last))]
+        self._last_requests[session] = (0, None)
+        if len(self._last_requests) > self._capacity:
+            least_recently_used = next(iter(self._last_requests))
+            del self._last_requests[least_recently_used]
 
     def recall(self, session: int, number: int) -> CommandResult | None:
-        """Return the outcome for a duplicate or expired request; None if the request is new and must be applied."""
-        if session not in self._last:
-            return CommandResult(EXPIRED, None, NOTHING)
+        """Return the result for a duplicate or expired request; None if the request is new and must be applied."""
+        if session not in self._last_requests:
+            return CommandResult(EXPIRED, None, NO_VERSION)
         # Pop and reinsert, to mark the session as most recently used.
-        last, outcome = self._last[session] = self._last.pop(session)
-        if number > last:
+        last_number, result = self._last_requests.pop(session)
+        self._last_requests[session] = (last_number, result)
+        if number > last_number:
             return None
-        if number < last:
-            return CommandResult(TOO_LATE, None, NOTHING)
-        return outcome or CommandResult(FORGOTTEN, None, NOTHING)
+        if number < last_number:
+            return CommandResult(TOO_LATE, None, NO_VERSION)
+        return result or CommandResult(FORGOTTEN, None, NO_VERSION)
 
-    def remember(self, session: int, number: int, outcome: CommandResult) -> None:
-        """Store the `outcome` of the request with this `session` and `number`."""
-        fits = len(json.dumps(outcome.value)) <= REMEMBERED_BYTES_MAX
-        self._last[session] = (number, outcome if fits else None)
+    def remember(self, session: int, number: int, result: CommandResult) -> None:
+        """Store the `result` of the request with this `session` and `number`."""
+        fits = len(json.dumps(result.value)) <= REMEMBERED_BYTES_MAX
+        self._last_requests[session] = (number, result if fits else None)
 
     def dump(self) -> list[Any]:
         """Serialize to JSON data, in eviction order."""
-        return [
-            [session, number, None if outcome is None else [outcome.error, outcome.value, list(outcome.version)]]
-            for session, (number, outcome) in self._last.items()
-        ]
+        rows = []
+        for session, (number, result) in self._last_requests.items():
+            dumped_result = None
+            if result is not None:
+                dumped_result = [result.error, result.value, list(result.version)]
+            rows.append([session, number, dumped_result])
+        return rows
 
     def load(self, data: list[Any]) -> None:
         """Restore the table from the result of `dump`."""
-        self._last = {}
-        for session, number, kept in data:
-            outcome = None if kept is None else CommandResult(kept[0], kept[1], (kept[2][0], kept[2][1]))
-            self._last[session] = (number, outcome)
+        self._last_requests = {}
+        for session, number, dumped_result in data:
+            result = None
+            if dumped_result is not None:
+                error, value, (generation, index) = dumped_result
+                result = CommandResult(error, value, (generation, index))
+            self._last_requests[session] = (number, result)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from ..configuration import Configuration
 from .log import Log
-from .messages import NOTHING, Effect, Message, Note, Reference, Request, Send, Snapshot, Version, Vote, fast_tuple
+from .messages import NO_VERSION, Effect, Message, Note, Reference, Request, Send, Snapshot, Version, Vote, fast_tuple
 from .store import StateMachine
 
 if TYPE_CHECKING:
@@ -20,22 +20,23 @@ if TYPE_CHECKING:
 
 Role = Literal["follower", "pre-candidate", "candidate", "leader"]
 NEVER_NS = 1 << 62
-NO_SNAPSHOT = Snapshot(NOTHING, NOTHING, (), "")
-LOG_ENDS = 1200
-"""A minute of heartbeats."""
+"""A time that never comes. `-NEVER_NS` is a time that has always passed."""
+NO_SNAPSHOT = Snapshot(version=NO_VERSION, members_version=NO_VERSION, members=(), state="")
+ROUNDS_REMEMBERED = 1200
+"""A minute of heartbeats at the default interval."""
 Ballot = tuple[int, str]
-"""(number, proposer), compared lexicographically."""
+"""A Paxos ballot: (number, proposer). The proposer's name breaks ties."""
 
 
-class Waiting(NamedTuple):
-    """A request that cannot be answered yet, and the deadline at which it is refused."""
+class WaitingRead(NamedTuple):
+    """A read that cannot be served yet, and the deadline at which it is refused."""
 
     deadline_ns: int
     request: Request
 
 
 class WaitingWrite(NamedTuple):
-    """A write in the log that is not yet committed."""
+    """A client that waits for its write to be committed, and the generation in which the write was logged or sent."""
 
     deadline_ns: int
     generation: int
@@ -47,6 +48,11 @@ class MembershipChange(NamedTuple):
 
     version: Version
     members: tuple[str, ...]
+
+    @property
+    def log_index(self) -> int:
+        """The index of the entry that made the change."""
+        return self.version[1]
 
 
 class Transfer(NamedTuple):
@@ -67,17 +73,18 @@ class Joining(NamedTuple):
 
 @dataclass(slots=True)
 class Proposal:
-    """What a candidate in a Paxos election knows; see `paxos.py`."""
+    """The progress of a candidate's ballot in a Paxos election (`paxos.py`)."""
 
     number: int
     promises: dict[str, PaxosPromise] = field(default_factory=dict)
     leader: str = ""
-    """The value proposed; empty before a majority has promised."""
+    """The proposed leader; empty until a majority has promised."""
     accepted: set[str] = field(default_factory=set)
+    """The nodes that have accepted that leader."""
 
 
 class PaxosPromise(NamedTuple):
-    """What an acceptor answered: the ballot and value it accepted last, and where its log ends."""
+    """An acceptor's promise: the ballot and the leader that it accepted last, and the end of its log."""
 
     accepted: Ballot
     leader: str
@@ -85,12 +92,34 @@ class PaxosPromise(NamedTuple):
 
 
 @dataclass(slots=True)
-class Incoming:
+class IncomingSnapshot:
     """A snapshot that is being received in chunks."""
 
     version: Version
-    parts: list[str] = field(default_factory=list)
+    chunks: list[str] = field(default_factory=list)
     received: int = 0
+    """The number of characters in `chunks`."""
+
+
+class RoundStart(NamedTuple):
+    """When the leader began a round, on its monotonic clock and on the clock that measures leases."""
+
+    monotonic_ns: int
+    lease_clock_ns: int
+
+
+class PendingVouch(NamedTuple):
+    """The leader may vouch for a follower's answer to `answered_round` once a majority has answered `needed_round`."""
+
+    answered_round: int
+    needed_round: int
+
+
+class FreshnessTarget(NamedTuple):
+    """A node that has applied up to `commit_index` has every write that was acknowledged before `time_ns`."""
+
+    commit_index: int
+    time_ns: int
 
 
 @dataclass(slots=True)
@@ -100,113 +129,135 @@ class Progress:
     next_index: int
     """The next entry to send."""
     match_index: int = 0
-    """Up to here the follower's log is known to be durable and equal to the leader's."""
+    """The follower's log is known to equal the leader's, and to be on disk, up to here."""
     probing: bool = True
     """Whether the leader is still searching for the last common entry, one message at a time."""
     round: int = 0
-    """The latest confirmation round that it answered."""
+    """The latest confirmation round that the follower has answered."""
     heard_ns: int = 0
-    """When it was last heard from."""
+    """When the follower's last message arrived."""
     vouched_round: int = 0
-    """The latest round that it answered before a majority confirmed the leader again (`rounds.py`)."""
+    """The latest of its answers for which the leader vouches (`rounds.py`)."""
+    pending_vouch: PendingVouch | None = None
     sending: Snapshot | None = None
-    """The snapshot being sent to it. The transfer finishes even if a newer snapshot exists."""
+    """The snapshot that is being sent. The leader finishes sending it even if it takes a newer one meanwhile."""
     snapshot_offset: int = 0
-    """How many characters of that snapshot it has."""
-    to_vouch: tuple[int, int] | None = None
-    """(round that it answered, round that a majority must answer before the leader vouches for that answer)."""
+    """How many characters of that snapshot the follower has."""
 
 
 @dataclass(slots=True)
 class State:
-    """The state of one node. `effects` collects the output of the current event; `now_ns` is that event's time."""
+    """The state of one node."""
 
     configuration: Configuration
     random: Random
+
+    # What survives a crash (Raft paper, figure 2).
     log: Log
     generation: int
+    """The newest generation that this node knows of. It never decreases."""
     vote: Vote
-    store: StateMachine = field(default_factory=StateMachine)
-    effects: list[Effect] = field(default_factory=list)
-    now_ns: int = 0
-    wall_ns: int = 0
-    """The wall clock at that time. Only the unsafe `wall` lease reads it."""
-    memberships: list[MembershipChange] = field(default_factory=list)
-    """The memberships in the log, oldest first."""
-
     snapshot: Snapshot = NO_SNAPSHOT
     """The latest snapshot. Together with the log after it, it rebuilds the state machine."""
-    incoming: Incoming | None = None
-    """As a follower: the chunks of the leader's snapshot received so far."""
 
-    role: Role = "follower"
-    leader: str | None = None
-    first_leader: str | None = None
-    """The first leader since this node started; only a planted bug uses it."""
+    # The event that is being handled.
+    effects: list[Effect] = field(default_factory=list)
+    now_ns: int = 0
+    """The node's monotonic clock."""
+    wall_ns: int = 0
+    """The node's wall clock. Only the unsafe `wall` lease reads it."""
+
+    # What is derived from the log.
+    store: StateMachine = field(default_factory=StateMachine)
+    memberships: list[MembershipChange] = field(default_factory=list)
+    """The membership changes in the log, oldest first. The list is never empty once the node has started."""
     commit_index: int = 0
+    """The log is known to be committed up to here. Only committed entries are applied."""
     durable_index: int = 0
+    """The log is on this node's disk up to here."""
     disk_full: bool = False
     rolled_back: int = 0
     """How many applied entries were rolled back since the start. Always 0 in a safe configuration."""
 
+    # Elections.
+    role: Role = "follower"
+    leader: str | None = None
+    first_leader: str | None = None
+    """The first leader since this node started. Only a planted bug uses it."""
     election_deadline_ns: int = NEVER_NS
     leader_heard_ns: int = -NEVER_NS
-    verified_index: int = 0
-    """As a follower: up to here the log is known to equal the present leader's."""
-    answer_due: bool = False
-    """As a follower: new entries wait for the disk before they are acknowledged."""
-    round_seen: int = 0
     votes: set[str] = field(default_factory=set)
+    """The nodes that have voted, or pre-voted, for this one."""
+
+    # Elections by Paxos.
     proposal: Proposal | None = None
-    """As a candidate in a Paxos election."""
     ballot_floor: int = 0
-    """The largest ballot number seen in this generation."""
+    """The largest ballot number that this node has seen. Its next ballot must be larger."""
     known_generation: int = 0
     """The latest generation that is known to have a leader, or in which this node started."""
     barred_generation: int = 0
     """This node must not lead any generation up to this one: it may have led it before a crash."""
 
+    # As a follower: replication.
+    verified_index: int = 0
+    """The log is known to equal the current leader's up to here."""
+    answer_due: bool = False
+    """Whether new entries wait for the disk, and must be acknowledged once they are on it."""
+    round_seen: int = 0
+    """The latest round of the current leader, which acknowledgements repeat."""
+    incoming: IncomingSnapshot | None = None
+
+    # As a follower: the lease that it has granted (`lease.py`).
     promised_until_ns: int = -NEVER_NS
-    """On the lease's clock: until then this node helps to elect no other leader."""
+    """Until then, on the lease's clock, this node does not help to elect another leader."""
     promised_generation: int = 0
     """The generation of the leader that holds that promise."""
-    fresh_ns: int = -NEVER_NS
-    """Everything acknowledged before this moment is applied here."""
-    fresher: tuple[int, int] | None = None
-    """(index, time): once the index is applied, `fresh_ns` advances to the time."""
-    rounds_heard: deque[tuple[int, int]] = field(default_factory=lambda: deque(maxlen=LOG_ENDS))
-    """As a follower: (round, when it was first heard of)."""
 
+    # Freshness, for reads with bounded staleness (`rounds.py`).
+    fresh_ns: int = -NEVER_NS
+    """This node has applied every write that was acknowledged before this time."""
+    freshness_target: FreshnessTarget | None = None
+    rounds_heard: deque[tuple[int, int]] = field(default_factory=lambda: deque(maxlen=ROUNDS_REMEMBERED))
+    """As a follower: (round, when its first message arrived), oldest first."""
+
+    # As a leader: replication and rounds.
     followers: dict[str, Progress] = field(default_factory=dict)
     heartbeat_deadline_ns: int = NEVER_NS
     quorum_deadline_ns: int = NEVER_NS
+    """When the leader steps down, unless it hears from a majority."""
     replication_due: bool = False
+    """Whether new entries are held back until the current batch of events ends."""
     round: int = 0
-    round_sent: dict[int, tuple[int, int]] = field(default_factory=dict)
-    """As a leader: when a round was asked, on the node's clock and on the lease's."""
-    reads_round: int = 0
-    """The round that confirms `reads_in_round`."""
+    round_starts: dict[int, RoundStart] = field(default_factory=dict)
+    log_ends: deque[tuple[int, int]] = field(default_factory=lambda: deque(maxlen=ROUNDS_REMEMBERED))
+    """(time, last index) at the start of each round. It converts a follower's lag from entries into time."""
+
+    # As a leader: its lease, and changes of the cluster.
     lease_until_ns: int = -NEVER_NS
-    """On the lease's clock: until then no other node is elected."""
+    """Until then, on the lease's clock, no other node can be elected."""
     lease_released: bool = False
     """Whether the lease was released for a transfer. It is not renewed in the same generation."""
-    log_ends: deque[tuple[int, int]] = field(default_factory=lambda: deque(maxlen=LOG_ENDS))
-    """As a leader: (when, where the log ended), to tell a follower's lag in time."""
     transfer: Transfer | None = None
     joining: Joining | None = None
     autopilot_due_ns: int = NEVER_NS
-    """As a leader: when the autopilot next checks the members."""
+
+    # Clients that wait for a write.
     writes: dict[int, WaitingWrite] = field(default_factory=dict)
-    taken: dict[tuple[str, int], None] = field(default_factory=dict)
-    """Recently forwarded commands as (follower, number), to drop duplicates."""
-    passed_on: dict[int, WaitingWrite] = field(default_factory=dict)
-    """As a follower: the clients that wait for a forwarded command, by its number."""
-    last_number: int = 0
-    reads_next: list[Waiting] = field(default_factory=list)
+    """As a leader: by log index."""
+    forwarded: dict[int, WaitingWrite] = field(default_factory=dict)
+    """As a follower: by the number under which the command was forwarded."""
+    last_forward_number: int = 0
+    seen_forwards: dict[tuple[str, int], None] = field(default_factory=dict)
+    """The (follower, number) of the commands that were recently forwarded to this node, as an ordered set."""
+
+    # Clients that wait for a read.
+    reads_next: list[WaitingRead] = field(default_factory=list)
     """Leader reads that wait for a confirmation round to begin."""
-    reads_in_round: list[Waiting] = field(default_factory=list)
-    """Leader reads that wait for the present round's answers."""
-    reads_by_token: list[Waiting] = field(default_factory=list)
+    reads_in_round: list[WaitingRead] = field(default_factory=list)
+    """Leader reads that wait for a majority to answer `reads_round`."""
+    reads_round: int = 0
+    reads_by_token: list[WaitingRead] = field(default_factory=list)
+    """Session reads that wait until their token is applied."""
 
     def send(self, to: str, message: Message) -> None:
         """Queue a message as an effect."""
@@ -222,12 +273,12 @@ class State:
 
     @property
     def members(self) -> tuple[str, ...]:
-        """The members according to the newest change in the log, committed or not (Ongaro 2014, 4.1)."""
+        """The members according to the newest change in the log, committed or not (Raft thesis, 4.1)."""
         return self.memberships[-1].members
 
     def is_changing(self) -> bool:
         """Whether the newest change of the membership is not known to be committed."""
-        return self.memberships[-1].version[1] > self.commit_index
+        return self.memberships[-1].log_index > self.commit_index
 
     @property
     def majority(self) -> int:
@@ -235,26 +286,29 @@ class State:
         return self.configuration.majority(len(self.members))
 
     def lease_clock_ns(self) -> int:
-        """The clock by which leases are measured."""
+        """Read the clock that measures leases."""
         return self.wall_ns if self.configuration.uses_wall_clock else self.now_ns
 
     def is_member(self) -> bool:
-        """Whether this node is a member."""
         return self.configuration.name in self.members
 
     def other_members(self) -> list[str]:
-        """All members but this node."""
-        own = self.configuration.name
-        return [member for member in self.memberships[-1].members if member != own]
+        own_name = self.configuration.name
+        return [member for member in self.memberships[-1].members if member != own_name]
 
     def applied(self) -> Version:
-        """Version of the last applied entry."""
+        """Return the version of the last applied entry."""
         return self.store.applied
 
-    def is_ready_leader(self) -> bool:
-        """Whether this is a leader that has committed an entry of its own generation, so knows all that is committed.
+    @property
+    def applied_index(self) -> int:
+        return self.store.applied[1]
 
-        Before that, entries of earlier leaders may be committed without its knowing (Raft, Ongaro 2014, 6.4).
+    def is_ready_leader(self) -> bool:
+        """Whether this node leads, and has committed an entry of its own generation.
+
+        A new leader has all committed entries in its log, but does not know which of its entries those are. Committing
+        one of its own commits all before it, so from then on its commit index is complete (Raft thesis, 6.4).
         """
         if self.role != "leader":
             return False

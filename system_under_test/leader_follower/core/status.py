@@ -1,12 +1,11 @@
-"""Builds the answer to `{"f": "status"}`.
+"""Builds the answer to `{"f": "status"}`. These fields need an explanation:
 
-role, generation, leader, ready     who leads, and whether this node does and has committed something itself
-members, commit_index, ...          the members according to this node's log, and its log positions
-lag_ms                              an upper bound on the staleness of its reads; null if unknown
-lease_ms                            as leader: the time left on its lease
-followers                           as leader, by node: match_index (up to there its log is known to be equal and
-                                    durable), lag (entries that it lacks), lag_ms (how long ago, at most, the log
-                                    ended where the follower is), heard_ms (how long ago it was heard), member
+ready       whether this node leads, and has committed an entry of its own generation
+members     the members according to this node's log
+lag_ms      an upper bound on the staleness of its reads; null if unknown
+lease_ms    on the leader: the time left on its lease
+followers   on the leader: for each follower, `match_index` (see `Progress`), `lag` (how many entries it lacks),
+            `lag_ms` (for how long, at most, it has lacked one), and `heard_ms` (how long ago its last message came)
 """
 
 from __future__ import annotations
@@ -18,10 +17,14 @@ from . import lease, rounds
 from .state import State
 
 
-def of(state: State) -> dict[str, Any]:
+def describe_node(state: State) -> dict[str, Any]:
     """Return the full status as JSON data."""
-    known = state.fresh_ns >= 0
-    held_ns = state.lease_until_ns - state.lease_clock_ns() if lease.holds(state) else 0
+    lag_ms = None
+    if state.fresh_ns >= 0:
+        lag_ms = (state.now_ns - state.fresh_ns) // MILLISECOND_NS
+    lease_ms = 0
+    if lease.holds(state):
+        lease_ms = (state.lease_until_ns - state.lease_clock_ns()) // MILLISECOND_NS
     return {
         "role": state.role,
         "generation": state.generation,
@@ -31,19 +34,19 @@ def of(state: State) -> dict[str, Any]:
         "commit_index": state.commit_index,
         "durable_index": state.durable_index,
         "last_index": state.log.last_index,
-        "snapshot_index": state.snapshot.version[1],
+        "snapshot_index": state.snapshot.last_index,
         "disk_full": state.disk_full,
         "rolled_back": state.rolled_back,
         "members": state.members,
-        "lag_ms": (state.now_ns - state.fresh_ns) // MILLISECOND_NS if known else None,
-        "lease_ms": held_ns // MILLISECOND_NS,
+        "lag_ms": lag_ms,
+        "lease_ms": lease_ms,
         "transferring_to": None if state.transfer is None else state.transfer.target,
         "joining": None if state.joining is None else state.joining.name,
         "followers": {name: _describe_follower(state, name) for name in state.followers},
     }
 
 
-def summary(state: State) -> dict[str, Any]:
+def summarize_node(state: State) -> dict[str, Any]:
     """Return the fields of a node that the digest of a simulated run covers."""
     return {
         "role": state.role,

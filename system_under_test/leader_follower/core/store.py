@@ -28,132 +28,152 @@ import json
 from typing import Any
 
 from .commands import CHANGES, COMPARISONS
-from .messages import NOTHING, Command, Entry, Version
-from .objects import Object, OperationRefused, change, kind_of, type_tagged
+from .messages import NO_VERSION, Command, Entry, Version
+from .objects import OperationRefused, StoredObject, apply_operation, kind_of, type_tagged
 from .sessions import CommandResult, SessionTable
 
 ANSWER_BYTES_MAX = 768 * 1024
 """The most that a transaction may have read, as JSON, so that its answer fits into a frame."""
-MICRO_WRITES = {"w": "write", "append": "append"}
+TRANSACTION_WRITES = {"w": "write", "append": "append"}
+"""The parts of a transaction that write, and the operation that each performs."""
 
-Objects = dict[tuple[str, Any], Object]
+
+Objects = dict[tuple[str, Any], StoredObject]
+"""Objects by `type_tagged(key)`."""
 
 
 class StateMachine:
-    """Objects by key, and sessions."""
+    """The objects by key, and the client sessions. Every command is deterministic, so equal logs give equal states."""
 
     def __init__(self) -> None:
         self._objects: Objects = {}
         self.sessions = SessionTable()
-        self.applied: Version = NOTHING
+        self.applied: Version = NO_VERSION
         """Version of the last applied entry."""
         self.tears_transactions = False
         """A planted bug: the last key that a transaction wrote changes only after the next entry."""
-        self._late: Objects = {}
+        self._delayed_writes: Objects = {}
 
     def read(self, key: Any) -> tuple[Any, Version]:
-        """The key's value, and the entry that changed it last."""
+        """Return the key's value, and the version of the entry that changed it last."""
         stored = self._objects.get(type_tagged(key))
-        return (None, NOTHING) if stored is None else (stored.render(), stored.version)
+        if stored is None:
+            return None, NO_VERSION
+        return stored.render(), stored.version
 
     def apply(self, entry: Entry) -> CommandResult:
         """Apply the next entry of the log."""
         assert entry.index == self.applied[1] + 1, f"entry {entry.index} applied after {self.applied}"
         self.applied = entry.version()
-        late = self._late
-        self._late = {}
-        outcome = self._recall_or_decide(entry)
-        self._objects.update(late)
-        return outcome
+        delayed_writes = self._delayed_writes
+        self._delayed_writes = {}
+        result = self._recall_or_decide(entry)
+        self._objects.update(delayed_writes)
+        return result
 
     def _recall_or_decide(self, entry: Entry) -> CommandResult:
+        """Execute the entry's command, unless it is a retry whose result the session remembers."""
         if entry.command is None or entry.command[0] != "once":
             return self._decide(entry.command)
         _, session, number, command = entry.command
-        outcome = self.sessions.recall(session, number)
-        if outcome is None:
-            outcome = self._decide(command)
-            self.sessions.remember(session, number, outcome)
-        return outcome
+        result = self.sessions.recall(session, number)
+        if result is None:
+            result = self._decide(command)
+            self.sessions.remember(session, number, result)
+        return result
 
     def dump(self) -> dict[str, Any]:
-        """The whole state as JSON-able data; equal states give equal data."""
-        return {
-            "applied": list(self.applied),
-            "objects": [[name[1], *self._objects[name].dump()] for name in sorted(self._objects)],
-            "sessions": self.sessions.dump(),
-        }
+        """Serialize the whole state to JSON data. Equal states give equal data."""
+        objects = []
+        for tagged_key in sorted(self._objects):
+            _, key = tagged_key
+            objects.append([key, *self._objects[tagged_key].dump()])
+        return {"applied": list(self.applied), "objects": objects, "sessions": self.sessions.dump()}
 
     def load(self, data: dict[str, Any]) -> None:
         """Restore the state from the result of `dump`."""
         generation, index = data["applied"]
         self.applied = (generation, index)
-        self._objects = {type_tagged(key): Object.load(parts) for key, *parts in data["objects"]}
+        self._objects = {type_tagged(key): StoredObject.load(parts) for key, *parts in data["objects"]}
         self.sessions.load(data["sessions"])
 
     def _decide(self, command: Command) -> CommandResult:
         """Execute the command of the entry at `self.applied`."""
         if command is None or command[0] in CHANGES:
-            return CommandResult(None, None, NOTHING)
+            return CommandResult(error=None, value=None, version=NO_VERSION)
         f, key, *arguments = command
         if f == "txn":
             return self._transact(arguments[0])
         if f == "open":
-            self.sessions.open(self.applied[1])
-            return CommandResult(None, self.applied[1], self.applied)
+            _, session = self.applied  # the entry's index is the session's id
+            self.sessions.open(session)
+            return CommandResult(error=None, value=session, version=self.applied)
         if f == "delete":
-            self._objects[type_tagged(key)] = Object(version=self.applied)
-            return CommandResult(None, None, self.applied)
+            self._objects[type_tagged(key)] = StoredObject(version=self.applied)
+            return CommandResult(error=None, value=None, version=self.applied)
         try:
-            return CommandResult(None, _apply_to_key(self._objects, f, key, arguments, self.applied), self.applied)
+            value = _apply_to_key(self._objects, f, key, arguments, self.applied)
         except OperationRefused as refusal:
             stored = self._objects.get(type_tagged(key))
-            return CommandResult(refusal.error, refusal.value, NOTHING if stored is None else stored.version)
+            seen_version = NO_VERSION if stored is None else stored.version
+            return CommandResult(error=refusal.error, value=refusal.value, version=seen_version)
+        return CommandResult(error=None, value=value, version=self.applied)
 
     def _transact(self, parts: list[list[Any]]) -> CommandResult:
-        """Run all parts on copies of the objects, and keep the copies if no part was refused."""
-        written = dict.fromkeys(type_tagged(key) for f, key, _ in parts if f in MICRO_WRITES)
-        staged = {name: self._objects[name].copy() for name in written if name in self._objects}
-        results = []
+        """Run all parts on copies of the objects that they write, and keep the copies if no part was refused."""
+        staged: Objects = {}
+        for f, key, _ in parts:
+            tagged_key = type_tagged(key)
+            if f in TRANSACTION_WRITES and tagged_key in self._objects and tagged_key not in staged:
+                staged[tagged_key] = self._objects[tagged_key].copy()
         try:
-            for f, key, value in parts:
-                if f == "r":
-                    stored = (staged if type_tagged(key) in written else self._objects).get(type_tagged(key))
-                    results.append([f, key, None if stored is None else stored.render()])
-                elif f in ("rr", "rp"):
-                    results.append([f, key, _scan(self._objects | staged, f, key)])
-                else:
-                    _apply_to_key(staged, MICRO_WRITES[f], key, [value], self.applied)
-                    results.append([f, key, value])
+            results = [self._run_part(part, staged) for part in parts]
             if len(json.dumps(results, separators=(",", ":"))) > ANSWER_BYTES_MAX:
                 raise OperationRefused("too-large")
         except OperationRefused as refusal:
-            return CommandResult(refusal.error, None, self.applied)
+            return CommandResult(error=refusal.error, value=None, version=self.applied)
         if self.tears_transactions and len(staged) > 1:
-            self._late = dict([staged.popitem()])
+            last_key, last_object = staged.popitem()
+            self._delayed_writes = {last_key: last_object}
         self._objects.update(staged)
-        return CommandResult(None, results, self.applied)
+        return CommandResult(error=None, value=results, version=self.applied)
+
+    def _run_part(self, part: list[Any], staged: Objects) -> list[Any]:
+        """Run one part of a transaction, and return it with its result. Writes go to `staged`, and reads see them."""
+        f, key, value = part
+        if f == "r":
+            tagged_key = type_tagged(key)
+            stored = staged.get(tagged_key) or self._objects.get(tagged_key)
+            value = None if stored is None else stored.render()
+        elif f in ("rr", "rp"):
+            value = _scan(self._objects | staged, f, query=key)
+        else:
+            _apply_to_key(staged, TRANSACTION_WRITES[f], key, [value], self.applied)
+        return [f, key, value]
 
 
 def _scan(objects: Objects, f: str, query: list[Any]) -> dict[str, Any]:
     """Return the values of the string keys in a range ("rr"), or of those that match a predicate ("rp")."""
-    rows = [(name[1], objects[name].render()) for name in sorted(objects) if isinstance(name[1], str)]
+    values = {key: objects[tag, key].render() for tag, key in sorted(objects) if isinstance(key, str)}
     if f == "rr":
-        return {key: value for key, value in rows if value is not None and query[0] <= key <= query[1]}
-    compare = COMPARISONS[query[0]]
-    return {key: value for key, value in rows if type(value) in (int, float) and compare(value, query[1])}
+        first_key, last_key = query
+        return {key: value for key, value in values.items() if value is not None and first_key <= key <= last_key}
+    sign, bound = query
+    compare = COMPARISONS[sign]
+    return {key: value for key, value in values.items() if type(value) in (int, float) and compare(value, bound)}
 
 
 def _apply_to_key(objects: Objects, f: str, key: Any, arguments: list[Any], version: Version) -> Any:
     """Apply one operation to one key. If it raises OperationRefused, `objects` is unchanged."""
-    name = type_tagged(key)
+    tagged_key = type_tagged(key)
     kind = kind_of(f)
-    target = objects.get(name)
+    target = objects.get(tagged_key)
     if target is None or (target.kind != kind and target.is_null()):
-        target = Object(kind)
+        target = StoredObject(kind)
     if target.kind != kind:
         raise OperationRefused("wrong-type")
-    value = change(target, f, arguments, version[1])
+    _, index = version
+    value = apply_operation(target, f, arguments, index)
     target.version = version
-    objects[name] = target
+    objects[tagged_key] = target
     return value

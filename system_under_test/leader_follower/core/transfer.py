@@ -1,6 +1,6 @@
 """Transfer: the leader hands over to a chosen node, without waiting for an election timeout.
 
-The leader refuses writes during a transfer (Ongaro 2014, 3.10). Once the target has the whole log, the leader releases
+The leader refuses writes during a transfer (Raft thesis, 3.10). Once the target has the whole log, the leader releases
 its lease and tells the target to campaign. The target's vote requests name the released lease, so followers may vote at
 once. After an election timeout, the leader abandons the transfer. It continues without a lease for the rest of its
 generation, since votes may still be in flight.
@@ -20,19 +20,19 @@ def on_transfer(state: State, request: Request) -> None:
     """Begin a transfer, or refuse it."""
     target = request.key
     if state.role != "leader":
-        answers.refused(state, request.reference, "not-leader")
+        answers.refuse(state, request.reference, "not-leader")
     elif state.configuration.election == "none":
-        answers.refused(state, request.reference, "no-elections")
+        answers.refuse(state, request.reference, "no-elections")
     elif target not in state.members:
-        answers.refused(state, request.reference, f"no-member: {target}")
+        answers.refuse(state, request.reference, f"no-member: {target}")
     elif state.transfer is not None:
-        answers.refused(state, request.reference, "transfer-in-progress")
+        answers.refuse(state, request.reference, "transfer-in-progress")
     elif target == state.configuration.name:
-        answers.served(state, request.reference, "ok", target, state.log.last_version())
+        answers.send_value(state, request.reference, "ok", target, state.log.last_version())
     else:
         state.note(f"handing over to {target}")
         deadline_ns = state.now_ns + state.configuration.election_timeout_ns
-        state.transfer = Transfer(str(target), deadline_ns, request.reference)
+        state.transfer = Transfer(target=str(target), deadline_ns=deadline_ns, reference=request.reference)
         on_progress(state)
 
 
@@ -41,6 +41,7 @@ def on_progress(state: State) -> None:
     if state.transfer is None or state.role != "leader":
         return
     target = state.transfer.target
+    # With a shorter log, the target could lose the election.
     if target not in state.followers or state.followers[target].match_index < state.log.last_index:
         return
     lease.release(state)
@@ -54,9 +55,9 @@ def on_leader(state: State) -> None:
     transfer = state.transfer
     state.transfer = None
     if state.leader == transfer.target:
-        answers.served(state, transfer.reference, "ok", transfer.target, state.applied())
+        answers.send_value(state, transfer.reference, "ok", transfer.target, state.applied())
     else:
-        answers.refused(state, transfer.reference, f"other-leader: {state.leader}")
+        answers.refuse(state, transfer.reference, f"other-leader: {state.leader}")
 
 
 def expire(state: State) -> None:
@@ -65,4 +66,4 @@ def expire(state: State) -> None:
         transfer = state.transfer
         state.transfer = None
         state.note(f"handing over to {transfer.target} did not succeed in time")
-        answers.indeterminate(state, transfer.reference, "not-transferred")
+        answers.send_indeterminate(state, transfer.reference, "not-transferred")

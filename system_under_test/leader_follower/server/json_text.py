@@ -30,16 +30,25 @@ def _refuse_constant(name: str) -> Any:
 
 
 def _build_encoder() -> Callable[[Any], str]:
-    plain = json.JSONEncoder(separators=(",", ":"), allow_nan=False)
-    make = getattr(json.encoder, "c_make_encoder", None)
-    if make is None:  # not CPython
-        return plain.encode
-    quoted = json.encoder.encode_basestring_ascii
-    compiled = make(None, plain.default, quoted, None, ":", ",", False, False, False)
-    return lambda value: "".join(compiled(value, 0))
+    encoder = json.JSONEncoder(separators=(",", ":"), allow_nan=False)
+    make_c_encoder = getattr(json.encoder, "c_make_encoder", None)
+    if make_c_encoder is None:  # not CPython
+        return encoder.encode
+    c_encoder = make_c_encoder(
+        markers=None,  # no check for circular references
+        default=encoder.default,
+        encoder=json.encoder.encode_basestring_ascii,
+        indent=None,
+        key_separator=":",
+        item_separator=",",
+        sort_keys=False,
+        skipkeys=False,
+        allow_nan=False,
+    )
+    return lambda value: "".join(c_encoder(value, 0))  # 0 is the indentation level
 
 
 _DECODER = json.JSONDecoder(parse_constant=_refuse_constant)
-_scan: Callable[[str, int], tuple[Any, int]] = _DECODER.scan_once  # type: ignore[attr-defined]  # it is there since 2.7
+_scan: Callable[[str, int], tuple[Any, int]] = _DECODER.scan_once  # type: ignore[attr-defined]  # missing from the stubs
 to_json = _build_encoder()
 """Encode a value as compact ASCII JSON; raises ValueError for infinity and NaN."""

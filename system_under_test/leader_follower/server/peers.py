@@ -10,19 +10,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-from ..configuration import MILLISECOND_NS
-
 BUFFER_BYTES_MAX = 4 << 20
 RETRY_S_MIN = 0.02
 RETRY_S_MAX = 0.25
 
 
 class PeerLink:
-    """The connection to one peer."""
+    """The connection to one peer. It reconnects if the peer leaves its messages unanswered for `timeout_ns`."""
 
-    def __init__(self, address: tuple[str, int], patience_ns: int) -> None:
+    def __init__(self, address: tuple[str, int], timeout_ns: int) -> None:
         self._address = address
-        self._patience_ns = patience_ns
+        self._timeout_ns = timeout_ns
         self._transport: asyncio.WriteTransport | None = None
         self._lost = asyncio.Event()
         self._unanswered_since_ns: int | None = None
@@ -32,14 +30,14 @@ class PeerLink:
         retry_s = RETRY_S_MIN
         while True:
             try:
-                async with asyncio.timeout(self._patience_ns / 1e9):
+                async with asyncio.timeout(self._timeout_ns / 1e9):
                     reader, writer = await asyncio.open_connection(*self._address)
             except (OSError, TimeoutError):
                 await asyncio.sleep(retry_s)
                 retry_s = min(2 * retry_s, RETRY_S_MAX)
                 continue
             retry_s = RETRY_S_MIN
-            await self._stay(reader, writer)
+            await self._hold_connection(reader, writer)
 
     def send(self, frame: bytes, now_ns: int) -> None:
         """Send a frame, or drop it if the link is down or stalled."""
@@ -48,13 +46,13 @@ class PeerLink:
             return
         if self._unanswered_since_ns is None:
             self._unanswered_since_ns = now_ns
-        overdue = now_ns - self._unanswered_since_ns > self._patience_ns
+        overdue = now_ns - self._unanswered_since_ns > self._timeout_ns
         if overdue or transport.get_write_buffer_size() > BUFFER_BYTES_MAX:
             self.drop()
             return
         transport.write(frame)
 
-    def heard(self) -> None:
+    def on_heard(self) -> None:
         """Record that a message from this peer arrived."""
         self._unanswered_since_ns = None
 
@@ -65,26 +63,21 @@ class PeerLink:
             self._transport.abort()
             self._transport = None
 
-    async def _stay(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _hold_connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Hold the connection until it ends or is dropped."""
         self._transport = writer.transport
         self._unanswered_since_ns = None
         self._lost = asyncio.Event()
-        watch = asyncio.ensure_future(self._watch(reader))
+        watcher = asyncio.ensure_future(self._wait_for_close(reader))
         try:
             await self._lost.wait()
         finally:
-            watch.cancel()
+            watcher.cancel()
             writer.transport.abort()
             self._transport = None
 
-    async def _watch(self, reader: asyncio.StreamReader) -> None:
+    async def _wait_for_close(self, reader: asyncio.StreamReader) -> None:
         """Wait for the connection to close. The peer never writes to it, so any read means the end."""
         with contextlib.suppress(OSError):
             await reader.read(1)
         self._lost.set()
-
-
-def patience_ns(election_timeout_ms: int) -> int:
-    """Return how long a peer may leave messages unanswered before its link reconnects."""
-    return 2 * election_timeout_ms * MILLISECOND_NS

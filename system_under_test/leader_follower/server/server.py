@@ -22,7 +22,7 @@ from ..configuration import Configuration
 from ..core import status
 from ..core.commands import BadRequest
 from ..core.messages import (
-    NOTHING,
+    NO_VERSION,
     Append,
     DiskFull,
     Effect,
@@ -44,8 +44,8 @@ from ..core.messages import (
 from ..core.node import StoreNode
 from ..core.requests import parse_request, request_id
 from ..core.state import NEVER_NS
-from .peers import PeerLink, patience_ns
-from .saved import load_hard_state, load_snapshot, save_hard_state, save_snapshot
+from .peers import PeerLink
+from .state_files import load_hard_state, load_snapshot, save_hard_state, save_snapshot
 from .wal import WriteAheadLog
 from .wire import BadFrame, Decoder, decode_message, encode, encode_message
 
@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 CONNECTIONS_MAX = 1024
 REPLY_BUFFER_BYTES_MAX = 4 << 20
 DISK_RETRY_S = 0.1
-FULL = (errno.ENOSPC, errno.EDQUOT)
+DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 FLUSH = Flush()
 TICK = Tick()
 
@@ -66,7 +66,6 @@ async def serve(machine: Machine, addresses: Mapping[str, tuple[str, int]], conf
     Args:
         machine: Its disk, clocks and randomness.
         addresses: (host, port) of every node, including this one.
-        configuration: Its options.
 
     Raises:
         CorruptLog: the disk is damaged; the node does not start.
@@ -75,8 +74,31 @@ async def serve(machine: Machine, addresses: Mapping[str, tuple[str, int]], conf
     await NodeServer(machine, addresses, configuration).run()
 
 
+def _recover(machine: Machine, configuration: Configuration) -> tuple[WriteAheadLog, StoreNode]:
+    """Rebuild a node from its disk: the snapshot, the log after it, and the generation and vote."""
+    checked = not configuration.has_bug("checksum-ignored")
+    snapshot, first_segment = load_snapshot(machine.disk, checked=checked)
+    base = NO_VERSION if snapshot is None else snapshot.version
+    wal, entries = WriteAheadLog.open(
+        machine.disk,
+        configuration.segment_bytes,
+        first=first_segment,
+        base=base,
+        keep_torn=configuration.has_bug("torn-tail-accepted"),
+        checked=checked,
+    )
+    if configuration.fsync != "never":
+        # After a kill, the log's tail may be only in the page cache. The node is about to count it as durable.
+        wal.sync()
+    generation, vote = load_hard_state(machine.disk)
+    if configuration.has_bug("vote-not-persisted"):
+        generation = 0
+        vote = None
+    return wal, StoreNode(configuration, machine.random, generation, vote, entries, snapshot)
+
+
 class NodeServer:
-    """One node on a loop."""
+    """Runs one `StoreNode`: turns frames and timers into its events, and carries out its effects."""
 
     def __init__(
         self, machine: Machine, addresses: Mapping[str, tuple[str, int]], configuration: Configuration
@@ -84,46 +106,36 @@ class NodeServer:
         self._machine = machine
         self._configuration = configuration
         self._address = addresses[configuration.name]
-        checked = not configuration.has_bug("checksum-ignored")
-        snapshot, first = load_snapshot(machine.disk, checked=checked)
-        self._wal, entries = WriteAheadLog.open(
-            machine.disk,
-            configuration.segment_bytes,
-            first=first,
-            base=NOTHING if snapshot is None else snapshot.version,
-            keep_torn=configuration.has_bug("torn-tail-accepted"),
-            checked=checked,
-        )
-        if configuration.fsync != "never":
-            self._wal.sync()
-        self._syncs = configuration.fsync == "always" and not configuration.has_bug("ack-before-fsync")
-        generation, vote = load_hard_state(machine.disk)
-        if configuration.has_bug("vote-not-persisted"):
-            generation = 0
-            vote = None
-        self._node = StoreNode(configuration, machine.random, generation, vote, entries, snapshot)
-        patience = patience_ns(configuration.election_timeout_ms)
-        self._links = {peer: PeerLink(addresses[peer], patience) for peer in configuration.peers}
-        self._connections: dict[int, InboundConnection] = {}
-        self._next_connection = 0
-        self._unsaved: SaveHardState | None = None
+        self._loop = asyncio.get_running_loop()
+        self._failed: asyncio.Future[None] = self._loop.create_future()
+
+        self._wal, self._node = _recover(machine, configuration)
+        self._syncs_each_write = configuration.fsync == "always" and not configuration.has_bug("ack-before-fsync")
+        self._unsaved_hard_state: SaveHardState | None = None
         self._unsaved_snapshot: SaveSnapshot | None = None
         self._disk_is_full = False
         self._retry_due = False
         self._flush_due = False
+
+        link_timeout_ns = 2 * configuration.election_timeout_ns
+        self._links = {peer: PeerLink(addresses[peer], link_timeout_ns) for peer in configuration.peers}
+        self._connections: dict[int, InboundConnection] = {}
+        self._last_connection_number = 0
+        self._last_message: Message | None = None
+        self._last_frame = b""
+
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ns = 0
         self._monotonic_ns = machine.monotonic_ns
         self._wall_ns = machine.wall_ns if configuration.uses_wall_clock else _zero_clock
-        self._sent: Message | None = None
-        self._sent_frame = b""
-        self._loop = asyncio.get_running_loop()
-        self._failed: asyncio.Future[None] = self._loop.create_future()
-        last = self._node.state.log.last_version()
+
+        state = self._node.state
         expose = getattr(machine, "expose", None)  # only simulated machines have it
         if expose is not None:
-            expose(lambda: status.summary(self._node.state))
-        machine.log(f"up as {configuration.name}, generation {generation}, log ends at {last}")
+            expose(lambda: status.summarize_node(state))
+        machine.log(
+            f"up as {configuration.name}, generation {state.generation}, log ends at {state.log.last_version()}"
+        )
 
     async def run(self) -> None:
         """Listen and serve until cancelled or failed."""
@@ -161,7 +173,11 @@ class NodeServer:
             self._fail(error)
             return
         self._arm_timer()
-        if not self._flush_due and (self._node.wants_flush() or (self._has_unwritten() and not self._disk_is_full)):
+        if self._flush_due:
+            return
+        has_data_to_write = self._has_unwritten() and not self._disk_is_full
+        if has_data_to_write or self._node.wants_flush():
+            # The flush runs after the events that are already waiting, so that one sync covers all of them.
             self._flush_due = True
             self._loop.call_soon(self._flush)
 
@@ -169,7 +185,7 @@ class NodeServer:
         """Carry out one effect. The cases are ordered by frequency."""
         if isinstance(effect, Send):
             # Send nothing while a vote or generation is not durable yet.
-            if self._unsaved is None:
+            if self._unsaved_hard_state is None:
                 to, message = effect
                 self._links[to].send(self._encode_cached(message), self._monotonic_ns())
         elif isinstance(effect, Append):
@@ -178,21 +194,28 @@ class NodeServer:
             (connection, number), answer = effect
             self._reply(connection, {"id": number, **answer})
         elif isinstance(effect, SaveHardState):
-            self._unsaved = effect
+            self._unsaved_hard_state = effect
             self._save_hard_state()
         elif isinstance(effect, SaveSnapshot):
-            if effect.replaces:
-                self._wal.forget_pending()
-            replaces = effect.replaces or (self._unsaved_snapshot is not None and self._unsaved_snapshot.replaces)
-            self._unsaved_snapshot = effect._replace(replaces=replaces)
+            self._queue_snapshot(effect)
         elif isinstance(effect, Note):
             self._machine.log(effect.text)
 
+    def _queue_snapshot(self, effect: SaveSnapshot) -> None:
+        """Keep a snapshot for the next flush. It supersedes an older one that is still waiting."""
+        if effect.replaces:
+            self._wal.forget_pending()
+        elif self._unsaved_snapshot is not None and self._unsaved_snapshot.replaces:
+            effect = effect._replace(replaces=True)  # the log on disk still has to be replaced
+        self._unsaved_snapshot = effect
+
     def _encode_cached(self, message: Message) -> bytes:
         """Encode a message. Consecutive equal messages, as in a broadcast, are encoded once."""
-        if message != self._sent or type(message) is not type(self._sent):
-            self._sent, self._sent_frame = message, encode_message(self._configuration.name, message)
-        return self._sent_frame
+        # Named tuples of different classes are equal if their fields are.
+        if message != self._last_message or type(message) is not type(self._last_message):
+            self._last_frame = encode_message(self._configuration.name, message)
+            self._last_message = message
+        return self._last_frame
 
     def _reply(self, connection: int, answer: dict[str, object]) -> None:
         client = self._connections.get(connection)
@@ -209,17 +232,17 @@ class NodeServer:
         if self._failed.done():
             return
         try:
-            last = self._write_out()
+            written = self._write_pending()
         except Exception as error:
             self._fail(error)
             return
-        if last is not None:
-            self._handle(Persisted(*last))
+        if written is not None:
+            self._handle(Persisted(*written))
 
     def _has_unwritten(self) -> bool:
         return self._wal.has_pending() or self._unsaved_snapshot is not None
 
-    def _write_out(self) -> Version | None:
+    def _write_pending(self) -> Version | None:
         """Write all pending data, and return the version to report as persisted, if any.
 
         Raises:
@@ -228,19 +251,20 @@ class NodeServer:
         if not self._save_hard_state():
             return None
         try:
-            last = self._replace_log()
-            last = self._wal.write() if self._wal.has_pending() else last
+            written = self._replace_log()
+            if self._wal.has_pending():
+                written = self._wal.write()
         except OSError as error:
             self._handle_disk_error(error)
             return None
-        if last is not None and self._syncs:
+        if written is not None and self._syncs_each_write:
             self._wal.sync()
         self._save_snapshot()
         if self._disk_is_full:
             self._disk_is_full = False
             self._machine.log("the disk takes data again")
             self._handle(DiskFull(False))
-        return last
+        return written
 
     def _replace_log(self) -> Version | None:
         """Save a snapshot in place of the whole log, if that is due, and return the entry that it ends with."""
@@ -261,11 +285,11 @@ class NodeServer:
             return
         snapshot = self._unsaved_snapshot.snapshot
         self._unsaved_snapshot = None
-        segment = self._wal.segment_after(snapshot.version[1])
+        segment = self._wal.segment_after(snapshot.last_index)
         try:
             save_snapshot(self._machine.disk, snapshot, segment)
         except OSError as error:
-            if error.errno not in FULL:
+            if error.errno not in DISK_FULL_ERRNOS:
                 raise
             self._machine.log("the disk is full: no snapshot taken")
             return
@@ -273,19 +297,19 @@ class NodeServer:
 
     def _save_hard_state(self) -> bool:
         """Save generation and vote if they changed. Returns whether they are durable."""
-        if self._unsaved is None:
+        if self._unsaved_hard_state is None:
             return True
         try:
-            save_hard_state(self._machine.disk, *self._unsaved)
+            save_hard_state(self._machine.disk, *self._unsaved_hard_state)
         except OSError as error:
             self._handle_disk_error(error)
             return False
-        self._unsaved = None
+        self._unsaved_hard_state = None
         return True
 
     def _handle_disk_error(self, error: OSError) -> None:
         """Schedule a retry if the disk is full; raise any other error."""
-        if error.errno not in FULL:
+        if error.errno not in DISK_FULL_ERRNOS:
             raise error
         if not self._disk_is_full:
             self._disk_is_full = True
@@ -325,6 +349,7 @@ class NodeServer:
             self._timer.cancel()
         self._timer_ns = deadline_ns
         delay_ns = max(0, deadline_ns - self._monotonic_ns())
+        # The extra microsecond keeps rounding from firing the timer just before the deadline.
         self._timer = self._loop.call_later(delay_ns / 1e9 + 1e-6, self._tick)
 
     def _tick(self) -> None:
@@ -337,36 +362,36 @@ class NodeServer:
         """Register a connection so that `_stop` closes it. Returns its number, or 0 if it is refused."""
         if len(self._connections) >= CONNECTIONS_MAX or self._failed.done():
             return 0
-        self._next_connection += 1
-        self._connections[self._next_connection] = connection
-        return self._next_connection
+        self._last_connection_number += 1
+        self._connections[self._last_connection_number] = connection
+        return self._last_connection_number
 
     def forget(self, number: int) -> None:
         """Unregister a closed connection."""
         self._connections.pop(number, None)
 
-    def refuse(self, number: int, why: str) -> None:
+    def refuse(self, number: int, reason: str) -> None:
         """Unregister a connection that sent a malformed frame, and log why."""
         self.forget(number)
-        self._machine.log(f"connection {number} closed: {why}")
+        self._machine.log(f"connection {number} closed: {reason}")
 
-    def take(self, number: int, value: object) -> None:
+    def dispatch(self, number: int, value: object) -> None:
         """Dispatch a frame as a peer's message or a client's request. Raises BadFrame if it is neither."""
         if isinstance(value, list):
-            self._receive(value)
+            self._on_message(value)
         elif isinstance(value, dict):
-            self._ask(number, value)
+            self._on_request(number, value)
         else:
             raise BadFrame("neither a request nor a message")
 
-    def _receive(self, value: list[object]) -> None:
+    def _on_message(self, value: list[object]) -> None:
         source, message = decode_message(value)
         if source not in self._links:
             raise BadFrame("a message of no node of this cluster")
-        self._links[source].heard()
+        self._links[source].on_heard()
         self._handle(fast_tuple(Received, (source, message)))
 
-    def _ask(self, connection: int, frame: dict[str, object]) -> None:
+    def _on_request(self, connection: int, frame: dict[str, object]) -> None:
         try:
             request = parse_request(connection, frame)
         except BadRequest as error:
@@ -401,7 +426,7 @@ class InboundConnection(asyncio.Protocol):
             return
         try:
             for value in self._decoder.feed(data):
-                self._server.take(self._number, value)
+                self._server.dispatch(self._number, value)
         except BadFrame as error:
             self._server.refuse(self._number, str(error))
             self._number = 0

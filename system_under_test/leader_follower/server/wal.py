@@ -36,58 +36,67 @@ from __future__ import annotations
 import json
 import struct
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 from zlib import crc32
 
 from ..core.log import size_of
-from ..core.messages import NOTHING, Entry, Version
+from ..core.messages import NO_VERSION, Entry, Version
 from .json_text import to_json
 
 if TYPE_CHECKING:
     from splitbrain.harness.interfaces.protocols import Disk
 
 HEADER = struct.Struct(">II")
+FRAME_BYTES_MIN = len("[]")
 FRAME_BYTES_MAX = 1 << 20
-FRAME_BYTES_AIM = 256 * 1024
+FRAME_BYTES_TARGET = 256 * 1024
 SEGMENT_BYTES = 16 << 20
 PREFIX = "log-"
 
 
-class CorruptLog(Exception):  # noqa: N818 - it names a state of the disk, and is read as one
+class CorruptLog(Exception):  # noqa: N818 - the name says what is wrong
     """Data on disk is damaged in a way that a torn write cannot explain."""
 
 
 def encode_frame(payload: bytes) -> bytes:
-    """Length, checksum, payload."""
-    assert 2 <= len(payload) <= FRAME_BYTES_MAX, f"a frame of {len(payload)} bytes"
+    """Put the length and the checksum in front of a payload."""
+    assert FRAME_BYTES_MIN <= len(payload) <= FRAME_BYTES_MAX, f"a frame of {len(payload)} bytes"
     return HEADER.pack(len(payload), crc32(payload)) + payload
 
 
 def frame_at(data: bytes, offset: int, *, checked: bool = True) -> bytes | None:
-    """The payload of the frame at `data[offset]`, or None. With `checked` off (a planted bug) damage is ignored."""
+    """Return the payload of the frame at `offset`, or None if no intact frame starts there.
+
+    With `checked` off, which is a planted bug, the checksum is not compared.
+    """
     if offset + HEADER.size > len(data):
         return None
-    length, expected = HEADER.unpack_from(data, offset)
+    length, checksum = HEADER.unpack_from(data, offset)
     start = offset + HEADER.size
-    if not 2 <= length <= FRAME_BYTES_MAX or start + length > len(data):
+    if not FRAME_BYTES_MIN <= length <= FRAME_BYTES_MAX or start + length > len(data):
         return None
     payload = data[start : start + length]
-    return payload if not checked or crc32(payload) == expected else None
+    if checked and crc32(payload) != checksum:
+        return None
+    return payload
 
 
 class WriteAheadLog:
     """Appends entries to the last segment. Create it with `open`."""
 
-    def __init__(self, disk: Disk, number: int, size: int, segment_bytes: int, ends: dict[int, int]) -> None:
+    def __init__(
+        self, disk: Disk, segment: int, segment_size: int, segment_bytes: int, largest_indexes: dict[int, int]
+    ) -> None:
         self._disk = disk
-        self._number = number
-        self._size = size
+        self._segment = segment
+        self._segment_size = segment_size
         self._segment_bytes = segment_bytes
         self._pending: list[Entry] = []
-        self._torn = False
-        self._ends = ends
+        self._may_be_torn = False
+        """Whether the last write failed, and may have left part of a frame."""
+        self._largest_indexes = largest_indexes
         """The largest entry index in each existing segment."""
-        self.unsynced = size > 0
+        self.unsynced = segment_size > 0
         """Whether written data may not be durable yet.
 
         After a kill, recovery may read data that is only in the page cache, so the server syncs once when it starts.
@@ -100,14 +109,13 @@ class WriteAheadLog:
         segment_bytes: int = SEGMENT_BYTES,
         *,
         first: int = 1,
-        base: Version = NOTHING,
+        base: Version = NO_VERSION,
         keep_torn: bool = False,
         checked: bool = True,
     ) -> tuple[WriteAheadLog, list[Entry]]:
         """Recover the log, cutting off a torn tail. Returns the log and its entries after `base`.
 
         Args:
-            disk: Holds the segments.
             segment_bytes: The size at which a new segment begins.
             first: The number of the first segment that is needed. Earlier ones are removed.
             base: The last entry that the snapshot covers.
@@ -117,21 +125,30 @@ class WriteAheadLog:
         Raises:
             CorruptLog: Entries that may have been acknowledged are damaged or missing.
         """
-        names = _segments_from(disk, first)
+        names = _keep_segments_from(disk, first)
         entries: list[Entry] = []
-        ends: dict[int, int] = {}
-        size = 0
-        for position, name in enumerate(names):
-            if name != _segment_name(first + position):
-                raise CorruptLog(f"segment {_segment_name(first + position)} of the log is missing")
+        largest_indexes: dict[int, int] = {}
+        _, base_index = base
+        segment = first
+        intact_size = 0
+        for segment, name in enumerate(names, start=first):
+            if name != _segment_name(segment):
+                raise CorruptLog(f"segment {_segment_name(segment)} of the log is missing")
             data = disk.read(name)
-            size, ends[first + position] = _read_segment(name, data, entries, base[1], checked)
-            if size < len(data) and not keep_torn:
-                _refuse_unless_torn(name, data, size, last=position == len(names) - 1)
-                disk.truncate(name, size)
+            intact_size, largest_index = _read_segment(name, data, entries, base_index, checked)
+            largest_indexes[segment] = largest_index
+            if intact_size < len(data) and not keep_torn:
+                _raise_unless_torn(name, data, intact_size, is_last_segment=name == names[-1])
+                disk.truncate(name, intact_size)
                 disk.sync(name)
-        number = first + max(0, len(names) - 1)
-        return cls(disk, number, size, segment_bytes, ends), _entries_after(base, entries)
+        wal = cls(
+            disk,
+            segment=segment,
+            segment_size=intact_size,
+            segment_bytes=segment_bytes,
+            largest_indexes=largest_indexes,
+        )
+        return wal, _entries_after(base, entries)
 
     def append(self, entries: Iterable[Entry]) -> None:
         """Buffer entries for the next `write`."""
@@ -144,22 +161,23 @@ class WriteAheadLog:
     def write(self) -> Version:
         """Write the buffered entries and return the last one's version. After an OSError they stay buffered."""
         assert self._pending
-        self._repair()
-        if self._size >= self._segment_bytes:
-            self._disk.sync(_segment_name(self._number))
-            self._number = self._number + 1
-            self._size = 0
+        self._cut_failed_write()
+        if self._segment_size >= self._segment_bytes:
+            self._disk.sync(_segment_name(self._segment))
+            self._segment += 1
+            self._segment_size = 0
         data = b"".join(encode_frame(payload) for payload in _split_into_payloads(self._pending))
-        self._torn = True
-        self._disk.append(_segment_name(self._number), data)
-        self._torn = False
-        self._size += len(data)
+        self._may_be_torn = True  # stays set if the append raises
+        self._disk.append(_segment_name(self._segment), data)
+        self._may_be_torn = False
+        self._segment_size += len(data)
         self.unsynced = True
-        last = self._pending[-1].version()
-        largest = max([entry.index for entry in self._pending])
-        self._ends[self._number] = max(self._ends.get(self._number, 0), largest)
+        # The last entry need not have the largest index: it may replace a longer tail.
+        largest_index = max([entry.index for entry in self._pending])
+        self._largest_indexes[self._segment] = max(self._largest_indexes.get(self._segment, 0), largest_index)
+        last_version = self._pending[-1].version()
         self._pending = []
-        return last
+        return last_version
 
     def forget_pending(self) -> None:
         """Discard the buffered entries."""
@@ -167,47 +185,48 @@ class WriteAheadLog:
 
     def next_segment(self) -> int:
         """The number of the segment that `start_over` begins."""
-        return self._number + 1
+        return self._segment + 1
 
     def start_over(self) -> None:
         """Start a new segment and remove all others. A durable snapshot must replace them."""
-        self._number = self._number + 1
-        self._size = 0
-        self._torn = False
+        self._segment += 1
+        self._segment_size = 0
+        self._may_be_torn = False
         self.unsynced = False
-        self.remove_before(self._number)
+        self.remove_before(self._segment)
 
     def segment_after(self, index: int) -> int:
         """Return the first segment that a snapshot at `index` does not cover completely."""
-        for number in sorted(self._ends):
-            if self._ends[number] > index or number == self._number:
+        for number in sorted(self._largest_indexes):
+            if self._largest_indexes[number] > index or number == self._segment:
                 return number
-        return self._number
+        return self._segment
 
     def remove_before(self, segment: int) -> None:
         """Remove the segments that a durable snapshot covers."""
-        for number in sorted(number for number in self._ends if number < segment):
-            self._disk.remove(_segment_name(number))
-            del self._ends[number]
+        for number in sorted(self._largest_indexes):
+            if number < segment:
+                self._disk.remove(_segment_name(number))
+                del self._largest_indexes[number]
 
     def sync(self) -> None:
         """Make all written data durable. The caller must treat an error as fatal, since data may be lost."""
         if self.unsynced:
-            self._disk.sync(_segment_name(self._number))
+            self._disk.sync(_segment_name(self._segment))
             self.unsynced = False
 
-    def _repair(self) -> None:
+    def _cut_failed_write(self) -> None:
         """Cut away what a failed write may have left."""
-        if self._torn and _segment_name(self._number) in self._disk.list():
-            self._disk.truncate(_segment_name(self._number), self._size)
-        self._torn = False
+        if self._may_be_torn and _segment_name(self._segment) in self._disk.list():
+            self._disk.truncate(_segment_name(self._segment), self._segment_size)
+        self._may_be_torn = False
 
 
 def _segment_name(number: int) -> str:
     return f"{PREFIX}{number:08d}"
 
 
-def _segments_from(disk: Disk, first: int) -> list[str]:
+def _keep_segments_from(disk: Disk, first: int) -> list[str]:
     """Return the segments from `first` on, and remove earlier ones that a crash left behind."""
     names = [name for name in disk.list() if name.startswith(PREFIX)]
     for name in names:
@@ -217,25 +236,26 @@ def _segments_from(disk: Disk, first: int) -> list[str]:
 
 
 def _entries_after(base: Version, entries: list[Entry]) -> list[Entry]:
-    """The entries after the snapshot's last; CorruptLog where the two do not fit together."""
-    if not entries or entries[-1].index <= base[1]:
+    """Return the entries after the snapshot's last one. Raises CorruptLog if the log contradicts the snapshot."""
+    _, base_index = base
+    if not entries or entries[-1].index <= base_index:
         return []
-    position = base[1] - entries[0].index
+    position = base_index - entries[0].index  # -1 if the log starts right after the snapshot
     if position >= 0 and entries[position].version() != base:
         raise CorruptLog(f"the log has entry {entries[position].version()} where the snapshot ends with {base}")
     return entries[position + 1 :]
 
 
 def _split_into_payloads(entries: list[Entry]) -> Iterable[bytes]:
-    """The entries in as few frames as their size allows."""
+    """Encode entries as one payload, or as several if they exceed `FRAME_BYTES_TARGET`."""
     whole = _encode(entries)
-    if len(entries) == 1 or len(whole) <= FRAME_BYTES_AIM:
+    if len(entries) == 1 or len(whole) <= FRAME_BYTES_TARGET:
         yield whole
         return
     batch: list[Entry] = []
     size = 0
     for entry in entries:
-        if size + size_of(entry) > FRAME_BYTES_AIM and batch:
+        if size + size_of(entry) > FRAME_BYTES_TARGET and batch:
             yield _encode(batch)
             batch = []
             size = 0
@@ -248,37 +268,40 @@ def _encode(entries: list[Entry]) -> bytes:
     return to_json(entries).encode()
 
 
-def _read_segment(name: str, data: bytes, entries: list[Entry], base: int, checked: bool) -> tuple[int, int]:
+def _read_segment(name: str, data: bytes, entries: list[Entry], base_index: int, checked: bool) -> tuple[int, int]:
     """Add the segment's entries to `entries`. Returns the size of its intact prefix and its largest index."""
-    offset = end = 0
+    offset = 0
+    largest_index = 0
     while (payload := frame_at(data, offset, checked=checked)) is not None:
         try:
             for generation, index, command in json.loads(payload):
-                _replace_from(name, entries, Entry(generation, index, command), base)
-                end = max(end, index)
+                _replace_from(name, entries, Entry(generation, index, command), base_index)
+                largest_index = max(largest_index, index)
         except (TypeError, ValueError) as error:
             raise CorruptLog(f"{name} has no entries at byte {offset}: {error}") from error
         offset += HEADER.size + len(payload)
-    return offset, end
+    return offset, largest_index
 
 
-def _replace_from(name: str, entries: list[Entry], entry: Entry, base: int) -> None:
+def _replace_from(name: str, entries: list[Entry], entry: Entry, base_index: int) -> None:
     """Add an entry, replacing all entries from its index on. A gap is allowed only where the snapshot covers it."""
-    first = entries[0].index if entries else entry.index
-    due = max(entries[-1].index if entries else 0, base) + 1
-    if not 1 <= entry.index <= due:
-        raise CorruptLog(f"{name} has entry {entry.index} where {due} was due")
-    if entry.index < first or (entries and entry.index > entries[-1].index + 1):
-        entries.clear()
-    del entries[max(0, entry.index - first) :]
+    last_index = entries[-1].index if entries else 0
+    next_index = max(last_index, base_index) + 1
+    if not 1 <= entry.index <= next_index:
+        raise CorruptLog(f"{name} has entry {entry.index} where {next_index} was due")
+    if entries and entries[0].index <= entry.index <= last_index + 1:
+        del entries[entry.index - entries[0].index :]
+    else:
+        entries.clear()  # the entry replaces them all, or follows a gap that the snapshot covers
     entries.append(entry)
 
 
-def _refuse_unless_torn(name: str, data: bytes, offset: int, last: bool) -> None:
-    whole: Any = next((p for p in range(offset + 1, len(data) - HEADER.size) if frame_at(data, p)), None)
-    if whole is not None:
-        raise CorruptLog(f"{name} is damaged at byte {offset}, and whole again at byte {whole}: not a torn write")
-    if not last:
+def _raise_unless_torn(name: str, data: bytes, offset: int, *, is_last_segment: bool) -> None:
+    """Raise CorruptLog unless an interrupted write can explain the broken frame at `offset`."""
+    for later in range(offset + 1, len(data) - HEADER.size):
+        if frame_at(data, later):
+            raise CorruptLog(f"{name} is damaged at byte {offset}, and whole again at byte {later}: not a torn write")
+    if not is_last_segment:
         raise CorruptLog(f"{name} is damaged at byte {offset}, and is not the last segment: not a torn write")
     if _is_complete(data[offset:]):
         raise CorruptLog(f"{name} is damaged at byte {offset}, and ends as it was written: not a torn write")
@@ -288,7 +311,11 @@ def _is_complete(rest: bytes) -> bool:
     """Whether a broken last frame was written completely: it is neither too short nor padded with zeros."""
     header = rest[: HEADER.size]
     payload = rest[HEADER.size :]
-    if not payload or payload[-1] == 0 or b"\0\0" in payload or not any(header):
+    if not payload:
         return False
-    length, expected = HEADER.unpack(header)
-    return bool(length <= len(payload)) or crc32(payload) == expected
+    # JSON contains no zero bytes, so these are the marks of bytes that never reached the disk.
+    if payload[-1] == 0 or b"\0\0" in payload or not any(header):
+        return False
+    length, checksum = HEADER.unpack(header)
+    # If the payload seems too short but its checksum is right, it is the length that is damaged.
+    return bool(length <= len(payload) or crc32(payload) == checksum)

@@ -37,7 +37,7 @@ from .json_text import from_json, to_json
 LENGTH = struct.Struct(">I")
 FRAME_BYTES_MAX = 1 << 20
 
-_KINDS: dict[str, type[Any]] = {
+_CLASSES: dict[str, type[Any]] = {
     "vote?": VoteRequest,
     "vote!": VoteAnswer,
     "prepare?": PrepareRequest,
@@ -53,15 +53,29 @@ _KINDS: dict[str, type[Any]] = {
     "forward?": Forward,
     "forward!": ForwardAnswer,
 }
-_FIELDS: dict[str, list[type]] = {
-    name: [get_origin(hint) or hint for hint in get_type_hints(kind).values()] for name, kind in _KINDS.items()
-}
-_NUMBERS = {name: [index for index, kind in enumerate(kinds) if kind is int] for name, kinds in _FIELDS.items()}
-"""The positions of each message's integer fields, which must not be negative."""
-_NAMES = {kind: name for name, kind in _KINDS.items()}
+"""Each message's class, by its name on the wire."""
+_NAMES = {message_class: name for name, message_class in _CLASSES.items()}
 
 
-class BadFrame(Exception):  # noqa: N818 - it names what was read, and is read as such
+def _find_field_types(message_class: type) -> list[type]:
+    """Return the types of a message's fields, in order and without parameters: `list` for `list[Entry]`."""
+    return [get_origin(hint) or hint for hint in get_type_hints(message_class).values()]
+
+
+def _find_integer_positions(field_types: list[type]) -> list[int]:
+    return [position for position, field_type in enumerate(field_types) if field_type is int]
+
+
+# These tables are computed once, because every message is validated against them.
+_FIELD_TYPES = {name: _find_field_types(message_class) for name, message_class in _CLASSES.items()}
+_INTEGER_FIELDS = {name: _find_integer_positions(field_types) for name, field_types in _FIELD_TYPES.items()}
+_ENTRIES_FIELD = AppendRequest._fields.index("entries")
+_PREVIOUS_INDEX_FIELD = AppendRequest._fields.index("previous_index")
+_MEMBERS_FIELD = SnapshotRequest._fields.index("members")
+_COMMAND_FIELD = Forward._fields.index("command")
+
+
+class BadFrame(Exception):  # noqa: N818 - named like BadRequest
     """A malformed frame. Its connection must be closed."""
 
 
@@ -77,12 +91,12 @@ class Decoder:
     """Reassembles and parses frames from arbitrary chunks of bytes."""
 
     def __init__(self) -> None:
-        self._rest = b""
+        self._incomplete = b""
 
     def feed(self, data: bytes) -> list[Any]:
         """Return the values of the frames that these bytes complete. Raises BadFrame for a malformed one."""
-        if self._rest:
-            data = self._rest + data
+        if self._incomplete:
+            data = self._incomplete + data
         values = []
         offset = 0
         size = len(data)
@@ -95,36 +109,37 @@ class Decoder:
                 break
             offset = start + length
             values.append(_parse(data[start:offset]))
-        self._rest = data[offset:]
+        self._incomplete = data[offset:]
         return values
 
 
 def encode_message(source: str, message: Message) -> bytes:
-    """One frame that carries a message between nodes."""
+    """Encode a message from the node `source` as one frame."""
     return encode([source, _NAMES[type(message)], *message])
 
 
 def decode_message(value: list[Any]) -> tuple[str, Message]:
     """Validate a peer's frame and return (source, message). Raises BadFrame if it is malformed."""
-    if len(value) < 2 or type(value[0]) is not str or type(value[1]) is not str or value[1] not in _KINDS:
+    if len(value) < 2 or type(value[0]) is not str or type(value[1]) is not str or value[1] not in _CLASSES:
         raise BadFrame("no message of a node")
     source, name, *fields = value
-    if list(map(type, fields)) != _FIELDS[name]:
+    if list(map(type, fields)) != _FIELD_TYPES[name]:
         raise BadFrame(f"a message {name} with wrong fields")
-    for index in _NUMBERS[name]:
+    for index in _INTEGER_FIELDS[name]:
         if fields[index] < 0:
             raise BadFrame(f"a message {name} with a negative number")
-    kind = _KINDS[name]
-    if kind is AppendRequest:
-        fields[_ENTRIES] = _decode_entries(fields[_ENTRIES], fields[_PREVIOUS])
-    elif kind is SnapshotRequest and any(type(member) is not str for member in fields[_MEMBERS]):
+    message_class = _CLASSES[name]
+    if message_class is AppendRequest:
+        fields[_ENTRIES_FIELD] = _decode_entries(fields[_ENTRIES_FIELD], fields[_PREVIOUS_INDEX_FIELD])
+    elif message_class is SnapshotRequest and any(type(member) is not str for member in fields[_MEMBERS_FIELD]):
         raise BadFrame("a snapshot with members that are no names")
-    elif kind is Forward and not is_command(fields[-1]):
+    elif message_class is Forward and not is_command(fields[_COMMAND_FIELD]):
         raise BadFrame("a command passed on that is none")
-    return source, fast_tuple(kind, fields)
+    return source, fast_tuple(message_class, fields)
 
 
 def _decode_entries(values: list[Any], previous_index: int) -> list[Entry]:
+    """Validate entries of the form [generation, index, command], whose indexes must follow `previous_index`."""
     entries = []
     for index, value in enumerate(values, previous_index + 1):
         if type(value) is not list or len(value) != 3 or type(value[0]) is not int or value[1] != index:
@@ -140,8 +155,3 @@ def _parse(payload: bytes) -> Any:
         return from_json(payload.decode())
     except (ValueError, RecursionError) as error:
         raise BadFrame("a frame that is not JSON") from error
-
-
-_ENTRIES = AppendRequest._fields.index("entries")
-_PREVIOUS = AppendRequest._fields.index("previous_index")
-_MEMBERS = SnapshotRequest._fields.index("members")

@@ -25,7 +25,7 @@ STATUS = {
 
 
 def test_the_status_is_formatted_as_text():
-    assert admin.describe(STATUS).splitlines() == [
+    assert admin.format_status(STATUS).splitlines() == [
         "leader in generation 3, leader n1",
         "members n1, n2, n10",
         "log to 12, durable to 12, committed to 11",
@@ -48,7 +48,7 @@ def test_the_status_is_formatted_as_text():
     ],
 )
 def test_each_answer_has_a_message_and_an_exit_code(answer, expected):
-    assert admin.conclude("transfer", answer) == expected
+    assert admin.interpret_answer("transfer", answer) == expected
 
 
 @pytest.mark.parametrize(

@@ -41,7 +41,7 @@ def test_a_command_that_the_leader_does_not_answer_is_indeterminate():
     assert node.next_deadline_ns() == 202 * MS
     (reply,) = of_type(node.handle(Tick(), 202 * MS), Reply)
     assert (reply.answer["status"], reply.answer["error"]) == ("indeterminate", "leader-silent")
-    assert node.handle(Received("n2", ForwardAnswer(node.state.last_number, {"status": "ok"})), 203 * MS) == []
+    assert node.handle(Received("n2", ForwardAnswer(node.state.last_forward_number, {"status": "ok"})), 203 * MS) == []
 
 
 def test_a_command_is_indeterminate_as_soon_as_the_leader_changes():
@@ -68,7 +68,7 @@ def test_reads_are_not_forwarded():
 
 
 def test_the_number_of_pending_forwarded_commands_is_limited(monkeypatch):
-    monkeypatch.setattr("splitbrain.system_under_test.leader_follower.core.forwarding.PASSED_ON_MAX", 2)
+    monkeypatch.setattr("splitbrain.system_under_test.leader_follower.core.forwarding.FORWARDED_MAX", 2)
     node = follower()
     effects = [node.handle(REQUEST._replace(reference=(1, number)), 2 * MS) for number in range(3)]
     assert [len(forwarded(batch)) for batch in effects] == [1, 1, 0]

@@ -18,6 +18,7 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     VoteAnswer,
     VoteRequest,
 )
+from splitbrain.system_under_test.leader_follower.core.state import FreshnessTarget
 from tests.support.leader_follower.nodes import elect, make_node, of_type
 from tests.support.leader_follower.store_pump import MS, Pump
 
@@ -73,7 +74,7 @@ def counts_from_the_answer(patch):
 
 def follower_trusts_the_arrival_time(patch):
     def on_vouched(state, message):
-        state.fresher = (message.commit_index, state.now_ns)
+        state.freshness_target = FreshnessTarget(message.commit_index, state.now_ns)
         rounds.on_applied(state)
 
     patch.setattr(rounds, "on_vouched", on_vouched)
@@ -101,14 +102,14 @@ def test_random_schedules_detect_the_mistake(mistake, options, monkeypatch):
 # ── the follower's promise ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-@pytest.mark.parametrize("trial", [True, False])
-def test_a_follower_grants_no_vote_during_a_lease(trial):
+@pytest.mark.parametrize("pre_vote", [True, False])
+def test_a_follower_grants_no_vote_during_a_lease(pre_vote):
     node = make_node("n2", lease="monotonic", lease_ms=400)
     node.handle(Started(), 0)
     node.handle(Received("n1", heartbeat()), 100 * MS)
-    request = VoteRequest(2, 5, 5, trial)
+    request = VoteRequest(2, 5, 5, pre_vote)
     (refusal,) = node.handle(Received("n3", request), 499 * MS)
-    assert refusal.message == VoteAnswer(1, False, trial)
+    assert refusal.message == VoteAnswer(1, False, pre_vote)
     assert node.state.generation == 1
     assert node.handle(Received("n3", request), 500 * MS)[-1].message.granted
 
@@ -245,7 +246,7 @@ def test_delayed_heartbeats_do_not_make_a_follower_fresh():
 def test_the_leader_vouches_for_an_answer_after_a_majority_answered_a_later_round():
     node = leader()
     progress = node.state.followers["n2"]
-    assert (progress.vouched_round, progress.to_vouch) == (0, (1, 2))
+    assert (progress.vouched_round, progress.pending_vouch) == (0, (1, 2))
     for send in node.handle(Tick(), 502 * MS):
         assert (send.message.round, send.message.vouched_round) == (2, 0)
     node.handle(Received("n3", AppendAnswer(1, True, 1, 2)), 503 * MS)

@@ -19,7 +19,7 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     VoteAnswer,
     VoteRequest,
 )
-from splitbrain.system_under_test.leader_follower.core.status import of
+from splitbrain.system_under_test.leader_follower.core.status import describe_node
 from tests.support.leader_follower.leaders import FOUR, leader, make_durable
 from tests.support.leader_follower.nodes import elect, make_node, of_type
 from tests.support.leader_follower.store_pump import MS
@@ -234,7 +234,7 @@ def test_the_status_shows_the_health_and_progress_of_each_follower():
     node.handle(Tick(), 550 * MS)
     make_durable(node, 2, "n1", "n2", time_ms=580)
     node.handle(Tick(), 600 * MS)
-    status = of(node.state)
+    status = describe_node(node.state)
     assert status["followers"]["n2"] == {"match_index": 2, "lag": 0, "lag_ms": 0, "heard_ms": 20, "member": True}
     behind = status["followers"]["n3"]
     assert (behind["match_index"], behind["lag"], behind["heard_ms"]) == (0, 2, 148)
@@ -247,7 +247,7 @@ def test_the_status_of_a_follower_shows_its_leader_and_its_lag():
     node = make_node("n2")
     node.handle(Started(), 0)
     node.handle(Received("n1", AppendRequest(1, 0, 0, [], 0, 1)), 100 * MS)
-    assert of(node.state)["lag_ms"] is None
+    assert describe_node(node.state)["lag_ms"] is None
     node.handle(Received("n1", AppendRequest(1, 0, 0, [], 0, 2, 1)), 160 * MS)
-    status = of(node.state)
+    status = describe_node(node.state)
     assert (status["role"], status["leader"], status["lag_ms"], status["followers"]) == ("follower", "n1", 60, {})

@@ -4,7 +4,12 @@ import json
 
 import pytest
 
-from splitbrain.system_under_test.leader_follower.core.commands import BadRequest, command_of, is_command, once
+from splitbrain.system_under_test.leader_follower.core.commands import (
+    BadRequest,
+    build_command,
+    is_command,
+    wrap_in_session,
+)
 from splitbrain.system_under_test.leader_follower.core.messages import Entry
 from splitbrain.system_under_test.leader_follower.core.objects import OBJECT_BYTES_MAX
 from splitbrain.system_under_test.leader_follower.core.sessions import REMEMBERED_BYTES_MAX, SESSIONS_MAX
@@ -18,7 +23,7 @@ class Machine:
         self.store = StateMachine()
 
     def do(self, f, key="k", value=None, session=None):
-        return self.apply(once(session, command_of(f, key, value)))
+        return self.apply(wrap_in_session(session, build_command(f, key, value)))
 
     def apply(self, command):
         return self.store.apply(Entry(2, self.store.applied[1] + 1, command))
@@ -263,7 +268,7 @@ def test_membership_entries_do_not_change_the_objects(machine):
 )
 def test_a_malformed_command_is_refused_with_the_field(f, key, value):
     with pytest.raises(BadRequest, match=r"^(f|key|value) must be "):
-        command_of(f, key, value)
+        build_command(f, key, value)
 
 
 @pytest.mark.parametrize(
@@ -293,9 +298,9 @@ def test_a_malformed_entry_is_not_a_command(command):
 
 def test_every_client_operation_is_a_command():
     for f, value in OPERATIONS.items():
-        command = command_of(f, None if f == "txn" else "k", value)
+        command = build_command(f, None if f == "txn" else "k", value)
         assert is_command(command)
-        assert is_command(once((1, 2), command))
+        assert is_command(wrap_in_session((1, 2), command))
 
 
 # ── sessions ─────────────────────────────────────────────────────────────────────────────────────────────────────────

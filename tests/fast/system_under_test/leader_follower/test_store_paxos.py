@@ -18,7 +18,7 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     VoteRequest,
 )
 from splitbrain.system_under_test.leader_follower.core.state import PaxosPromise
-from splitbrain.system_under_test.leader_follower.server.saved import load_hard_state, save_hard_state
+from splitbrain.system_under_test.leader_follower.server.state_files import load_hard_state, save_hard_state
 from tests.support.leader_follower.nodes import make_node, of_type
 from tests.support.leader_follower.store_pump import MS
 
@@ -147,7 +147,7 @@ def test_of_several_accepted_the_largest_ballot_counts():
         "n2": PaxosPromise((2, "n2"), "n3", (1, 1)),
         "n3": PaxosPromise((0, ""), "", (1, 9)),
     }
-    assert paxos.choose(promises, "n1") == "n3"
+    assert paxos.choose_leader(promises, "n1") == "n3"
 
 
 def test_a_refused_ballot_is_retried_with_a_higher_number_in_the_same_generation():

@@ -6,7 +6,7 @@ from splitbrain.harness.environments.simulation.disk import SimDisk
 from splitbrain.harness.randomness.streams import Random
 from splitbrain.system_under_test.leader_follower.core.log import Log
 from splitbrain.system_under_test.leader_follower.core.messages import Entry, Snapshot
-from splitbrain.system_under_test.leader_follower.server.saved import load_snapshot, save_snapshot
+from splitbrain.system_under_test.leader_follower.server.state_files import load_snapshot, save_snapshot
 from splitbrain.system_under_test.leader_follower.server.wal import CorruptLog, WriteAheadLog
 from tests.support.leader_follower.memory_disk import MemoryDisk
 

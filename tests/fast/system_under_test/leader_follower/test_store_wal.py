@@ -5,7 +5,7 @@ import errno
 import pytest
 
 from splitbrain.system_under_test.leader_follower.core.messages import Entry
-from splitbrain.system_under_test.leader_follower.server.saved import load_hard_state, save_hard_state
+from splitbrain.system_under_test.leader_follower.server.state_files import load_hard_state, save_hard_state
 from splitbrain.system_under_test.leader_follower.server.wal import HEADER, CorruptLog, WriteAheadLog, frame_at
 from tests.support.leader_follower.memory_disk import MemoryDisk
 

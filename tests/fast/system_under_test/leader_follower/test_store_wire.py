@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from splitbrain.system_under_test.leader_follower.core.commands import BadRequest, command_of
+from splitbrain.system_under_test.leader_follower.core.commands import BadRequest, build_command
 from splitbrain.system_under_test.leader_follower.core.messages import (
     AppendAnswer,
     AppendRequest,
@@ -169,7 +169,7 @@ def test_the_largest_entries_fit_a_frame_in_the_largest_batch():
     assert len(batch) >= 1
     encode_message("n1", AppendRequest(1, 0, 0, batch, 0, 0))
     part = ["append", "\N{GRINNING FACE}" * 1000, "\N{GRINNING FACE}" * 1000]
-    transaction = command_of("txn", None, [part] * 10)
+    transaction = build_command("txn", None, [part] * 10)
     batch = Log([Entry(1, i, transaction) for i in range(1, 5)]).batch(1, BATCH_ENTRIES, BATCH_BYTES)
     encode_message("n1", AppendRequest(1, 0, 0, batch, 0, 0))
     small = Log([Entry(1, i, ["write", "k", "x" * 500]) for i in range(1, 1000)])

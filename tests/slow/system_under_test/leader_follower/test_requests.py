@@ -12,7 +12,7 @@ from splitbrain.system_under_test.leader_follower.core.commands import ARGUMENTS
 from splitbrain.system_under_test.leader_follower.core.messages import AppendRequest, Entry, Forward, Request
 from splitbrain.system_under_test.leader_follower.core.requests import parse_request
 from splitbrain.system_under_test.leader_follower.core.store import StateMachine
-from splitbrain.system_under_test.leader_follower.core.writes import command_in
+from splitbrain.system_under_test.leader_follower.core.writes import build_request_command
 from splitbrain.system_under_test.leader_follower.server.wire import BadFrame, decode_message
 from tests.support.torture import some_and_many
 
@@ -111,7 +111,7 @@ def test_a_mutated_request_is_refused_or_can_be_applied(seeds):
         assert isinstance(request, Request)
         if request.f in ARGUMENTS:
             done += 1
-            apply(store, command_in(request))
+            apply(store, build_request_command(request))
     seeds.note(refused)
     assert min(refused, done) > len(seeds) // 10
     json.dumps(store.dump(), allow_nan=False)

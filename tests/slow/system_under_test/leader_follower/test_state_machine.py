@@ -9,7 +9,7 @@ from collections import Counter
 from copy import deepcopy
 from random import Random
 
-from splitbrain.system_under_test.leader_follower.core.commands import command_of, is_command, once
+from splitbrain.system_under_test.leader_follower.core.commands import build_command, is_command, wrap_in_session
 from splitbrain.system_under_test.leader_follower.core.messages import Entry
 from splitbrain.system_under_test.leader_follower.core.store import StateMachine
 from tests.support.torture import some_and_many
@@ -150,7 +150,7 @@ def run(seed):
                 random_command(random, index, model),
             )
             asked += [(number, (f, key, value))] if number else []
-        command = once((session, number) if number else None, command_of(f, key, value))
+        command = wrap_in_session((session, number) if number else None, build_command(f, key, value))
         assert is_command(json.loads(json.dumps(command)))
         outcome = store.apply(Entry(1, index, command))
         expected = model.apply(index, number, f, key, value)

@@ -30,15 +30,15 @@ def test_the_proposer_need_not_become_the_leader():
 
 
 def names_the_shortest_log(patch):
-    patch.setattr(paxos, "choose", lambda promises, _: min(promises, key=lambda name: promises[name].version))
+    patch.setattr(paxos, "choose_leader", lambda promises, _: min(promises, key=lambda name: promises[name].version))
 
 
 def forgets_what_it_accepted(patch):
-    patch.setattr(paxos, "acceptor", lambda state: (paxos.NO_BALLOT, paxos.NO_BALLOT, ""))
+    patch.setattr(paxos, "read_acceptor_state", lambda state: paxos.FRESH_ACCEPTOR)
 
 
 def names_itself_whatever_was_accepted(patch):
-    patch.setattr(paxos, "choose", lambda promises, proposer: proposer)
+    patch.setattr(paxos, "choose_leader", lambda promises, proposer: proposer)
 
 
 @pytest.mark.parametrize(

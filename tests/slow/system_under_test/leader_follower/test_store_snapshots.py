@@ -8,7 +8,7 @@ import asyncio
 import pytest
 
 from splitbrain.system_under_test.leader_follower.core import snapshots
-from splitbrain.system_under_test.leader_follower.server.saved import load_snapshot
+from splitbrain.system_under_test.leader_follower.server.state_files import load_snapshot
 from tests.support import idle_time
 from tests.support.leader_follower.loopback import LoopCluster, do
 from tests.support.leader_follower.memory_disk import MemoryDisk
@@ -28,7 +28,7 @@ def test_clusters_with_small_snapshots_keep_every_promise(options):
 
 
 def test_a_snapshot_arrives_although_parts_are_lost_and_duplicated(monkeypatch):
-    monkeypatch.setattr(snapshots, "PART_CHARACTERS", 40)
+    monkeypatch.setattr(snapshots, "CHUNK_CHARACTERS", 40)
     installed = 0
     for seed in range(30):
         pump = Pump(seed, snapshot_entries=4).run()

@@ -18,14 +18,14 @@ from typing import Any
 
 from . import answers
 from .messages import Entry, Reference
-from .objects import same
+from .objects import is_same
 from .state import State
 
 
 def rewrite_command(state: State, command: list[Any]) -> list[Any]:
     """Return the command to log in place of the requested one."""
     if command[0] == "once" and state.has_bug("duplicate-on-retry"):
-        command = command[3]
+        _, _session, _number, command = command
     if command[0] == "cas" and state.has_bug("cas-outside-log"):
         return _compare_early(state, command)
     if command[0] == "increment" and state.has_bug("increment-outside-log"):
@@ -37,32 +37,38 @@ def rewrite_command(state: State, command: list[Any]) -> list[Any]:
 
 def _compare_early(state: State, command: list[Any]) -> list[Any]:
     _, key, old, new = command
-    return ["write", key, new] if same(state.store.read(key)[0], old) else command
+    current, _ = state.store.read(key)
+    if is_same(current, old):
+        return ["write", key, new]
+    return command
 
 
 def _increment_early(state: State, command: list[Any]) -> list[Any]:
     _, key, delta = command
-    current = state.store.read(key)[0]
-    return ["write", key, (current or 0) + delta] if current is None or type(current) is int else command
+    current, _ = state.store.read(key)
+    if current is None:
+        return ["write", key, delta]
+    if type(current) is int:
+        return ["write", key, current + delta]
+    return command
 
 
 def _release_with_holder_token(state: State, command: list[Any]) -> list[Any]:
-    holder = state.store.read(command[1])[0]
-    return ["release", command[1], holder[1]] if isinstance(holder, list) and len(holder) == 2 else command
+    _, key, _ = command
+    lock, _ = state.store.read(key)
+    if isinstance(lock, list) and len(lock) == 2:
+        _, holder_token = lock  # a held lock reads as [holder, token]
+        return ["release", key, holder_token]
+    return command
 
 
 def answer_early(state: State, reference: Reference, entry: Entry) -> bool:
-    """Answer a dequeue before its entry is committed, if that bug is active. Returns whether it did.
-
-    Args:
-        state: This node; changed in place.
-        reference: Who waits for the answer, and the number of the request.
-        entry: The log entry that was just appended.
-    """
+    """Answer a dequeue before its entry is committed, if that bug is active. Returns whether it did."""
     if entry.command is None or entry.command[0] != "dequeue" or not state.has_bug("dequeue-outside-log"):
         return False
-    queue = state.store.read(entry.command[1])[0]
+    _, key = entry.command
+    queue, _ = state.store.read(key)
     if not isinstance(queue, list) or not queue:
         return False
-    answers.served(state, reference, "ok", queue[0], entry.version())
+    answers.send_value(state, reference, "ok", queue[0], entry.version())
     return True

@@ -38,7 +38,10 @@ def load_hard_state(disk: Disk) -> tuple[int, Vote]:
         CorruptLog: The file is damaged. The node must not start, because it could vote twice and elect two leaders.
     """
     saved = _load(disk, HARD_STATE, "it is unknown how this node voted")
-    return (0, None) if saved is None else (saved[0], saved[1])
+    if saved is None:
+        return 0, None
+    generation, vote = saved
+    return generation, vote
 
 
 def save_hard_state(disk: Disk, generation: int, vote: Vote) -> None:
@@ -58,32 +61,41 @@ def load_snapshot(disk: Disk, *, checked: bool = True) -> tuple[Snapshot | None,
     if saved is None:
         return None, 1
     version, members_version, members, state, segment = saved
-    return Snapshot((version[0], version[1]), (members_version[0], members_version[1]), tuple(members), state), segment
+    snapshot = Snapshot(
+        version=tuple(version), members_version=tuple(members_version), members=tuple(members), state=state
+    )
+    return snapshot, segment
 
 
 def save_snapshot(disk: Disk, snapshot: Snapshot, segment: int) -> None:
     """Make a snapshot durable. An OSError leaves the old one.
 
-    Args:
-        disk: The node's files.
-        snapshot: Replaces the stored one.
-        segment: The first segment of the log that is still needed. Earlier ones may be removed afterwards; if a crash
-            prevents that, the next start removes them.
+    `segment` is the first segment of the log that is still needed. The caller may remove earlier ones afterwards. If a
+    crash prevents that, the next start removes them.
     """
     _save(disk, SNAPSHOT, [*snapshot, segment])
 
 
 def _load(disk: Disk, name: str, consequence: str, *, checked: bool = True) -> Any:
+    """Return a file's content, or None if there is no such file. `consequence` explains why damage is fatal."""
     if name not in disk.list():
         return None
     data = disk.read(name)
-    length, expected = HEADER.unpack_from(data) if len(data) >= HEADER.size else (0, 0)
-    payload = data[HEADER.size :]
-    if not payload or len(payload) != length or (checked and crc32(payload) != expected):
+    if not _is_intact(data, checked=checked):
         raise CorruptLog(f"{name} is damaged: {consequence}")
     # If the process was killed between rename and sync, a power cut could still bring back the old file.
     disk.sync(name)
-    return json.loads(payload)
+    return json.loads(data[HEADER.size :])
+
+
+def _is_intact(data: bytes, *, checked: bool) -> bool:
+    payload = data[HEADER.size :]
+    if not payload:
+        return False
+    length, checksum = HEADER.unpack_from(data)
+    if len(payload) != length:
+        return False
+    return not checked or bool(crc32(payload) == checksum)
 
 
 def _save(disk: Disk, name: str, content: list[Any]) -> None:
