@@ -3,12 +3,13 @@
 - `environment`: the entry point, `SimEnvironment(seed)`
 - `world`: settings for the scheduler, delays, disks and clocks
 - `cluster`, `fault_interfaces`: the nodes of one run, and how faults act on them
-- `node`, `process`, `machine`, `clock`: a host, its server process, the API that the server sees, and its clocks
+- `node`, `process`, `clock`: a host with the API that its server sees, the server's process, and the host's clocks
 - `loop`, `timers`, `scheduling`: the event loop, whose clock jumps to the next deadline
 - `handles`: tasks and futures with a deterministic order in sets
 - `network`, `link`: hosts, and the one-way links between them
 - `server`, `transport`, `pipe`, `datagram`: TCP listeners, connections, and UDP sockets
-- `disk`, `file`, `trouble`: a disk that loses unsynced data, and its other failures
+- `disk`, `file`, `disk_failures`: a disk that loses unsynced data, and its other failures
 - `guard`, `refusals`: keep real time, randomness and files away from simulated servers
+- `spinning`: ends a run whose server never awaits
 - `trace`, `recording`, `compare`: a digest of all events, the list of them, and the first difference between runs
 """

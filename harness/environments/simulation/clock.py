@@ -19,8 +19,6 @@ from typing import Final, Protocol
 
 EPOCH_NS: Final = 1_700_000_000_000_000_000
 """What the harness' wall clock shows when a simulation begins: 14 November 2023."""
-
-
 BILLION: Final = 1_000_000_000
 
 
@@ -40,38 +38,42 @@ class MonotonicClock:
     (1000100000, 1999800020)
     """
 
-    __slots__ = ("_ppb", "_time")
+    __slots__ = ("_drift_ppb", "_time")
 
     def __init__(self, time: VirtualTime, drift_ppm: float) -> None:
         self._time = time
-        self._ppb = round(drift_ppm * 1000)
+        self._drift_ppb = round(drift_ppm * 1000)
 
     def now_ns(self) -> int:
         now_ns = self._time.virtual_ns
-        return now_ns + now_ns * self._ppb // BILLION
+        return now_ns + now_ns * self._drift_ppb // BILLION
 
-    def shown_at(self, virtual_ns: int) -> int:
+    def reading_at(self, virtual_ns: int) -> int:
         """Convert virtual time to this clock's reading."""
-        return virtual_ns + virtual_ns * self._ppb // BILLION
+        return virtual_ns + virtual_ns * self._drift_ppb // BILLION
 
-    def virtual_ns(self, shown_ns: int) -> int:
-        """The first virtual nanosecond at which this clock reads at least `shown_ns`."""
-        virtual_ns = shown_ns * BILLION // (BILLION + self._ppb)
+    def virtual_ns(self, reading_ns: int) -> int:
+        """The first virtual nanosecond at which this clock reads at least `reading_ns`."""
+        virtual_ns = reading_ns * BILLION // (BILLION + self._drift_ppb)
         # Both conversions round down, so the estimate can be slightly off in either direction.
-        while self.shown_at(virtual_ns) < shown_ns:
+        while self.reading_at(virtual_ns) < reading_ns:
             virtual_ns += 1
-        while virtual_ns > 0 and self.shown_at(virtual_ns - 1) >= shown_ns:
+        while virtual_ns > 0 and self.reading_at(virtual_ns - 1) >= reading_ns:
             virtual_ns -= 1
         return virtual_ns
 
 
 class WallClock:
-    """A wall clock that faults can shift, speed up and freeze."""
+    """A wall clock that faults can shift, speed up and freeze.
+
+    At virtual time `_since_ns` it was `_offset_ns` ahead of the harness's clock. Since then it has gained `_rate`
+    nanoseconds per virtual nanosecond, so a rate of -1 stops it.
+    """
 
     def __init__(self, time: VirtualTime, drift_ppm: float, offset_ns: int = 0) -> None:
         self._time = time
         self._drift_ppm = drift_ppm
-        self._set_ppm = 0
+        self._extra_ppm = 0
         self._frozen = False
         self._rate = drift_ppm / 1_000_000
         self._since_ns = time.virtual_ns
@@ -93,7 +95,7 @@ class WallClock:
 
     def set_rate_ppm(self, ppm: int) -> None:
         """Run faster by `ppm`, in addition to the natural drift."""
-        self._set_ppm = ppm
+        self._extra_ppm = ppm
         self._update_rate()
 
     def freeze(self, on: bool) -> None:
@@ -104,4 +106,7 @@ class WallClock:
     def _update_rate(self) -> None:
         """Apply the new rate without changing the current reading."""
         self.set_offset_ns(self.offset_ns())
-        self._rate = -1.0 if self._frozen else (self._drift_ppm + self._set_ppm) / 1_000_000
+        if self._frozen:
+            self._rate = -1.0
+        else:
+            self._rate = (self._drift_ppm + self._extra_ppm) / 1_000_000

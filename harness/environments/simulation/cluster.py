@@ -50,7 +50,8 @@ class SimCluster(Cluster):
         """Start every node, at slightly different times."""
         random = self._loop.streams.stream("start")
         for host in self._hosts.values():
-            self._loop.call_at_ns(self._loop.virtual_ns + int(random.random() * START_SPREAD_NS), host.start, ())
+            delay_ns = int(random.random() * START_SPREAD_NS)
+            self._loop.call_at_ns(self._loop.virtual_ns + delay_ns, host.start, ())
 
     def listen(self, listener: Callable[[str, str, str], None]) -> None:
         """See `interfaces.protocols.ObservesNodes`. Also reports "append done" and so on after each disk call."""
@@ -67,18 +68,19 @@ class SimCluster(Cluster):
         return self._hosts[node].observe()
 
     def list_exits(self) -> list[ServerExit]:
-        return [ending for host in self._hosts.values() for ending in host.exits]
+        return [server_exit for host in self._hosts.values() for server_exit in host.exits]
 
     def log_tail(self, node: str) -> str:
-        return "".join(self._hosts[node].lines[-1:])
+        lines = self._hosts[node].lines
+        return lines[-1] if lines else ""
 
     async def collect_logs(self, folder: Path) -> None:
         """Write `folder/<node>/server.log`. Its last line gives the node's current state."""
         for name, host in self._hosts.items():
             path = folder / name / "server.log"
             path.parent.mkdir(parents=True, exist_ok=True)
-            text = "".join(f"{line}\n" for line in [*host.lines, f"{self._loop.time():.6f} now {host.state()}"])
-            path.write_text(text, encoding="utf-8")
+            lines = [*host.lines, f"{self._loop.time():.6f} now {host.state()}"]
+            path.write_text("\n".join(lines) + "\n", encoding="utf-8")
 
     def remove(self) -> None:
         """Stop all nodes and heal the network, so that the loop can host another cluster."""

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from itertools import zip_longest
-from pathlib import Path
 from typing import Final
 
 from splitbrain.harness.environments.simulation.recording import RecordedEvent, Recording
@@ -23,37 +22,36 @@ class Difference:
     """The point where two runs diverge.
 
     Attributes:
-        place: The number of events that they have in common.
+        index: The number of events that they have in common.
         first, second: The next event of each run; None if the run had ended.
         before: The last common events.
     """
 
-    place: int
+    index: int
     first: RecordedEvent | None
     second: RecordedEvent | None
     before: tuple[RecordedEvent, ...]
 
     def __str__(self) -> str:
-        lines = [f"At event {self.place} the two runs part:"]
-        lines += [f"  first run   {_describe(self.first)}", f"  second run  {_describe(self.second)}"]
+        lines = [
+            f"At event {self.index} the two runs part:",
+            f"  first run   {_describe(self.first)}",
+            f"  second run  {_describe(self.second)}",
+        ]
         if self.before:
-            lines += ["what they have in common ends with", *(f"  {_describe(event)}" for event in self.before)]
+            lines.append("what they have in common ends with")
+            lines.extend(f"  {_describe(event)}" for event in self.before)
         return "\n".join(lines)
 
 
 def compare(first: Recording, second: Recording) -> Difference | None:
     """The first difference between two runs, step by step; None if they are equal."""
-    ours = first.events
-    theirs = second.events
-    for index, (event, other) in enumerate(zip_longest(ours, theirs)):
-        if event != other:
-            return Difference(index, event, other, ours[max(0, index - COMMON_SHOWN) : index])
+    first_events = first.events
+    for index, (first_event, second_event) in enumerate(zip_longest(first_events, second.events)):
+        if first_event != second_event:
+            common = first_events[max(0, index - COMMON_SHOWN) : index]
+            return Difference(index=index, first=first_event, second=second_event, before=common)
     return None
-
-
-def same_bytes(first: Path, second: Path) -> bool:
-    """Whether two files have the same content."""
-    return first.read_bytes() == second.read_bytes()
 
 
 def _describe(event: RecordedEvent | None) -> str:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.environments.simulation.network import Address, Network
 
 DATAGRAM_BYTES_MAX: Final = 65_507
-WAITING_MAX: Final = 256
+UNREAD_DATAGRAMS_MAX: Final = 256
 
 
 class SimDatagramTransport(asyncio.DatagramTransport):
@@ -46,7 +46,7 @@ class SimDatagramTransport(asyncio.DatagramTransport):
         self._peer = peer
         self._protocol: Any = None
         self._closed = False
-        self._waiting = 0
+        self._unread = 0
         if process is not None:
             process.sockets[self.sequence] = self
 
@@ -55,7 +55,9 @@ class SimDatagramTransport(asyncio.DatagramTransport):
             raise ValueError(f"Invalid address: must be None or {self._peer}")
         if self._closed or (self._process is not None and self._process.state == "dead"):
             return
-        target = self._peer if addr is None else (self._network.host_named(str(addr[0])), int(addr[1]))
+        target = self._peer
+        if addr is not None:
+            target = (self._network.resolve_host(str(addr[0])), int(addr[1]))
         if target is None:
             raise ValueError("A datagram socket that is not connected needs an address to send to.")
         payload = bytes(data)
@@ -66,24 +68,26 @@ class SimDatagramTransport(asyncio.DatagramTransport):
         if process is None:
             self._depart(target, payload)
             return
-        process.effect("send", "before", target[0])
+        target_host, _ = target
+        process.report_effect("send", "before", target_host)
         if process.blocked:
             process.outbox.append(lambda: self._depart(target, payload))
         elif process.state != "dead":
             self._depart(target, payload)
-        process.effect("send", "after", target[0])
+        process.report_effect("send", "after", target_host)
         if process.state == "dead":
             raise Killed
 
     def _depart(self, target: Address, payload: bytes) -> None:
         loop = self._loop
-        here = self.address[0]
+        host, _ = self.address
+        target_host, target_port = target
         message = 0 if loop.recording is None else loop.recording.next_message()
-        loop.note("send", here, "datagram", target[0], len(payload), message)
-        link = self._network.link(here, target[0])
-        passage = link.passage(target[1])
+        loop.note("send", host, "datagram", target_host, len(payload), message)
+        link = self._network.link(host, target_host)
+        passage = link.passage(target_port)
         if passage == "silent":
-            loop.note("drop", here, "datagram", target[0], len(payload), message)
+            loop.note("drop", host, "datagram", target_host, len(payload), message)
             return
         arrive = self._refused if passage == "reset" else self._arrive
         link.carry_datagram(
@@ -96,14 +100,16 @@ class SimDatagramTransport(asyncio.DatagramTransport):
         socket = self._network.datagram_socket(target)
         if socket is None:
             self._refused(target, payload, message)
-        elif socket._waiting < WAITING_MAX:
-            socket._waiting += 1
+        elif socket._unread < UNREAD_DATAGRAMS_MAX:
+            socket._unread += 1
             self._loop.call_soon(socket.receive, payload, self.address, message, context=socket.context)
 
     def _refused(self, target: Address, _payload: bytes, _message: int) -> None:
         """Send "port unreachable" back. Only a connected socket reports it."""
-        back = self._network.link(target[0], self.address[0])
-        if self._peer is not None and back.passage(self.address[1]) == "open":
+        host, port = self.address
+        target_host, _ = target
+        back = self._network.link(target_host, host)
+        if self._peer is not None and back.passage(port) == "open":
             error = ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
             self._loop.call_at_ns(self._loop.now_ns() + back.delay_ns(), self._report, (error,), self.context)
 
@@ -113,7 +119,7 @@ class SimDatagramTransport(asyncio.DatagramTransport):
 
     def receive(self, payload: bytes, source: Address, message: int) -> None:
         """Hand a `payload` from `source` to the protocol; `message` is its number in the recording."""
-        self._waiting -= 1
+        self._unread -= 1
         if self._closed or (self._peer is not None and source != self._peer):
             return
         self._loop.trace.add(len(payload), zlib.crc32(payload))

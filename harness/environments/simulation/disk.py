@@ -13,7 +13,7 @@ in between. So a file can end up empty under its new name, as on a journaling fi
 `survivors` and `torn` select the power-loss model. Its `names` decides whether name changes survive in order, as with a
 journal, or independently.
 
-Limits: data never decays, and reads take no time. `trouble.py` has the failures of a running disk.
+Limits: data never decays, and reads take no time. `disk_failures.py` has the failures of a running disk.
 """
 
 from __future__ import annotations
@@ -26,12 +26,13 @@ from fnmatch import fnmatchcase
 from typing import Final
 
 from splitbrain.harness.environments.disk import checked_path
-from splitbrain.harness.environments.simulation.file import PIECE_SURVIVES, SimFile, lost_of
+from splitbrain.harness.environments.simulation.file import PIECE_SURVIVES, SimFile, draw_lost_count
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.harness.randomness.streams import Random
 
 CAPACITY_BYTES: Final = 1 << 30
 NameChange = tuple[tuple[str, SimFile | None], ...]
+"""Paths that change atomically, each with its new file or None. A rename is ((new, file), (old, None))."""
 
 
 class SimDisk:
@@ -47,12 +48,13 @@ class SimDisk:
         self._pending_names: list[NameChange] = []
 
     def read(self, path: str) -> bytes:
-        return bytes(self._file(path).content)
+        return bytes(self._find(path).content)
 
     def append(self, path: str, data: bytes) -> None:
         """On a full disk, append what fits and then raise OSError(ENOSPC)."""
         file = self._find_or_create(path)
-        fitting = data[: max(0, self._capacity_bytes - self._used_bytes)]
+        free_bytes = max(0, self._capacity_bytes - self._used_bytes)
+        fitting = data[:free_bytes]
         file.change(len(file.content), fitting)
         self._used_bytes += len(fitting)
         if len(fitting) < len(data):
@@ -66,7 +68,7 @@ class SimDisk:
         self.append(path, data)
 
     def truncate(self, path: str, size: int) -> None:
-        file = self._file(path)
+        file = self._find(path)
         length = len(file.content)
         if not 0 <= size <= length:
             raise ValueError(f"{path} has {length} bytes and cannot be cut to {size}.")
@@ -74,7 +76,7 @@ class SimDisk:
         self._used_bytes -= length - size
 
     def rename(self, old: str, new: str) -> None:
-        file = self._file(old)
+        file = self._find(old)
         if checked_path(new) == old:
             return
         replaced = self._names.get(new)
@@ -85,18 +87,18 @@ class SimDisk:
         self._pending_names.append(((new, file), (old, None)))  # one entry, so that it is atomic
 
     def remove(self, path: str) -> None:
-        self._used_bytes -= len(self._file(path).content)
+        self._used_bytes -= len(self._find(path).content)
         del self._names[path]
         self._pending_names.append(((path, None),))
 
     def sync(self, path: str) -> None:
         """Make the file's content and all pending name changes durable."""
-        self._file(path).sync()
+        self._find(path).sync()
         self._commit_names(self._pending_names)
 
     def fail_sync(self, path: str) -> None:
         """Simulate a failed fsync (see `SimFile.fail_sync`)."""
-        self._file(path).fail_sync()
+        self._find(path).fail_sync()
 
     def list(self) -> list[str]:
         return sorted(self._names)
@@ -104,22 +106,22 @@ class SimDisk:
     def pending_checksum(self, path: str) -> int:
         """A checksum of the file's unsynced changes, for the digest."""
         checksum = 0
-        for keep, data in self._file(path).pending:
+        for keep, data in self._find(path).pending:
             checksum = zlib.crc32(data, checksum ^ keep)
         return checksum
 
-    # ── faults ─────────── ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def lose_power(self) -> int:
         """Discard some or all unsynced changes, and return the number of bytes lost."""
         world = self._world
-        self._commit_names(self._surviving_names())
-        before = self._names
+        self._commit_names(self._draw_surviving_names())
+        old_files = self._names.values()
         self._names = dict(self._synced_names)
         lost = 0
-        for path in sorted(before):
-            if before[path] not in self._names.values():
-                lost += len(before[path].content)
+        for file in old_files:
+            if file not in self._names.values():  # no surviving name refers to it
+                lost += len(file.content)
         for path in sorted(self._names):
             lost += self._names[path].lose_power(self._random, world.survivors, world.torn)
         self._used_bytes = sum(len(file.content) for file in self._names.values())
@@ -142,13 +144,16 @@ class SimDisk:
             return None
         path = random.choice(candidates)
         file = self._names[path]
-        before = len(file.content)
+        size = len(file.content)
         if kind == "truncate":
-            file.change(max(0, before - amount), b"")
-            file.synced, file.pending = bytearray(file.content), []  # the damage is durable
-            self._used_bytes -= before - len(file.content)
-            return f"{path}: cut from {before} to {len(file.content)} bytes"
-        offsets = sorted(random.sample(range(before), min(amount, before)))
+            file.change(max(0, size - amount), b"")
+            # The damage is durable.
+            file.synced = bytearray(file.content)
+            file.pending = []
+            self._used_bytes -= size - len(file.content)
+            return f"{path}: cut from {size} to {len(file.content)} bytes"
+
+        offsets = sorted(random.sample(range(size), min(amount, size)))
         for offset in offsets:
             bit = 1 << random.randrange(8)
             for content in (file.content, file.synced):
@@ -156,11 +161,12 @@ class SimDisk:
                     content[offset] ^= bit
         return f"{path}: flipped a bit in byte {', '.join(map(str, offsets))}"
 
-    def _surviving_names(self) -> Sequence[NameChange]:
+    def _draw_surviving_names(self) -> Sequence[NameChange]:
         pending = self._pending_names
         if self._world.names == "subset":
             return [change for change in pending if self._random.random() >= 1 - PIECE_SURVIVES]
-        return pending[: len(pending) - lost_of(self._random, len(pending))]
+        kept = len(pending) - draw_lost_count(self._random, len(pending))
+        return pending[:kept]
 
     def _commit_names(self, changes: Iterable[NameChange]) -> None:
         for change in changes:
@@ -171,7 +177,7 @@ class SimDisk:
                     self._synced_names[path] = file
         self._pending_names = []
 
-    def _file(self, path: str) -> SimFile:
+    def _find(self, path: str) -> SimFile:
         file = self._names.get(checked_path(path))
         if file is None:
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
@@ -179,6 +185,7 @@ class SimDisk:
 
     def _find_or_create(self, path: str) -> SimFile:
         if checked_path(path) not in self._names:
-            self._names[path] = file = SimFile()
+            file = SimFile()
+            self._names[path] = file
             self._pending_names.append(((path, file),))
         return self._names[path]

@@ -61,12 +61,15 @@ class SimEnvironment(Environment):
 
     def new_event_loop(self) -> asyncio.AbstractEventLoop:
         """Create a loop whose virtual time starts at 0."""
-        streams = Streams(self.seed)
-        kinds = None if isinstance(self.record, bool) else self.record
-        self._loop = SimLoop(
-            streams, self.world, Recording(kinds, MESSAGES_MAX if kinds else EVENTS_MAX) if self.record else None
-        )
+        self._loop = SimLoop(Streams(self.seed), self.world, self._make_recording())
         return self._loop
+
+    def _make_recording(self) -> Recording | None:
+        if not self.record:
+            return None
+        if isinstance(self.record, bool):
+            return Recording(limit=EVENTS_MAX)
+        return Recording(kinds=self.record, limit=MESSAGES_MAX)
 
     def configure(self, fields: Mapping[str, Any]) -> None:
         self.world = read_world(fields)
@@ -91,9 +94,8 @@ class SimEnvironment(Environment):
         loop = self._current_loop()
         loop.trace.add_bytes(msgspec.json.encode(op))
         if loop.recording is not None:
-            loop.note(
-                "client", "control", f"{op.process} {op.type} {op.f} {op.key} {op.value} {op.error or ''}".rstrip()
-            )
+            text = f"{op.process} {op.type} {op.f} {op.key} {op.value} {op.error or ''}"
+            loop.note("client", "control", text.rstrip())
 
     def _current_loop(self) -> SimLoop:
         if self._loop is None:

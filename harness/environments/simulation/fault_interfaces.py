@@ -7,13 +7,14 @@ the server between two callbacks.
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, Literal, get_args
 
 from splitbrain.harness.base.errors import InfrastructureError
+from splitbrain.harness.environments.simulation.disk_failures import BREAKAGES, Breakage
 from splitbrain.harness.environments.simulation.network import ROUND_TRIP_GAP_S
 from splitbrain.harness.environments.simulation.node import SimNode
-from splitbrain.harness.environments.simulation.trouble import BREAKAGES, Breakage
 from splitbrain.harness.interfaces.protocols import Cut, LinkShape, ProcessState
 from splitbrain.harness.randomness.streams import Streams
 
@@ -78,10 +79,10 @@ class SimNet:
         return await self._network.try_port(source, destination, port)
 
     def _record_links(self, what: str, cuts: Iterable[Cut]) -> list[Cut]:
-        listed = sorted(cuts)
-        links = ", ".join(f"{source}>{destination}" for source, destination in listed) or "none"
+        links_in_order = sorted(cuts)
+        links = ", ".join(f"{source}>{destination}" for source, destination in links_in_order) or "none"
         self._loop.note("net", "control", f"{what}: {links}")
-        return listed
+        return links_in_order
 
 
 class SimProcesses:
@@ -100,9 +101,10 @@ class SimProcesses:
 
     async def start(self, node: str) -> None:
         """Power on and start the server. If the world crashes recoveries, wait until one succeeds."""
-        self._nodes[node].start()
-        if self._nodes[node].loop.world.recovery_crashes:
-            await self._nodes[node].recovered()
+        host = self._nodes[node]
+        host.start()
+        if host.loop.world.recovery_crashes:
+            await host.wait_until_recovered()
 
     async def pause(self, node: str) -> None:
         self._nodes[node].pause()
@@ -153,14 +155,14 @@ class SimDisks:
         if kind not in BREAKAGES:
             raise InfrastructureError(f"Unknown disk fault {kind!r}; choose from {', '.join(get_args(Breakage))}.")
         host = self._nodes[node]
-        host.mend()
-        host.trouble.breakage = kind  # type: ignore[assignment]  # checked above
+        host.repair_disk()
+        host.disk_failures.breakage = kind  # type: ignore[assignment]  # checked above
         host.loop.note("disk", node, f"breaks: {kind}")
         return self._describe_test_write(host)
 
     async def mend_disk(self, node: str) -> str:
         host = self._nodes[node]
-        host.mend()
+        host.repair_disk()
         host.loop.note("disk", node, "mended")
         return self._describe_test_write(host)
 
@@ -177,13 +179,19 @@ class SimDisks:
     @staticmethod
     def _describe_test_write(host: SimNode) -> str:
         """Describe what a write and a sync would do now."""
-        trouble = host.trouble
-        if trouble.breakage in ("slow", "hung"):
-            return f"a test write on {host.name}: {'no answer' if trouble.breakage == 'hung' else 'done after 100 ms'}"
-        if trouble.breakage == "lying-fsync":
-            return f"a test write on {host.name}: synced, and gone after a loss of power"
-        error = trouble.answer("append")
-        return f"a test write on {host.name}: {'done' if error is None else error}"
+        failures = host.disk_failures
+        error_number = failures.find_breakage_errno("append")
+        if failures.breakage == "hung":
+            result = "no answer"
+        elif failures.breakage == "slow":
+            result = "done after 100 ms"
+        elif failures.breakage == "lying-fsync":
+            result = "synced, and gone after a loss of power"
+        elif error_number is not None:
+            result = os.strerror(error_number)
+        else:
+            result = "done"
+        return f"a test write on {host.name}: {result}"
 
 
 class SimClocks:

@@ -32,6 +32,7 @@ PIECE_SURVIVES: Final = 0.5
 Survivors = Literal["ext4", "prefix", "subset"]
 Torn = Literal["byte", "sector"]
 Change = tuple[int, bytes]
+"""(size to truncate to, bytes to append). Appending b"cd" to b"ab" is (2, b"cd"); emptying a file is (0, b"")."""
 
 
 class SimFile:
@@ -63,49 +64,54 @@ class SimFile:
         self.pending = [(keep, bytes(len(data))) for keep, data in self.pending]
 
     def lose_power(self, random: Random, model: Survivors, torn: Torn) -> int:
-        """Keep a random part of the pending changes, and return the number of bytes lost.
-
-        Args:
-            random: Chooses what survives.
-            model, torn: See the module docstring.
-        """
+        """Keep a random part of the pending changes, and return the number of bytes lost."""
         written = sum(len(data) for _, data in self.pending)
-        kept = self._keep_pieces(random, torn) if model == "subset" else self._keep_prefix(random, model, torn)
+        if model == "subset":
+            kept = self._keep_pieces(random, torn)
+        else:
+            kept = self._keep_prefix(random, model, torn)
         self.pending.clear()
         self.content = bytearray(self.synced)
         return written - kept
 
     def _keep_prefix(self, random: Random, model: Survivors, torn: Torn) -> int:
+        """Make the first few changes durable, the last of them possibly torn. Returns the number of bytes kept."""
         pending = self.pending
         kept_bytes = 0
-        kept = len(pending) - lost_of(random, len(pending))
-        for index, (keep, data) in enumerate(pending[:kept]):
-            if index == kept - 1:
-                data = data[: len(data) - self._draw_torn_bytes(random, torn, keep, len(data))]
+        kept_changes = len(pending) - draw_lost_count(random, len(pending))
+        for index, (keep, data) in enumerate(pending[:kept_changes]):
+            if index == kept_changes - 1:
+                torn_bytes = self._draw_torn_bytes(random, torn, keep, len(data))
+                data = data[: len(data) - torn_bytes]
             apply(self.synced, keep, data)
             kept_bytes += len(data)
+
         if model == "ext4" and pending and random.random() < SIZE_GOES_AHEAD:
-            first = max(0, kept - 1)  # the one that may be torn, or the first that is lost
-            ahead = random.randrange(len(pending) - first)
-            keep, data = pending[first + ahead]
+            # The file gets the size that it had after the last kept change, or after any later one.
+            earliest = max(0, kept_changes - 1)
+            keep, data = pending[earliest + random.randrange(len(pending) - earliest)]
             resize(self.synced, keep + len(data))
         return kept_bytes
 
     @staticmethod
     def _draw_torn_bytes(random: Random, torn: Torn, start: int, size: int) -> int:
         """How many bytes of a write that begins at `start` are missing at its end."""
-        lost = lost_of(random, size)
+        lost = draw_lost_count(random, size)
         if torn == "byte" or lost in (0, size):
             return lost
         # Round the tear down to a sector: a write of bytes 500 to 1100 that tears at 1050 keeps those up to 1024.
-        return min(size, (start + size) - (start + size - lost) // SECTOR_BYTES * SECTOR_BYTES)
+        end = start + size
+        kept_end = (end - lost) // SECTOR_BYTES * SECTOR_BYTES
+        return min(size, end - kept_end)
 
     def _keep_pieces(self, random: Random, torn: Torn) -> int:
+        """Make each truncation, and each piece of a write, durable independently. Returns the number of bytes kept."""
         kept_bytes = 0
         for keep, data in self.pending:
-            if not data and random.random() >= 1 - PIECE_SURVIVES:
+            is_truncation = not data
+            if is_truncation and random.random() >= 1 - PIECE_SURVIVES:
                 del self.synced[keep:]
-            for start, stop in pieces(keep, keep + len(data), torn):
+            for start, stop in split_into_pieces(keep, keep + len(data), torn):
                 if random.random() < 1 - PIECE_SURVIVES:
                     continue
                 resize(self.synced, max(len(self.synced), stop))
@@ -114,30 +120,30 @@ class SimFile:
         return kept_bytes
 
 
-def pieces(start: int, end: int, torn: Torn) -> Iterator[tuple[int, int]]:
+def split_into_pieces(start: int, end: int, torn: Torn) -> Iterator[tuple[int, int]]:
     """Split the byte range from `start` to `end` into halves or sectors, depending on `torn`."""
     if torn == "byte":
         middle = (start + end) // 2
-        yield from ((begin, stop) for begin, stop in ((start, middle), (middle, end)) if begin < stop)
+        if start < middle:
+            yield start, middle
+        if middle < end:
+            yield middle, end
         return
     while start < end:
-        stop = min(end, (start // SECTOR_BYTES + 1) * SECTOR_BYTES)
+        next_sector = (start // SECTOR_BYTES + 1) * SECTOR_BYTES
+        stop = min(end, next_sector)
         yield start, stop
         start = stop
 
 
-def lost_of(random: Random, count: int) -> int:
-    """Draw from `random` how many of `count` unsynced items are lost at the end."""
-    return count - _draw_survivors(count, random)
-
-
-def _draw_survivors(count: int, random: Random) -> int:
+def draw_lost_count(random: Random, count: int) -> int:
+    """Draw how many of the last `count` unsynced changes or bytes are lost."""
     share = random.random()
     if share < KEEPS_NOTHING:
-        return 0
-    if share < KEEPS_NOTHING + KEEPS_ALL:
         return count
-    return random.randint(0, count)
+    if share < KEEPS_NOTHING + KEEPS_ALL:
+        return 0
+    return count - random.randint(0, count)
 
 
 def apply(content: bytearray, keep: int, data: bytes) -> None:

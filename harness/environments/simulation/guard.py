@@ -34,12 +34,15 @@ from typing import Any, Final, Literal
 from splitbrain.harness.environments.simulation.process import CURRENT, Process
 from splitbrain.harness.environments.simulation.refusals import refuse
 
-WRITING: Final = frozenset("wax+")
+WRITE_MODE_LETTERS: Final = frozenset("wax+")
 FILE_CALLS: Final = (
     "open", "remove", "unlink", "rename", "replace", "mkdir", "rmdir", "truncate", "link", "symlink", "chmod",
 )  # fmt: skip
-_OTHER_DISK: Final = "use the machine's disk, or test the unchanged server with --server and --client"
+_DISK_ADVICE: Final = "use the machine's disk, or test the unchanged server with --server and --client"
 PROCESS_CALLS: Final = ("fork", "forkpty", "system", "popen", "posix_spawn", "posix_spawnp", "execv", "execve", "kill")
+
+Replacement = Callable[..., Any]
+"""Called in a simulated process with the real function, the process, and then the caller's arguments."""
 
 
 @contextmanager
@@ -57,13 +60,12 @@ def guarded(entropy: Literal["refused", "seeded"] = "refused") -> Iterator[None]
             setattr(module, name, real)
 
 
-Replacement = Callable[..., Any]
-
-
 def _wrap(real: Callable[..., Any], replacement: Replacement) -> Callable[..., Any]:
     def dispatch(*arguments: Any, **keywords: Any) -> Any:
         process = CURRENT.get()
-        return real(*arguments, **keywords) if process is None else replacement(real, process, *arguments, **keywords)
+        if process is None:
+            return real(*arguments, **keywords)
+        return replacement(real, process, *arguments, **keywords)
 
     return dispatch
 
@@ -75,16 +77,13 @@ def _all_patches(entropy: str) -> Iterator[tuple[Any, str, Replacement]]:
     yield builtins, "open", _open_read_only
     yield io, "open", _open_read_only
     for name in FILE_CALLS:
-        yield os, name, _make_refusal(f"os.{name}", _OTHER_DISK)
+        yield os, name, _make_refusal(f"os.{name}", _DISK_ADVICE)
     for name in PROCESS_CALLS:
         if hasattr(os, name):
             yield os, name, _make_refusal(f"os.{name}", "there are no other processes")
     yield subprocess.Popen, "__init__", _make_refusal("subprocess.Popen", "there are no other processes")
-    yield (
-        socket.socket,
-        "__init__",
-        _make_refusal("socket.socket", "use asyncio.open_connection and asyncio.start_server"),
-    )
+    use_streams = "use asyncio.open_connection and asyncio.start_server"
+    yield socket.socket, "__init__", _make_refusal("socket.socket", use_streams)
     yield threading.Thread, "start", _make_refusal("threading.Thread.start", "use tasks")
     yield _thread, "start_new_thread", _make_refusal("_thread.start_new_thread", "use tasks")
 
@@ -108,14 +107,17 @@ def _random_patches(entropy: str) -> Iterator[tuple[Any, str, Replacement]]:
         yield random, "_urandom", _make_refusal("random.SystemRandom", instead)
     yield uuid, "uuid1", _make_refusal("uuid.uuid1", "it is made of the real machine's address and clock")
     yield random.Random, "seed", _seed_generator
-    shared = random.random.__self__  # type: ignore[attr-defined]  # a bound method of the module's hidden instance
+
+    # Functions such as random.choice are bound methods of one hidden generator.
+    global_generator = random.random.__self__  # type: ignore[attr-defined]  # typed as a plain function
     for name in random.__all__:
-        if getattr(getattr(random, name), "__self__", None) is shared:
+        function = getattr(random, name)
+        if getattr(function, "__self__", None) is global_generator:
             yield random, name, _make_draw(name)
 
 
 def _make_refusal(call: str, instead: str) -> Replacement:
-    return lambda *_arguments, **_more: refuse(call, instead)
+    return lambda *_arguments, **_keywords: refuse(call, instead)
 
 
 def _make_draw(name: str) -> Replacement:
@@ -127,7 +129,9 @@ def _make_draw(name: str) -> Replacement:
 
 def _seed_generator(real: Any, process: Process, generator: random.Random, a: Any = None, version: int = 2) -> None:
     """Seed an unseeded generator from the process's stream instead of from the operating system."""
-    real(generator, process.random.getrandbits(64) if a is None else a, version)
+    if a is None:  # `a` is the seed; callers of Random.seed may pass it by that name
+        a = process.random.getrandbits(64)
+    real(generator, a, version)
 
 
 def _draw_bytes(_real: Any, process: Process, size: int) -> bytes:
@@ -136,7 +140,7 @@ def _draw_bytes(_real: Any, process: Process, size: int) -> bytes:
 
 def _open_read_only(real: Any, _process: Process, file: Any, mode: str = "r", *arguments: Any, **keywords: Any) -> Any:
     """Reading is allowed: a program may come with files of its own."""
-    if WRITING & set(mode):
+    if WRITE_MODE_LETTERS & set(mode):
         name = file if isinstance(file, int) else os.fspath(file)
-        refuse(f"open({name!r}, {mode!r})", _OTHER_DISK)
+        refuse(f"open({name!r}, {mode!r})", _DISK_ADVICE)
     return real(file, mode, *arguments, **keywords)

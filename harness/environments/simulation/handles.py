@@ -45,7 +45,7 @@ class SimHandle(asyncio.Handle):
         self._args = None
 
     def __repr__(self) -> str:
-        return f"<SimHandle {name_of(self._callback)}>"
+        return f"<SimHandle {describe_callback(self._callback)}>"
 
 
 class SimTimer(asyncio.TimerHandle):
@@ -83,16 +83,18 @@ class SimTimer(asyncio.TimerHandle):
     def when(self) -> float:
         """The deadline in seconds, on the clock of the timer's process."""
         process = self._context.get(CURRENT)
-        return (self.when_ns if process is None else process.monotonic.shown_at(self.when_ns)) / 1e9
+        if process is None:
+            return self.when_ns / 1e9
+        return process.monotonic.reading_at(self.when_ns) / 1e9
 
     def __hash__(self) -> int:
         return self.when_ns
 
     def __repr__(self) -> str:
-        return f"<SimTimer {name_of(self._callback)} at {self.when_ns} ns>"
+        return f"<SimTimer {describe_callback(self._callback)} at {self.when_ns} ns>"
 
 
-Due = SimHandle | SimTimer
+ReadyHandle = SimHandle | SimTimer
 """A callback in the ready queue."""
 
 
@@ -109,11 +111,11 @@ class SimTask(asyncio.Task[Any]):
         loop: SimLoop,
         name: str | None = None,
         context: Context | None = None,
-        **more: Any,
+        **options: Any,
     ) -> None:
-        self.sequence = sequence = loop.next_sequence()  # before asyncio puts the task into its first set
+        self.sequence = loop.next_sequence()  # must be set before asyncio puts the task into its first set
         self.process = CURRENT.get() if context is None else context.get(CURRENT)
-        super().__init__(coro, loop=loop, name=name or f"Task-{sequence}", context=context, **more)
+        super().__init__(coro, loop=loop, name=name or f"Task-{self.sequence}", context=context, **options)
 
     def forget(self) -> None:
         """Don't warn that the task never ended: its process was killed."""
@@ -141,22 +143,22 @@ class SimFuture(asyncio.Future[Any]):
 @contextmanager
 def numbered_gathers(loop: SimLoop) -> Iterator[None]:
     """Make the futures of `asyncio.gather` hash by sequence number, too."""
-    kind: Any = asyncio.tasks._GatheringFuture  # type: ignore[attr-defined]  # asyncio has no public name for it
-    real = kind.__hash__
+    gather_class: Any = asyncio.tasks._GatheringFuture  # type: ignore[attr-defined]  # it has no public name
+    real_hash = gather_class.__hash__
 
-    def number(gather: Any) -> int:
+    def hash_by_sequence(gather: Any) -> int:
         if not hasattr(gather, "sequence"):
             gather.sequence = loop.next_sequence()
         sequence: int = gather.sequence
         return sequence
 
-    kind.__hash__ = number
+    gather_class.__hash__ = hash_by_sequence
     try:
         yield
     finally:
-        kind.__hash__ = real
+        gather_class.__hash__ = real_hash
 
 
-def name_of(callback: object) -> str:
+def describe_callback(callback: object) -> str:
     """A callback's name, without memory addresses."""
     return str(getattr(callback, "__qualname__", None) or type(callback).__qualname__)

@@ -14,6 +14,7 @@ Limits: bandwidth counts only the payload, and the queue of a limited link is un
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Callable
 from statistics import NormalDist
@@ -25,7 +26,7 @@ from splitbrain.harness.randomness.streams import Random, Streams
 
 MILLISECOND_NS: Final = 1_000_000
 SLOW_SHARE: Final = 0.01
-"""One message in a hundred meets a queue somewhere, and takes up to SLOW_SPAN_NS longer."""
+"""The share of messages that are delayed by a queue on the way, for up to SLOW_SPAN_NS."""
 SLOW_SPAN_NS: Final = 20_000_000
 LOOPBACK_MIN_NS: Final = 20_000
 LOOPBACK_SPAN_NS: Final = 40_000
@@ -49,180 +50,162 @@ class Link:
     Attributes:
         plain: Whether the fast path applies: nothing but the delay affects a message.
         delay_ns: Draws the delay of the next message.
-        met: The number of messages that ran into a fault of this link.
-        dropped: The number of TCP segments that the cut in force has dropped.
+        cut, reset, clogged, shape: The link's faults; see the module docstring.
+        ports: The blocked ports of the destination, and for each whether it answers with a reset.
+        stalled: Whether a process on the source host is blocked, so that its sends must be held.
+        encounters: The number of messages that ran into a fault of this link.
+        dropped: The number of TCP segments that the current cut has dropped.
     """
 
     __slots__ = (
-        "_dark", "_free_ns", "_held", "_losses", "_world", "clogged", "cut", "delay_ns", "dropped", "met", "plain",
-        "ports", "reset", "shape", "stalled",
+        "_busy_until_ns", "_fault_random", "_has_dead_end", "_held", "_world", "clogged", "cut", "delay_ns", "dropped",
+        "encounters", "plain", "ports", "reset", "shape", "stalled",
     )  # fmt: skip
 
     def __init__(self, source: str, destination: str, world: World, streams: Streams) -> None:
         name = f"network/{source}>{destination}"
-        self.delay_ns = delays(_delay_of(world, source, destination), streams.stream(name))
-        self._losses = streams.stream(f"{name}/trouble")
+        self.delay_ns = make_delay_sampler(_find_distribution(world, source, destination), streams.stream(name))
+        self._fault_random = streams.stream(f"{name}/trouble")
         self._world = world
         self._held: deque[Callable[[], object]] = deque()
-        self._free_ns = 0
-        self._dark = False
+        self._busy_until_ns = 0
+        self._has_dead_end = False
         self.cut = False
         self.reset = False
         self.clogged = False
         self.stalled = False
         self.shape = PLAIN_SHAPE
         self.ports: dict[int, bool] = {}
-        self.met = 0
+        self.encounters = 0
         self.dropped = 0
         self.plain = True
-        self.settle(dark=False)
+        self.refresh(has_dead_end=False)
 
-    def settle(self, *, dark: bool) -> None:
-        """Recompute `plain`, and release held messages. `dark` means that one end is powered off or frozen."""
-        self._dark = dark
+    def refresh(self, *, has_dead_end: bool) -> None:
+        """Recompute `plain`, and release held messages. `has_dead_end` means that one end is powered off or frozen."""
+        self._has_dead_end = has_dead_end
         world = self._world
-        quiet = self.shape is PLAIN_SHAPE and not (world.loss or world.duplicate or world.reorder)
-        self.plain = quiet and not (dark or self.cut or self.reset or self.clogged or self.ports or self.stalled)
+        is_unreliable = world.loss or world.duplicate or world.reorder
+        has_fault = self.cut or self.reset or self.clogged or self.ports or self.shape is not PLAIN_SHAPE
+        self.plain = not (is_unreliable or has_fault or has_dead_end or self.stalled)
         if not self.cut:
             self.dropped = 0
         if not self.clogged:
             while self._held:
-                self._held.popleft()()
+                release = self._held.popleft()
+                release()
 
     def passage(self, port: int) -> Passage:
         """What happens to a message that is sent to this port of the destination now."""
         if self.plain:
             return "open"
         if self.cut or self.reset or self.clogged or port in self.ports or self.shape is not PLAIN_SHAPE:
-            self.met += 1
-        if self._dark or self.cut:
+            self.encounters += 1
+        if self._has_dead_end or self.cut:
             return "silent"
         if port in self.ports:
             return "reset" if self.ports[port] else "silent"
         return "reset" if self.reset else "open"
 
     def carry(self, now_ns: int, size: int, launch: Callable[[int], object]) -> None:
-        """Transmit a TCP segment.
+        """Transmit a TCP segment of `size` bytes.
 
         Args:
             now_ns: The virtual time of sending.
-            size: Bytes.
             launch: Called with the arrival time in nanoseconds, either now or when a clog is lifted.
         """
         if self.clogged:
             self._held.append(lambda: launch(0))  # 0: as soon as possible, but in order
-        else:
-            launch(self._leaves_ns(now_ns, size) + self._travel_ns() + self._retransmissions_ns())
+            return
+        leaves_ns = self._reserve_bandwidth(now_ns, size)
+        launch(leaves_ns + self._draw_travel_ns() + self._draw_retransmissions_ns())
 
     def carry_datagram(self, now_ns: int, size: int, launch: Callable[[int], object]) -> None:
-        """Like `carry` for `size` bytes at `now_ns`, but `launch` is called never, once or twice."""
+        """Like `carry`, but `launch` is not called for a lost datagram, and twice for a duplicated one."""
         if self.clogged:
             self._held.append(lambda: launch(0))
             return
         shape = self.shape
         world = self._world
-        stream = self._losses
-        leaves_ns = self._leaves_ns(now_ns, size)
+        stream = self._fault_random
+        leaves_ns = self._reserve_bandwidth(now_ns, size)
         if _any_happens(stream, world.loss, shape.loss, shape.corrupt):
             return
         late_ns = 0
         if _any_happens(stream, world.reorder, shape.reorder):
             late_ns = 1 + stream.randrange(OVERTAKEN_NS)
-        launch(leaves_ns + self._travel_ns() + late_ns)
+        launch(leaves_ns + self._draw_travel_ns() + late_ns)
         if _any_happens(stream, world.duplicate, shape.duplicate):
-            launch(leaves_ns + self._travel_ns())
+            launch(leaves_ns + self._draw_travel_ns())
 
-    def _travel_ns(self) -> int:
+    def _draw_travel_ns(self) -> int:
         shape = self.shape
         extra_ms = shape.delay_ms
         if shape.jitter_ms:
-            span = int(2 * shape.jitter_ms * MILLISECOND_NS) + 1
+            # Uniform from delay - jitter to delay + jitter.
+            span_ns = int(2 * shape.jitter_ms * MILLISECOND_NS) + 1
             extra_ms -= shape.jitter_ms
-            extra_ms += self._losses.randrange(span) / MILLISECOND_NS
+            extra_ms += self._fault_random.randrange(span_ns) / MILLISECOND_NS
         return max(0, self.delay_ns() + int(extra_ms * MILLISECOND_NS))
 
-    def _leaves_ns(self, now_ns: int, size: int) -> int:
-        """The time at which the message's last bit is sent, given the bandwidth limit."""
+    def _reserve_bandwidth(self, now_ns: int, size: int) -> int:
+        """Queue a message behind the earlier ones, and return the time at which its last bit is sent."""
         if not self.shape.rate_kbit:
             return now_ns
-        self._free_ns = max(now_ns, self._free_ns) + int(size * 8 * MILLISECOND_NS / self.shape.rate_kbit)
-        return self._free_ns
+        sending_ns = int(size * 8 * MILLISECOND_NS / self.shape.rate_kbit)  # 1 kbit/s is 1 bit per millisecond
+        self._busy_until_ns = max(now_ns, self._busy_until_ns) + sending_ns
+        return self._busy_until_ns
 
-    def _retransmissions_ns(self) -> int:
+    def _draw_retransmissions_ns(self) -> int:
         late_ns = 0
         timeout_ns = RETRANSMIT_MIN_NS
         for _ in range(LOSSES_MAX):
-            if not _any_happens(self._losses, self._world.loss, self.shape.loss, self.shape.corrupt):
+            if not _any_happens(self._fault_random, self._world.loss, self.shape.loss, self.shape.corrupt):
                 break
-            late_ns = late_ns + timeout_ns
-            timeout_ns = 2 * timeout_ns
+            late_ns += timeout_ns
+            timeout_ns *= 2
         return late_ns
 
 
-def _any_happens(stream: Random, *shares: float) -> bool:
+def _any_happens(stream: Random, *probabilities: float) -> bool:
+    """Draw whether at least one of several independent events happens. Draws nothing if none is possible."""
     none_happens = 1.0
-    for probability in shares:
+    for probability in probabilities:
         none_happens *= 1 - probability
     return none_happens < 1 and stream.random() < 1 - none_happens
 
 
-def _delay_of(world: World, source: str, destination: str) -> DelayDistribution | None:
+def _find_distribution(world: World, source: str, destination: str) -> DelayDistribution | None:
     """The link's delay settings; None for loopback."""
     if source == destination:
         return None
     return world.links.get(f"{source}>{destination}", world.delay)
 
 
-def delays(delay: DelayDistribution | None, random: Random) -> Callable[[], int]:
-    """A function that draws delays in nanoseconds."""
-    extra_ns: Callable[[Random], int]
+def make_delay_sampler(delay: DelayDistribution | None, random: Random) -> Callable[[], int]:
+    """Return a function that draws delays in nanoseconds. A `delay` of None stands for the loopback link."""
+    draw = random.random
     if delay is None:
-        shortest_ns = LOOPBACK_MIN_NS
-        extra_ns = _loopback
-    else:
-        shortest_ns = int(delay.min_ms * MILLISECOND_NS)
-        extra_ns = {"uniform": _uniform, "lognormal": _lognormal, "heavy-tail": _heavy_tail}[delay.kind](
-            int(delay.span_ms * MILLISECOND_NS)
-        )
-    if delay is not None and delay.kind == "uniform":
-        return _inlined_uniform(shortest_ns, int(delay.span_ms * MILLISECOND_NS), random.random)
-    return lambda: shortest_ns + extra_ns(random)
+        return lambda: LOOPBACK_MIN_NS + int(draw() * LOOPBACK_SPAN_NS)
+    min_ns = int(delay.min_ms * MILLISECOND_NS)
+    span_ns = int(delay.span_ms * MILLISECOND_NS)
 
-
-def _loopback(random: Random) -> int:
-    return int(random.random() * LOOPBACK_SPAN_NS)
-
-
-def _uniform(span_ns: int) -> Callable[[Random], int]:
-    def extra_ns(random: Random) -> int:
-        share = random.random()
-        usual = int(share * span_ns)
-        return usual + int(random.random() * SLOW_SPAN_NS) if share < SLOW_SHARE else usual
-
-    return extra_ns
-
-
-def _inlined_uniform(shortest_ns: int, span_ns: int, draw: Callable[[], float]) -> Callable[[], int]:
-    """Draws the same values as `_uniform` with fewer calls. Most messages get their delay here."""
-
-    def delay_ns() -> int:
+    def draw_uniform() -> int:
         share = draw()
-        usual_ns = shortest_ns + int(share * span_ns)
-        return usual_ns if share >= SLOW_SHARE else usual_ns + int(draw() * SLOW_SPAN_NS)
+        delay_ns = min_ns + int(share * span_ns)
+        if share < SLOW_SHARE:
+            return delay_ns + int(draw() * SLOW_SPAN_NS)
+        return delay_ns
 
-    return delay_ns
+    def draw_lognormal() -> int:
+        normal = NORMAL.inv_cdf(max(draw(), 1e-12))  # inv_cdf rejects 0
+        # Not math.exp, which rounds differently and would change the runs of stored seeds.
+        extra_ns = int(span_ns / 2 * math.e ** (LOGNORMAL_SIGMA * normal))
+        return min_ns + min(DELAY_MAX_NS - 1, extra_ns)
 
+    def draw_heavy_tail() -> int:
+        extra_ns = int(span_ns / 4 * (1 - draw()) ** (-1 / PARETO_INDEX))
+        return min_ns + min(DELAY_MAX_NS - 1, extra_ns)
 
-def _lognormal(span_ns: int) -> Callable[[Random], int]:
-    def extra_ns(random: Random) -> int:
-        normal = NORMAL.inv_cdf(max(random.random(), 1e-12))
-        return min(DELAY_MAX_NS - 1, int(span_ns / 2 * 2.718281828459045 ** (LOGNORMAL_SIGMA * normal)))
-
-    return extra_ns
-
-
-def _heavy_tail(span_ns: int) -> Callable[[Random], int]:
-    def extra_ns(random: Random) -> int:
-        return min(DELAY_MAX_NS - 1, int(span_ns / 4 * (1 - random.random()) ** (-1 / PARETO_INDEX)))
-
-    return extra_ns
+    samplers = {"uniform": draw_uniform, "lognormal": draw_lognormal, "heavy-tail": draw_heavy_tail}
+    return samplers[delay.kind]

@@ -28,26 +28,26 @@ import sys
 import threading
 import weakref
 import zlib
-from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Container, Generator, Mapping
 from contextvars import Context
 from typing import Any, Final, TypeVar, TypeVarTuple
 
 from splitbrain.harness.environments.simulation.guard import guarded
 from splitbrain.harness.environments.simulation.handles import (
-    Due,
+    ReadyHandle,
     SimFuture,
     SimHandle,
     SimTask,
     SimTimer,
-    name_of,
+    describe_callback,
     numbered_gathers,
 )
 from splitbrain.harness.environments.simulation.network import Network
 from splitbrain.harness.environments.simulation.process import CONTROL, CURRENT, Killed, Process
 from splitbrain.harness.environments.simulation.recording import Recording
 from splitbrain.harness.environments.simulation.refusals import DeadlockError, RefusingLoop, SimulationError, refuse
-from splitbrain.harness.environments.simulation.scheduling import ready_queue
-from splitbrain.harness.environments.simulation.spinning import ending_spins
+from splitbrain.harness.environments.simulation.scheduling import make_ready_queue
+from splitbrain.harness.environments.simulation.spinning import interrupt_spins
 from splitbrain.harness.environments.simulation.timers import Timers
 from splitbrain.harness.environments.simulation.trace import FOLD_NUMBERS, Trace
 from splitbrain.harness.environments.simulation.world import World
@@ -55,12 +55,17 @@ from splitbrain.harness.randomness.moments import parse_memory, parse_skips, ski
 from splitbrain.harness.randomness.streams import Streams
 
 SPIN_CALLBACKS: Final = 2_000_000
+"""This many callbacks in one instant count as a busy loop."""
 NEVER_NS: Final = 1 << 62
 COLLECT_CALLBACKS: Final = 400_000
+"""The number of callbacks between two garbage collections."""
 HOUSEKEEPING_STEPS: Final = 200
+"""The least number of callbacks between two calls of `_housekeep`."""
 DEADLOCK_TASKS_SHOWN: Final = 5
 ROUNDING_NS: Final = 1e-3
 """Rounding error, in nanoseconds, of a time that was converted to seconds and back: 7 ns must not become 8."""
+IGNORED_SERVER_OPTIONS: Final = frozenset({"backlog", "reuse_address", "reuse_port", "start_serving", "keep_alive"})
+IGNORED_DATAGRAM_OPTIONS: Final = frozenset({"reuse_port", "family", "proto", "flags"})
 
 _T = TypeVar("_T")
 _Ts = TypeVarTuple("_Ts")
@@ -93,10 +98,11 @@ class SimLoop(RefusingLoop):
         self.steps = 0
         self.exposed: dict[str, Callable[[], Mapping[str, Any]]] = {}
         if self.world.draws == "by-moment":
-            streams.by_moment(skipping(parse_skips(self.world.skips), self.now_ns), parse_memory(self.world.remembered))
+            moment_ns = skipping(parse_skips(self.world.skips), self.now_ns)
+            streams.by_moment(moment_ns, parse_memory(self.world.remembered))
         elif self.world.draws == "noted":
             streams.remember(self.now_ns)
-        self._ready = ready_queue(self.world, streams.stream("callbacks"))
+        self._ready = make_ready_queue(self.world, streams.stream("callbacks"))
         self._timers = Timers()
         self._sequence = 0
         self._steps_to_collection = COLLECT_CALLBACKS
@@ -118,7 +124,9 @@ class SimLoop(RefusingLoop):
     def time(self) -> float:
         """Seconds on the calling host's monotonic clock; virtual time outside of nodes."""
         process = CURRENT.get()
-        return (self.virtual_ns if process is None else process.monotonic.now_ns()) / 1e9
+        if process is None:
+            return self.virtual_ns / 1e9
+        return process.monotonic.now_ns() / 1e9
 
     def next_sequence(self) -> int:
         """The next number for a task, a future or a socket."""
@@ -148,12 +156,15 @@ class SimLoop(RefusingLoop):
         """Uses the caller's clock. A positive delay is at least 1 ns, so that time advances."""
         if delay == math.inf:
             return self.call_at(delay, callback, *args, context=context)
-        delay_ns = max(1, math.ceil(delay * 1e9 - ROUNDING_NS)) if delay > 0 else 0
+        delay_ns = 0
+        if delay > 0:
+            delay_ns = max(1, math.ceil(delay * 1e9 - ROUNDING_NS))
         process = CURRENT.get()
         if process is None or not delay_ns:
             return self.call_at_ns(self.virtual_ns + delay_ns, callback, args, context)
         clock = process.monotonic
-        return self.call_at_ns(clock.virtual_ns(clock.now_ns() + delay_ns), callback, args, context)
+        when_ns = clock.virtual_ns(clock.now_ns() + delay_ns)
+        return self.call_at_ns(when_ns, callback, args, context)
 
     def call_at(
         self, when: float, callback: Callable[[*_Ts], object], *args: *_Ts, context: Context | None = None
@@ -161,7 +172,7 @@ class SimLoop(RefusingLoop):
         if when == math.inf:  # stays out of the heap, so that the clock never jumps there
             return SimTimer(NEVER_NS, callback, args, self, context)
         when_ns = math.ceil(when * 1e9)
-        if when_ns / 1e9 < when:
+        if when_ns / 1e9 < when:  # the product was rounded down, and a timer must not fire early
             when_ns += 1
         process = CURRENT.get()
         if process is not None:
@@ -180,7 +191,7 @@ class SimLoop(RefusingLoop):
 
     def timer_cancelled(self) -> None:
         """Called by `SimTimer.cancel`."""
-        self._timers.one_cancelled()
+        self._timers.count_cancellation()
 
     def resume(self, process: Process) -> None:
         """Resume a paused process. Its held callbacks become ready in their original order."""
@@ -209,24 +220,21 @@ class SimLoop(RefusingLoop):
         process.end(quietly)
 
     def _wake(self, process: Process) -> None:
+        """Release a process's held sends and callbacks, unless it is still paused or blocked."""
         if process.state != "running" or process.blocked or process.free:
             return
         process.free = True
         outbox = process.outbox
         process.outbox = []
-        for depart in outbox:
-            depart()
+        for send in outbox:
+            send()
         self._ready.extend(process.held)
         process.held.clear()
 
     def note(
         self, kind: str, node: str, what: str, peer: str = "", size: int = 0, message: int = 0, content: bytes = b""
     ) -> None:
-        """Add an event to the recording, if there is one.
-
-        Args:
-            kind, node, what, peer, size, message, content: See the table in `recording.py`.
-        """
+        """Add an event to the recording, if there is one. The table in `recording.py` explains the arguments."""
         if self.recording is not None:
             self.recording.add(self.virtual_ns, node, kind, what, peer, size, message, content)
 
@@ -246,20 +254,20 @@ class SimLoop(RefusingLoop):
         if asyncio._get_running_loop() is not None:
             raise RuntimeError("Cannot run the event loop while another loop is running")
         hooks = sys.get_asyncgen_hooks()
-        collecting = gc.isenabled()
+        gc_was_enabled = gc.isenabled()
         self._thread = threading.get_ident()
         self._stopping = False
         gc.disable()
-        sys.set_asyncgen_hooks(firstiter=self._asyncgen_begun, finalizer=self._asyncgen_dropped)
+        sys.set_asyncgen_hooks(firstiter=self._register_asyncgen, finalizer=self._finalize_asyncgen)
         asyncio._set_running_loop(self)
         try:
-            with guarded(self.world.entropy), numbered_gathers(self), ending_spins(self, self.now_ns):
+            with guarded(self.world.entropy), numbered_gathers(self), interrupt_spins(self, self.now_ns):
                 self._run()
         finally:
             self._thread = None
             asyncio._set_running_loop(None)
             sys.set_asyncgen_hooks(*hooks)
-            if collecting:
+            if gc_was_enabled:
                 gc.enable()
 
     def _run(self) -> None:
@@ -268,7 +276,7 @@ class SimLoop(RefusingLoop):
         current = CURRENT
         popleft = ready.popleft
         record = self.trace.numbers.append
-        note_step = None if self.recording is None or self.recording.kinds is not None else self._note_step
+        records_steps = self.recording is not None and self.recording.kinds is None
         steps = 0
         while not self._stopping:
             if not ready:
@@ -276,6 +284,8 @@ class SimLoop(RefusingLoop):
                     self._housekeep(steps)
                     steps = 0
                 self._advance()
+
+            # Run all callbacks of this instant, including those that they schedule.
             budget = SPIN_CALLBACKS
             while ready and not self._stopping:
                 handle = popleft()
@@ -289,8 +299,8 @@ class SimLoop(RefusingLoop):
                 callback = handle._callback
                 # The digest covers which task or socket ran: the sequence number of the callback's owner.
                 record(getattr(getattr(callback, "__self__", None), "sequence", 0))
-                if note_step is not None:
-                    note_step(handle, process)
+                if records_steps:
+                    self._note_step(handle, process)
                 try:
                     context.run(callback, *handle._args)
                 except (SystemExit, KeyboardInterrupt):
@@ -305,28 +315,30 @@ class SimLoop(RefusingLoop):
 
     def _advance(self) -> None:
         """Advance the clock to the next deadline, and queue the timers that are due."""
-        now_ns = self._timers.ring(self.virtual_ns, self._ready, self.trace.numbers)
+        now_ns = self._timers.fire_next(self.virtual_ns, self._ready, self.trace.numbers)
         if now_ns is None:
             raise DeadlockError(self._describe_deadlock())
         self.virtual_ns = now_ns
 
-    def _note_step(self, handle: Due, process: Process | None) -> None:
+    def _note_step(self, handle: ReadyHandle, process: Process | None) -> None:
         owner = getattr(handle._callback, "__self__", None)
-        what = owner.get_name() if isinstance(owner, SimTask) else name_of(handle._callback)
+        what = owner.get_name() if isinstance(owner, SimTask) else describe_callback(handle._callback)
         kind = "timer" if isinstance(handle, SimTimer) else "task"
-        self.note(kind, CONTROL if process is None else process.host, what)
+        host = CONTROL if process is None else process.host
+        self.note(kind, host, what)
 
     def _describe_deadlock(self) -> str:
         tasks = [task for task in asyncio.all_tasks(self) if isinstance(task, SimTask)]
-        waiting = sorted(tasks, key=lambda task: (task.process is not None, task.sequence))  # servers are meant to wait
-        names = [f"{task.get_name()} ({name_of(task.get_coro())})" for task in waiting[:DEADLOCK_TASKS_SHOWN]]
-        more = f" and {len(waiting) - len(names)} more" if len(waiting) > len(names) else ""
-        who = ", ".join(names) or "the loop"
-        return (
-            f"At {self.virtual_ns / 1e9:.6f} s nothing is ready and no timer is set: {who}{more} would wait for ever."
-        )
+        # The harness's tasks come first: it is normal for a server to wait.
+        tasks.sort(key=lambda task: (task.process is not None, task.sequence))
+        names = [f"{task.get_name()} ({describe_callback(task.get_coro())})" for task in tasks[:DEADLOCK_TASKS_SHOWN]]
+        waiting = ", ".join(names) or "the loop"
+        if len(tasks) > len(names):
+            waiting += f" and {len(tasks) - len(names)} more"
+        return f"At {self.virtual_ns / 1e9:.6f} s nothing is ready and no timer is set: {waiting} would wait for ever."
 
     def _housekeep(self, steps: int) -> None:
+        """Count `steps` more callbacks, and do what is due: hash the trace, collect garbage, sample the states."""
         self.steps += steps
         if len(self.trace.numbers) > FOLD_NUMBERS:
             self.trace.fold()
@@ -352,33 +364,33 @@ class SimLoop(RefusingLoop):
         Raises:
             SimulationError: See `run_forever`. It is a RefusedCallError if a server made a refused call.
         """
-        fresh = not asyncio.isfuture(future)
-        waited: asyncio.Future[Any] = asyncio.ensure_future(future, loop=self)  # type: ignore[arg-type]  # narrow stub
-        waited.add_done_callback(self._stop_after)
+        is_new_task = not asyncio.isfuture(future)
+        main: asyncio.Future[Any] = asyncio.ensure_future(future, loop=self)  # type: ignore[arg-type]  # narrow stub
+        main.add_done_callback(self._stop_after)
         try:
             self.run_forever()
             if self.refusal is not None:
                 raise self.refusal
         except SimulationError:
-            self._unwind(waited)
+            self._unwind(main)
             raise
         except BaseException:
-            if fresh and waited.done() and not waited.cancelled():
-                waited.exception()  # marks it as retrieved: the error is raised here
+            if is_new_task and main.done() and not main.cancelled():
+                main.exception()  # marks it as retrieved: the error is raised here
             raise
         finally:
-            waited.remove_done_callback(self._stop_after)
-        if not waited.done():
+            main.remove_done_callback(self._stop_after)
+        if not main.done():
             raise RuntimeError("Event loop stopped before Future completed.")
-        return waited.result()
+        return main.result()
 
-    def _unwind(self, waited: asyncio.Future[Any]) -> None:
+    def _unwind(self, main: asyncio.Future[Any]) -> None:
         """Cancel the main task and let its cleanup run before the error is raised."""
-        waited.cancel()
+        main.cancel()
         with contextlib.suppress(SimulationError):
             self.run_forever()
-        if waited.done() and not waited.cancelled():
-            waited.exception()  # marks it as retrieved: the first error is the one to raise
+        if main.done() and not main.cancelled():
+            main.exception()  # marks it as retrieved: the first error is the one to raise
 
     def _stop_after(self, _future: asyncio.Future[Any]) -> None:
         self.stop()
@@ -403,15 +415,15 @@ class SimLoop(RefusingLoop):
     # ── tasks and futures ────────────────────────────────────────────────────────────────────────────────────────────
 
     def create_future(self) -> asyncio.Future[Any]:
-        self._sequence = number = self._sequence + 1
+        self._sequence += 1  # hot path: next_sequence() is inlined
         future = SimFuture(loop=self)
-        future.sequence = number
+        future.sequence = self._sequence
         return future
 
-    def create_task(self, coro: Any, *, name: Any = None, context: Context | None = None, **more: Any) -> Any:
+    def create_task(self, coro: Any, *, name: Any = None, context: Context | None = None, **options: Any) -> Any:
         if self.closed:
             raise RuntimeError("Event loop is closed")
-        return SimTask(coro, loop=self, name=name, context=context, **more)
+        return SimTask(coro, loop=self, name=name, context=context, **options)
 
     def set_task_factory(self, factory: Any) -> None:
         """Refused, because other task classes hash by address."""
@@ -435,10 +447,10 @@ class SimLoop(RefusingLoop):
     async def shutdown_default_executor(self, timeout: float | None = None) -> None:
         """Does nothing: there is no executor."""
 
-    def _asyncgen_begun(self, generator: AsyncGenerator[Any, Any]) -> None:
+    def _register_asyncgen(self, generator: AsyncGenerator[Any, Any]) -> None:
         self._asyncgens[self.next_sequence()] = generator
 
-    def _asyncgen_dropped(self, generator: AsyncGenerator[Any, Any]) -> None:
+    def _finalize_asyncgen(self, generator: AsyncGenerator[Any, Any]) -> None:
         process = CURRENT.get()
         if not self.closed and (process is None or process.state != "dead"):
             self.create_task(_close_generator(generator))
@@ -451,21 +463,21 @@ class SimLoop(RefusingLoop):
     # ── connections ──────────────────────────────────────────────────────────────────────────────────────────────────
 
     async def create_connection(
-        self, protocol_factory: Callable[[], Any], host: Any = None, port: Any = None, **more: Any
+        self, protocol_factory: Callable[[], Any], host: Any = None, port: Any = None, **options: Any
     ) -> Any:
-        _refuse_options("create_connection", more)
+        _refuse_options("create_connection", options)
         return await self.network.connect(protocol_factory, str(host or ""), int(port))
 
     async def create_server(
-        self, protocol_factory: Callable[[], Any], host: Any = None, port: Any = None, **more: Any
+        self, protocol_factory: Callable[[], Any], host: Any = None, port: Any = None, **options: Any
     ) -> Any:
-        _refuse_options("create_server", {name: value for name, value in more.items() if name not in LISTENING})
+        _refuse_options("create_server", options, IGNORED_SERVER_OPTIONS)
         return self.network.listen(protocol_factory, str(host or ""), int(port or 0))
 
     async def create_datagram_endpoint(
-        self, protocol_factory: Callable[[], Any], local_addr: Any = None, remote_addr: Any = None, **more: Any
+        self, protocol_factory: Callable[[], Any], local_addr: Any = None, remote_addr: Any = None, **options: Any
     ) -> Any:
-        _refuse_options("create_datagram_endpoint", {k: v for k, v in more.items() if k not in DATAGRAMS})
+        _refuse_options("create_datagram_endpoint", options, IGNORED_DATAGRAM_OPTIONS)
         return self.network.bind(protocol_factory, local_addr, remote_addr)
 
     def add_signal_handler(self, sig: int, callback: Callable[[*_Ts], object], *args: *_Ts) -> None:
@@ -479,7 +491,7 @@ class SimLoop(RefusingLoop):
         self._signals.discard(sig)
         return was_set
 
-    async def getaddrinfo(self, host: Any, port: Any, **more: Any) -> list[Any]:
+    async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> list[Any]:
         return self.network.resolve(str(host or ""), int(port or 0))
 
     async def getnameinfo(self, sockaddr: Any, flags: int = 0) -> tuple[str, str]:
@@ -487,10 +499,10 @@ class SimLoop(RefusingLoop):
 
     # ── errors ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _report_callback_error(self, handle: Due, error: BaseException) -> None:
+    def _report_callback_error(self, handle: ReadyHandle, error: BaseException) -> None:
         if isinstance(error, Killed):
             return
-        message = f"Exception in callback {name_of(handle._callback)}"
+        message = f"Exception in callback {describe_callback(handle._callback)}"
         handle._context.run(self.call_exception_handler, {"message": message, "exception": error, "handle": handle})
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
@@ -498,9 +510,8 @@ class SimLoop(RefusingLoop):
         owner = context.get("task") or context.get("future")
         process: Process | None = getattr(owner, "process", None) or CURRENT.get()
         if process is not None:
-            error = context.get("exception")
             if process.state != "dead":
-                process.log(f"{context['message']}: {type(error).__name__}: {error}" if error else context["message"])
+                process.log(_format_uncaught_error(context))
         elif self._exception_handler is not None:
             self._exception_handler(self, context)
         else:
@@ -525,25 +536,27 @@ class SimLoop(RefusingLoop):
         """Ignored; see `get_debug`."""
 
 
-LISTENING: Final = frozenset({"backlog", "reuse_address", "reuse_port", "start_serving", "keep_alive"})
-"""Options of create_server that make no difference here."""
-DATAGRAMS: Final = frozenset({"reuse_port", "family", "proto", "flags"})
-"""Options of create_datagram_endpoint that make no difference here."""
-
-
-def _refuse_options(call: str, options: dict[str, Any]) -> None:
-    """Refuse options that the simulation would otherwise ignore silently."""
-    unknown = sorted(name for name, value in options.items() if value not in (None, 0, False))
-    if unknown:
-        refuse(f"loop.{call} with {', '.join(unknown)}", "simulated links are plain")
+def _refuse_options(call: str, options: dict[str, Any], ignored: Container[str] = ()) -> None:
+    """Refuse every option that is set, except the `ignored` ones, which make no difference in a simulation."""
+    unsupported = [name for name, value in options.items() if name not in ignored and value not in (None, 0, False)]
+    if unsupported:
+        refuse(f"loop.{call} with {', '.join(sorted(unsupported))}", "simulated links are plain")
 
 
 async def _close_generator(generator: AsyncGenerator[Any, Any]) -> None:
     await generator.aclose()
 
 
+def _format_uncaught_error(context: dict[str, Any]) -> str:
+    message: str = context["message"]
+    error = context.get("exception")
+    if not error:
+        return message
+    return f"{message}: {type(error).__name__}: {error}"
+
+
 def _describe_busy_loop(now_ns: int, callback: object) -> str:
     return (
         f"At {now_ns / 1e9:.6f} s the clock stands still: {SPIN_CALLBACKS} callbacks ran in that one instant, "
-        f"the last of them {name_of(callback)}; something polls without sleeping."
+        f"the last of them {describe_callback(callback)}; something polls without sleeping."
     )

@@ -35,10 +35,13 @@ if TYPE_CHECKING:
     from splitbrain.harness.environments.simulation.loop import SimLoop
 
 Address = tuple[str, int]
-Way = tuple[str, str]
+HostPair = tuple[str, str]
+"""(source, destination)."""
 
 HANDSHAKE_WAITS_S: Final = (1, 2, 4, 8, 16, 32, 64)
 """Linux retransmits a SYN six times."""
+SMALL_MESSAGE_BYTES: Final = 64
+"""The size of a handshake message or an echo on a bandwidth-limited link."""
 PROBE_TIMEOUT_S: Final = 0.2
 PROBES: Final = 4
 PROBE_LATE_S: Final = 3.0
@@ -48,7 +51,7 @@ BURST_WAIT_S: Final = 1.0
 ROUND_TRIP_GAP_S: Final = 0.01
 FIRST_EPHEMERAL_PORT: Final = 32768
 LAST_PORT: Final = 65535
-HERE: Final = frozenset({"", "localhost", "127.0.0.1", "0.0.0.0", "::", "::1"})  # noqa: S104 - no real socket
+LOCAL_NAMES: Final = frozenset({"", "localhost", "127.0.0.1", "0.0.0.0", "::", "::1"})  # noqa: S104 - no real socket
 
 
 class Network:
@@ -58,13 +61,13 @@ class Network:
         self.loop = loop
         self._streams = streams
         self._world = world
-        self._links: dict[Way, Link] = {}
+        self._links: dict[HostPair, Link] = {}
         self._hosts = {CONTROL}
         self._listeners: dict[Address, SimServer] = {}
         self._datagrams: dict[Address, SimDatagramTransport] = {}
         self._next_ports: dict[str, int] = {}
-        self._dark: set[str] = set()  # hosts that are powered off or frozen
-        self._stalled: dict[str, int] = {}
+        self._dead_hosts: set[str] = set()  # hosts that are powered off or frozen
+        self._blocked_counts: dict[str, int] = {}  # by host, the number of blocked processes; never 0
 
     # ── hosts and faults ─────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -76,75 +79,82 @@ class Network:
         """Return the link from one host to another, creating it on first use."""
         link = self._links.get((source, destination))
         if link is None:
-            link = self._links[source, destination] = Link(source, destination, self._world, self._streams)
-            link.stalled = source in self._stalled
-            link.settle(dark=source in self._dark or destination in self._dark)
+            link = Link(source, destination, self._world, self._streams)
+            self._links[source, destination] = link
+            link.stalled = source in self._blocked_counts
+            link.refresh(has_dead_end=source in self._dead_hosts or destination in self._dead_hosts)
         return link
 
-    def set_cuts(self, cuts: Iterable[Way]) -> None:
+    def set_cuts(self, cuts: Iterable[HostPair]) -> None:
         """Cut exactly these links."""
-        self._set("cut", dict.fromkeys(cuts, True), False)
+        self._set_on_all_links("cut", dict.fromkeys(cuts, True), False)
 
-    def add_cuts(self, cuts: Iterable[Way]) -> None:
+    def add_cuts(self, cuts: Iterable[HostPair]) -> None:
         """Cut these links in addition, until the next `set_cuts`."""
-        for way in cuts:
-            self.link(*way).cut = True
-        self._settle()
+        for pair in cuts:
+            self.link(*pair).cut = True
+        self._refresh_links()
 
-    def set_resets(self, cuts: Iterable[Way]) -> None:
+    def set_resets(self, cuts: Iterable[HostPair]) -> None:
         """Answer with a reset on exactly these links."""
-        self._set("reset", dict.fromkeys(cuts, True), False)
+        self._set_on_all_links("reset", dict.fromkeys(cuts, True), False)
 
-    def set_clogs(self, ways: Iterable[Way]) -> None:
+    def set_clogs(self, pairs: Iterable[HostPair]) -> None:
         """Clog exactly these links. Messages that were held on other links are released."""
-        self._set("clogged", dict.fromkeys(ways, True), False)
+        self._set_on_all_links("clogged", dict.fromkeys(pairs, True), False)
 
-    def set_port_cuts(self, cuts: Iterable[Way], port: int, *, reset: bool) -> None:
+    def set_port_cuts(self, cuts: Iterable[HostPair], port: int, *, reset: bool) -> None:
         """Block the destination's `port` on exactly the links in `cuts`, silently or with a `reset`."""
-        self._set("ports", {way: {port: reset} for way in cuts}, {})
+        self._set_on_all_links("ports", {pair: {port: reset} for pair in cuts}, {})
 
-    def set_shapes(self, shapes: Mapping[Way, LinkShape]) -> None:
+    def set_shapes(self, shapes: Mapping[HostPair, LinkShape]) -> None:
         """Shape exactly these links."""
         # Links compare their shape with PLAIN_SHAPE by identity.
-        wanted = {way: PLAIN_SHAPE if shape == PLAIN_SHAPE else shape for way, shape in shapes.items()}
-        self._set("shape", wanted, PLAIN_SHAPE)
+        wanted = {pair: PLAIN_SHAPE if shape == PLAIN_SHAPE else shape for pair, shape in shapes.items()}
+        self._set_on_all_links("shape", wanted, PLAIN_SHAPE)
 
-    def _set(self, attribute: str, wanted: Mapping[Way, object], default: object) -> None:
+    def _set_on_all_links(self, attribute: str, wanted: Mapping[HostPair, object], default: object) -> None:
         """Set an attribute of every link: to its value in `wanted`, or else to `default`."""
-        for host in {host for way in wanted for host in way}:
+        for host in {host for pair in wanted for host in pair}:
             if host == CONTROL or host not in self._hosts:
                 raise ValueError(f"{host!r} is no node whose links can be cut.")
-        for way in wanted:
-            self.link(*way)
-        for way, link in self._links.items():
-            setattr(link, attribute, wanted.get(way, default))
-        self._settle()
+        for pair in wanted:
+            self.link(*pair)  # creates it if necessary
+        for pair, link in self._links.items():
+            setattr(link, attribute, wanted.get(pair, default))
+        self._refresh_links()
 
     def set_power(self, host: str, on: bool) -> None:
         """A host without power, or frozen, neither sends nor answers."""
-        if on == (host in self._dark):
-            (self._dark.discard if on else self._dark.add)(host)
-            self._settle()
+        is_on = host not in self._dead_hosts
+        if on == is_on:
+            return
+        if on:
+            self._dead_hosts.remove(host)
+        else:
+            self._dead_hosts.add(host)
+        self._refresh_links()
 
     def set_stalled(self, host: str, on: bool) -> None:
         """Take a host's links off the fast path while one of its processes is blocked. Calls must be paired."""
-        self._stalled[host] = self._stalled.get(host, 0) + (1 if on else -1)
-        if not self._stalled[host]:
-            del self._stalled[host]
+        change = 1 if on else -1
+        self._blocked_counts[host] = self._blocked_counts.get(host, 0) + change
+        if not self._blocked_counts[host]:
+            del self._blocked_counts[host]
         for (source, _), link in self._links.items():
-            link.stalled = source in self._stalled
-        self._settle()
+            link.stalled = source in self._blocked_counts
+        self._refresh_links()
 
-    def _settle(self) -> None:
+    def _refresh_links(self) -> None:
         for (source, destination), link in self._links.items():
-            link.settle(dark=source in self._dark or destination in self._dark)
+            link.refresh(has_dead_end=source in self._dead_hosts or destination in self._dead_hosts)
 
     def count_encounters(self) -> int:
         """Count the messages that a link fault has affected so far."""
-        return sum(link.met for link in self._links.values())
+        return sum(link.encounters for link in self._links.values())
 
     def count_dropped_segments(self) -> int:
-        """Count the TCP segments that the cuts in force have dropped. No probe is among them."""
+        """Count the TCP segments that the current cuts have dropped. Probes are not counted."""
         return sum(link.dropped for link in self._links.values())
 
     # ── probes ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -168,9 +178,12 @@ class Network:
         for attempt in range(PROBES):
             if link.passage(0) == "open":
                 link.carry(loop.now_ns(), 0, schedule_arrival)
-            late_s = min(PROBE_LATE_S, (due_ns - loop.now_ns()) / 1e9) if attempt == PROBES - 1 else 0.0
+            timeout_s = PROBE_TIMEOUT_S / PROBES
+            if attempt == PROBES - 1:
+                in_flight_s = max(0.0, (due_ns - loop.now_ns()) / 1e9)
+                timeout_s += min(PROBE_LATE_S, in_flight_s)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(PROBE_TIMEOUT_S / PROBES + max(0.0, late_s)):
+                async with asyncio.timeout(timeout_s):
                     await arrived.wait()
                     return True
         return False
@@ -204,14 +217,15 @@ class Network:
         await asyncio.sleep(BURST_WAIT_S)
         return echoed
 
-    def _send_echo(self, source: str, destination: str, then: Callable[[], object]) -> None:
+    def _send_echo(self, source: str, destination: str, on_arrival: Callable[[], object]) -> None:
+        loop = self.loop
+
+        def schedule_arrival(when_ns: int) -> None:
+            loop.call_at_ns(when_ns, on_arrival, (), loop.kernel_context)
+
         link = self.link(source, destination)
         if link.passage(0) == "open":
-            link.carry_datagram(
-                self.loop.now_ns(),
-                64,
-                lambda when_ns: self.loop.call_at_ns(when_ns, then, (), self.loop.kernel_context),
-            )
+            link.carry_datagram(loop.now_ns(), SMALL_MESSAGE_BYTES, schedule_arrival)
 
     async def try_port(self, source: str, destination: str, port: int) -> Literal["open", "refused", "silent"]:
         """Try one handshake from `source` to a `port` of `destination`."""
@@ -225,18 +239,18 @@ class Network:
 
     def listen(self, protocol_factory: Callable[[], Any], host: str, port: int) -> SimServer:
         """Serve `protocol_factory` at `host` and `port`; raises OSError if that is in use or not local."""
-        address = self._own_address(host, port)
+        address = self._choose_local_address(host, port)
         if address in self._listeners:
-            raise os_error(errno.EADDRINUSE, address)
+            raise _make_os_error(errno.EADDRINUSE, address)
         server = SimServer(self, address, protocol_factory)
         self._listeners[address] = server
         return server
 
-    def _own_address(self, host: str, port: int) -> Address:
+    def _choose_local_address(self, host: str, port: int) -> Address:
         here = current_host()
-        if host not in HERE and host != here:
-            raise os_error(errno.EADDRNOTAVAIL, (host, port))
-        return (here, port or self._ephemeral_port(here))
+        if host not in LOCAL_NAMES and host != here:
+            raise _make_os_error(errno.EADDRNOTAVAIL, (host, port))
+        return (here, port or self._take_ephemeral_port(here))
 
     def forget(self, server: SimServer) -> None:
         """Free the port of a closed listener."""
@@ -250,23 +264,23 @@ class Network:
             OSError: The port is closed, or the host is silent or unknown.
         """
         source = current_host()
-        address = (self.host_named(host), port)
+        address = (self.resolve_host(host), port)
         for wait_s in HANDSHAKE_WAITS_S:
             server = await self._shake_hands(source, address)
             if server is not None:
                 return self._establish(protocol_factory, source, server)
             await asyncio.sleep(wait_s)
-        raise os_error(errno.ETIMEDOUT, address)
+        raise _make_os_error(errno.ETIMEDOUT, address)
 
     async def _shake_hands(self, source: str, address: Address) -> SimServer | None:
         """Exchange SYN and SYN-ACK. Returns None if either direction is cut or the backlog is full."""
         destination, port = address
-        there = self.link(source, destination)
+        forward = self.link(source, destination)
         back = self.link(destination, source)
-        passage = there.passage(port)
+        passage = forward.passage(port)
         if passage == "silent":
             return None
-        await self._travel(there)
+        await self._travel(forward)
         if back.passage(0) != "open":
             return None
         server = self._listeners.get(address)
@@ -274,32 +288,47 @@ class Network:
             return None
         await self._travel(back)
         if server is None or not server.is_serving() or passage == "reset":
-            raise os_error(errno.ECONNREFUSED, address)
+            raise _make_os_error(errno.ECONNREFUSED, address)
         return server
 
     async def _travel(self, link: Link) -> None:
+        """Wait for as long as a handshake message takes on this link."""
         loop = self.loop
         arrived = loop.create_future()
         if link.plain:
             loop.call_at_ns(loop.now_ns() + link.delay_ns(), _set_done, (arrived,))
         else:
-            link.carry(loop.now_ns(), 64, lambda when_ns: loop.call_at_ns(when_ns, _set_done, (arrived,)))
+            link.carry(
+                loop.now_ns(), SMALL_MESSAGE_BYTES, lambda when_ns: loop.call_at_ns(when_ns, _set_done, (arrived,))
+            )
         await arrived
 
     def _establish(
         self, protocol_factory: Callable[[], Any], source: str, server: SimServer
     ) -> tuple[SimTransport, Any]:
-        local = (source, self._ephemeral_port(source))
-        number = self.loop.next_sequence()
-        client = SimTransport(self.loop, number, CURRENT.get(), copy_context(), local, server.address)
-        accepted = SimTransport(
-            self.loop, self.loop.next_sequence(), server.process, server.context.copy(), server.address, local
+        """Create both ends of a connection. The server accepts its end when the client's "open" segment arrives."""
+        local = (source, self._take_ephemeral_port(source))
+        client = SimTransport(
+            self.loop,
+            sequence=self.loop.next_sequence(),
+            process=CURRENT.get(),
+            context=copy_context(),
+            local=local,
+            remote=server.address,
         )
-        client.attach(Pipe(self, client, accepted), Pipe(self, accepted, client))
-        accepted.attach(client.incoming, client.outgoing)
+        accepted = SimTransport(
+            self.loop,
+            sequence=self.loop.next_sequence(),
+            process=server.process,
+            context=server.context.copy(),
+            local=server.address,
+            remote=local,
+        )
+        client.attach(outgoing=Pipe(self, client, accepted), incoming=Pipe(self, accepted, client))
+        accepted.attach(outgoing=client.incoming, incoming=client.outgoing)
         protocol = protocol_factory()
         client.set_protocol(protocol)
-        server.queue(accepted)
+        server.add_to_backlog()
         client.outgoing.open(server)
         protocol.connection_made(client)
         return client, protocol
@@ -317,10 +346,13 @@ class Network:
         Raises:
             OSError: The port is in use, or a host is unknown.
         """
-        address = self._own_address(*(local or ("", 0))[:2])
+        host, port = local[:2] if local else ("", 0)
+        address = self._choose_local_address(host, port)
         if address in self._datagrams:
-            raise os_error(errno.EADDRINUSE, address)
-        peer = None if remote is None else (self.host_named(remote[0]), int(remote[1]))
+            raise _make_os_error(errno.EADDRINUSE, address)
+        peer = None
+        if remote is not None:
+            peer = (self.resolve_host(remote[0]), int(remote[1]))
         transport = SimDatagramTransport(self, CURRENT.get(), copy_context(), address, peer)
         self._datagrams[address] = transport
         protocol = protocol_factory()
@@ -341,17 +373,17 @@ class Network:
 
     def resolve(self, host: str, port: int) -> list[Any]:
         """Like `socket.getaddrinfo`."""
-        return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (self.host_named(host), port))]
+        return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (self.resolve_host(host), port))]
 
-    def host_named(self, name: str) -> str:
+    def resolve_host(self, name: str) -> str:
         """Resolve a name, such as "localhost", from the caller's host; raises gaierror if it is unknown."""
-        if name in HERE:
+        if name in LOCAL_NAMES:
             return current_host()
         if name not in self._hosts:
             raise socket.gaierror(socket.EAI_NONAME, f"{name!r} is no host of this simulation")
         return name
 
-    def _ephemeral_port(self, host: str) -> int:
+    def _take_ephemeral_port(self, host: str) -> int:
         port = self._next_ports.get(host, FIRST_EPHEMERAL_PORT)
         self._next_ports[host] = FIRST_EPHEMERAL_PORT if port == LAST_PORT else port + 1
         return port
@@ -362,6 +394,7 @@ def _set_done(future: asyncio.Future[None]) -> None:
         future.set_result(None)
 
 
-def os_error(number: int, address: Address) -> OSError:
+def _make_os_error(number: int, address: Address) -> OSError:
     """Build the error that a real socket would raise."""
-    return OSError(number, f"{os.strerror(number)}: {address[0]}:{address[1]}")
+    host, port = address
+    return OSError(number, f"{os.strerror(number)}: {host}:{port}")

@@ -1,4 +1,4 @@
-"""One simulated host: its disk, clocks and log, and its server from each start to the next kill (a `Life`).
+"""One simulated host: its disk, clocks and log, and its server from each start to the next kill (a `ServerLife`).
 
 A real SIGKILL or power loss can hit between a write and its sync, or between sending a message and logging it. To cover
 that, half of these faults wait up to STRIKE_WAIT_S for an effect (a disk call or a send), and strike right before or
@@ -19,9 +19,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from splitbrain.harness.environments.simulation.clock import MonotonicClock, WallClock
 from splitbrain.harness.environments.simulation.disk import SimDisk
+from splitbrain.harness.environments.simulation.disk_failures import DiskFailures, MachineDisk
 from splitbrain.harness.environments.simulation.handles import SimTask
 from splitbrain.harness.environments.simulation.process import CURRENT, Process, When
-from splitbrain.harness.environments.simulation.trouble import DiskFailures, MachineDisk
 from splitbrain.harness.history.servers import LAST_LINES, ServerExit, quote_log
 from splitbrain.harness.interfaces.protocols import Disk, Machine, ProcessState
 from splitbrain.harness.randomness.streams import Random
@@ -32,18 +32,22 @@ if TYPE_CHECKING:
 STRIKE_AT_EFFECT_SHARE: Final = 0.5
 STRIKE_WAIT_S: Final = 0.05
 STRIKE_EFFECTS_MAX: Final = 12
+"""A waiting fault strikes at one of this many next reports. Each effect is reported twice: before and after it."""
 RECOVERY_EFFECTS_MAX: Final = 12
 RECOVERY_NS: Final = 50_000_000
+"""How long after its start a server counts as recovering."""
 RESTART_NS: Final = 20_000_000
+"""The delay before a restart that follows a recovery crash or a normal exit."""
 AWAITS_IN_FINALLY_MAX: Final = 100
 CPU_PERIOD_NS: Final = 100_000_000
 """Period of the CPU quota: a limited process runs for its share of each period."""
 
-Program = Callable[[Machine], Awaitable[None]]
+ServerProgram = Callable[[Machine], Awaitable[None]]
 Listener = Callable[[str, str, str], None]
+"""Called with the node's name, the event, and its text: a log line, a path or a peer."""
 
 
-class Life:
+class ServerLife:
     """A process and its tasks.
 
     Attributes:
@@ -68,13 +72,13 @@ class SimNode:
         exits: Every end of the server that no fault caused.
         normal_exits: The exit statuses after which it is started again.
         clock, monotonic: The wall clock and the monotonic clock.
-        disk, trouble: The disk and its current failures.
+        disk, disk_failures: The disk and its current failures.
         cpu_share: The server's CPU limit as a fraction of a core; 0 for no limit.
         throttled_ns: Total time for which that limit blocked the server.
         frozen: Whether the whole machine is frozen.
     """
 
-    def __init__(self, loop: SimLoop, name: str, program: Program) -> None:
+    def __init__(self, loop: SimLoop, name: str, program: ServerProgram) -> None:
         self.loop = loop
         self.name = name
         self.lines: list[str] = []
@@ -83,19 +87,21 @@ class SimNode:
         world = loop.world
         stream = loop.streams.stream(f"clock/{name}")
         drift_ppm = _draw_signed(stream, world.drift_ppm)
-        offset_ns = int(_draw_signed(stream, world.offset_ms) * 1_000_000) if world.offset_ms else 0
+        offset_ns = 0
+        if world.offset_ms:
+            offset_ns = int(_draw_signed(stream, world.offset_ms) * 1_000_000)
         self.clock = WallClock(loop, drift_ppm, offset_ns)
         self.monotonic = MonotonicClock(loop, drift_ppm)
         self.disk = SimDisk(loop.streams.stream(f"disk/{name}"), world=world)
-        self.trouble = DiskFailures(loop.streams.stream(f"trouble/{name}"), world)
+        self.disk_failures = DiskFailures(loop.streams.stream(f"trouble/{name}"), world)
         self.cpu_share = 0.0
         self.throttled_ns = 0
         self.frozen = False
         self._program = program
         self._listeners: list[Listener] = []
-        self._lives: list[Life] = []
-        self._to_restart: Life | None = None
-        self._cpu_period = 0
+        self._lives: list[ServerLife] = []
+        self._to_restart: ServerLife | None = None
+        self._cpu_limit_number = 0  # counts calls of limit_cpu, so that the timers of an earlier limit do nothing
         self._exhausted_ns = 0
         loop.network.add_host(name)
 
@@ -126,12 +132,18 @@ class SimNode:
         if self._lives:
             life = self._lives[-1]
             wanted = bool(self._listeners) or life.strike is not None
-            life.process.watched = self._on_effect if wanted else None
+            life.process.effect_hook = self._on_effect if wanted else None
 
-    def _on_effect(self, what: str, when: When, on: str) -> None:
+    def _on_effect(self, what: str, when: When, target: str) -> None:
         life = self._lives[-1]
         if what not in ("read", "list"):
-            self._notify(what if when == "before" else "sent" if what == "send" else f"{what} done", on)
+            if when == "before":
+                event = what
+            elif what == "send":
+                event = "sent"
+            else:
+                event = f"{what} done"
+            self._notify(event, target)
         if life.strike is not None and life.process.state != "dead":
             life.effects_to_strike -= 1
             if life.effects_to_strike <= 0:
@@ -141,7 +153,7 @@ class SimNode:
 
     def state(self) -> ProcessState:
         """The server's state, as an operating system would report it."""
-        process = self._process()
+        process = self._current_process()
         if process is None or process.state == "dead":
             return "stopped"
         return "paused" if process.state == "paused" else "running"
@@ -153,31 +165,40 @@ class SimNode:
         loop = self.loop
         self.frozen = False
         loop.network.set_power(self.name, on=True)
-        random: Random = loop.streams.stream(f"node/{self.name}/{len(self._lives)}")
-        process = Process(self.name, loop.next_sequence(), self.log, self.clock.wall_ns, random, self.monotonic)
-        life = Life(process)
+
+        process = Process(
+            host=self.name,
+            number=loop.next_sequence(),
+            log=self.log,
+            wall_ns=self.clock.wall_ns,
+            random=loop.streams.stream(f"node/{self.name}/{len(self._lives)}"),
+            monotonic=self.monotonic,
+        )
+        life = ServerLife(process)
         life.started_s = loop.virtual_ns / 1e9
         if self.exits and self.exits[-1].back_s is None:
             self.exits[-1].back_s = life.started_s
         self._lives.append(life)
         self._log_event("started")
+
+        # The main task, and every task that it creates, inherits this context and so belongs to the process.
         context = copy_context()
         context.run(CURRENT.set, process)
-        machine = SimMachine(self, process, MachineDisk(loop, self.disk, process, self.trouble))
-        self._strike_recovery(life)
+        machine = SimMachine(self, process, MachineDisk(loop, self.disk, process, self.disk_failures))
+        self._maybe_arm_recovery_crash(life)
         self._update_effect_hook()
         life.main = loop.create_task(
             self._run_program(life, machine), name=f"{self.name}-{len(self._lives)}", context=context
         )
 
-    async def _run_program(self, life: Life, machine: SimMachine) -> None:
+    async def _run_program(self, life: ServerLife, machine: SimMachine) -> None:
         """Run the program. When it returns, its remaining tasks die with it."""
         try:
             await self._program(machine)
             code = 0
             message = "the server ended by itself"
         except SystemExit as error:
-            code = error.code if isinstance(error.code, int) else int(error.code is not None)
+            code = _find_exit_status(error)
             message = f"the server ended: SystemExit: {error}"
         except Exception as error:
             code = 1
@@ -187,39 +208,43 @@ class SimNode:
             self._end(life, quietly=False)
             self._record_exit(life, code)
 
-    def _record_exit(self, life: Life, code: int) -> None:
+    def _record_exit(self, life: ServerLife, code: int) -> None:
         loop = self.loop
-        ending = ServerExit(
+        server_exit = ServerExit(
             node=self.name,
             code=code,
             last_lines=quote_log("\n".join(self.lines[-LAST_LINES:])),
             is_normal=code in self.normal_exits,
-            has_bad_disk=self.trouble.has_misbehaved,
+            has_bad_disk=self.disk_failures.has_misbehaved,
             started_s=life.started_s,
             noticed_s=loop.virtual_ns / 1e9,
         )
-        self.exits.append(ending)
-        if ending.is_normal:
-            self._to_restart = life
-            loop.call_at_ns(loop.virtual_ns + RESTART_NS, self._restart, (life,), loop.kernel_context)
+        self.exits.append(server_exit)
+        if server_exit.is_normal:
+            self._schedule_restart(life)
+
+    def _schedule_restart(self, life: ServerLife) -> None:
+        loop = self.loop
+        self._to_restart = life
+        loop.call_at_ns(loop.virtual_ns + RESTART_NS, self._restart, (life,), loop.kernel_context)
 
     def pause(self) -> None:
         """SIGSTOP."""
-        process = self._process()
+        process = self._current_process()
         if process is not None and process.state == "running":
             process.pause()
             self._log_event("paused")
 
     def resume(self) -> None:
         """SIGCONT."""
-        process = self._process()
+        process = self._current_process()
         if process is not None and process.state == "paused" and not self.frozen:
             self._log_event("resumed")
             self.loop.resume(process)
 
     def freeze(self, on: bool) -> None:
         """Freeze or thaw the whole machine. A frozen machine neither sends nor answers."""
-        process = self._process()
+        process = self._current_process()
         if process is None or process.state == "dead" or on == self.frozen:
             return
         self.frozen = on
@@ -250,6 +275,7 @@ class SimNode:
         return lost
 
     async def _crash(self, power: bool) -> None:
+        """Kill the server, either now or at one of its next effects; see the module docstring."""
         self._to_restart = None
         if self.state() == "stopped":
             return
@@ -274,52 +300,54 @@ class SimNode:
         if life.process.state != "dead":
             strike()
 
-    def _strike_recovery(self, life: Life) -> None:
+    def _maybe_arm_recovery_crash(self, life: ServerLife) -> None:
         """Maybe kill the server while it reads its disk, and start it again a little later."""
-        share = self.loop.world.recovery_crashes
-        stream = self.loop.streams.stream(f"recovery/{self.name}") if share else None
-        if stream is None or stream.random() >= share:
+        loop = self.loop
+        probability = loop.world.recovery_crashes
+        if not probability:
+            return
+        stream = loop.streams.stream(f"recovery/{self.name}")
+        if stream.random() >= probability:
             return
 
         def strike() -> None:
             self.strike(power=False)
-            self._to_restart = life
-            self.loop.call_at_ns(self.loop.virtual_ns + RESTART_NS, self._restart, (life,), self.loop.kernel_context)
+            self._schedule_restart(life)
 
-        loop = self.loop
         loop.call_at_ns(loop.virtual_ns + RECOVERY_NS, self._disarm, (life, strike), loop.kernel_context)
         life.strike = strike
         life.effects_to_strike = 1 + stream.randrange(RECOVERY_EFFECTS_MAX)
 
-    def _disarm(self, life: Life, strike: Callable[[], None]) -> None:
+    def _disarm(self, life: ServerLife, strike: Callable[[], None]) -> None:
         """Cancel a recovery crash that has not happened within RECOVERY_NS."""
         if life.strike is strike:
             life.strike = None
             self._update_effect_hook()
 
-    def _restart(self, life: Life) -> None:
+    def _restart(self, life: ServerLife) -> None:
         """Restart after a recovery crash or a normal exit, unless a fault has taken the node down in the meantime."""
         if self._to_restart is life:
             self._to_restart = None
             self.start()
 
-    async def recovered(self) -> None:
+    async def wait_until_recovered(self) -> None:
         """Wait until no recovery crash or restart is pending."""
         while self._to_restart is not None or self._lives[-1].strike is not None:  # noqa: ASYNC110 - there is no event for it
             await asyncio.sleep(RESTART_NS / 1e9)
 
-    def _end(self, life: Life, quietly: bool) -> None:
+    def _end(self, life: ServerLife, quietly: bool) -> None:
         """Kill the process, but keep its tasks until the run ends: dropping them would run their `finally` blocks."""
         self.loop.end(life.process, quietly)
         life.strike = None
         self.loop.exposed.pop(self.name, None)
         self.frozen = False
         tasks = (task for task in asyncio.all_tasks(self.loop) if isinstance(task, SimTask))
-        life.dead_tasks = sorted((task for task in tasks if task.process is life.process), key=hash)
+        life.dead_tasks = [task for task in tasks if task.process is life.process]
+        life.dead_tasks.sort(key=lambda task: task.sequence)
         for task in life.dead_tasks:
             task.forget()
 
-    def _process(self) -> Process | None:
+    def _current_process(self) -> Process | None:
         return self._lives[-1].process if self._lives else None
 
     def _log_event(self, message: str) -> None:
@@ -342,13 +370,13 @@ class SimNode:
     def limit_cpu(self, share: float) -> None:
         """Limit the server to a fraction of the time; 0 or 1 lifts the limit."""
         self.cpu_share = share if 0 < share < 1 else 0.0
-        self._cpu_period += 1
-        self._throttle(self._cpu_period)
+        self._cpu_limit_number += 1
+        self._throttle(self._cpu_limit_number)
 
-    def _throttle(self, period: int) -> None:
+    def _throttle(self, limit_number: int) -> None:
         """Start a quota period, in which the process first runs and is then blocked."""
-        process = self._process()
-        if period != self._cpu_period:
+        process = self._current_process()
+        if limit_number != self._cpu_limit_number:
             return
         if process is not None and process.throttled:
             process.throttled = False
@@ -357,20 +385,22 @@ class SimNode:
         if self.cpu_share:
             now_ns = self.loop.virtual_ns
             kernel = self.loop.kernel_context
-            self.loop.call_at_ns(now_ns + int(CPU_PERIOD_NS * self.cpu_share), self._exhaust, (period,), kernel)
-            self.loop.call_at_ns(now_ns + CPU_PERIOD_NS, self._throttle, (period,), kernel)
+            quota_ns = int(CPU_PERIOD_NS * self.cpu_share)
+            self.loop.call_at_ns(now_ns + quota_ns, self._exhaust, (limit_number,), kernel)
+            self.loop.call_at_ns(now_ns + CPU_PERIOD_NS, self._throttle, (limit_number,), kernel)
 
-    def _exhaust(self, period: int) -> None:
-        process = self._process()
-        if period == self._cpu_period and process is not None and not process.blocked:
+    def _exhaust(self, limit_number: int) -> None:
+        """Block the process for the rest of the period, because it has used up its quota."""
+        process = self._current_process()
+        if limit_number == self._cpu_limit_number and process is not None and not process.blocked:
             process.throttled = True
             self._exhausted_ns = self.loop.virtual_ns
             self.loop.block(process)
 
-    def mend(self) -> None:
+    def repair_disk(self) -> None:
         """Repair the disk, and unblock the process that waited for it."""
-        self.trouble.breakage = None
-        process = self._process()
+        self.disk_failures.breakage = None
+        process = self._current_process()
         if process is not None and process.blocked and not process.throttled:
             self.loop.release(process)
 
@@ -397,6 +427,13 @@ class SimMachine:
             self._process.log(message)
 
 
+def _find_exit_status(error: SystemExit) -> int:
+    """The status with which Python would exit: sys.exit() gives 0, and sys.exit("message") gives 1."""
+    if isinstance(error.code, int):
+        return error.code
+    return 0 if error.code is None else 1
+
+
 def _close_coroutine(coroutine: Any) -> None:
     """Close a dead process's coroutine. Each `await` in a `finally` block takes another attempt."""
     for _ in range(AWAITS_IN_FINALLY_MAX):
@@ -414,4 +451,6 @@ def _draw_signed(random: Random, span: float) -> float:
     steps = 1 << 30
     step = int(random.random() * steps)
     share = 2 * step / steps
-    return span * (share if share < 1 else 1 - share)
+    if share < 1:
+        return span * share
+    return span * (1 - share)  # maps [1, 2) to (-1, 0]

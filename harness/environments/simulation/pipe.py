@@ -36,7 +36,7 @@ RETRANSMISSIONS_MAX: Final = 15
 HEADER_BYTES: Final = 64
 """Overhead per segment on a bandwidth-limited link."""
 
-Kind = Literal["open", "data", "end", "reset"]
+SegmentKind = Literal["open", "data", "end", "reset"]
 
 
 class Segment:
@@ -52,7 +52,7 @@ class Segment:
 
     __slots__ = ("kind", "message", "parts", "sent_ns", "server")
 
-    def __init__(self, kind: Kind, parts: list[bytes], sent_ns: int, server: SimServer | None = None) -> None:
+    def __init__(self, kind: SegmentKind, parts: list[bytes], sent_ns: int, server: SimServer | None = None) -> None:
         self.kind = kind
         self.parts = parts
         self.sent_ns = sent_ns
@@ -68,22 +68,8 @@ class Pipe:
     """
 
     __slots__ = (
-        "_arrival_ns",
-        "_back",
-        "_delay_ns",
-        "_forward",
-        "_held",
-        "_loop",
-        "_port",
-        "_process",
-        "_receiver",
-        "_retransmissions",
-        "_sender",
-        "_stalled",
-        "_tail",
-        "_timeout_ns",
-        "_timer",
-        "queued_bytes",
+        "_arrival_ns", "_back", "_delay_ns", "_forward", "_held", "_loop", "_port", "_process", "_receiver",
+        "_retransmissions", "_sender", "_stalled", "_tail", "_timeout_ns", "_timer", "queued_bytes",
     )  # fmt: skip
 
     def __init__(self, network: Network, sender: SimTransport, receiver: SimTransport) -> None:
@@ -96,11 +82,11 @@ class Pipe:
         self._forward = network.link(sender.host, receiver.host)
         self._back = network.link(receiver.host, sender.host)
         self._delay_ns = self._forward.delay_ns
-        self._arrival_ns = 0
-        self._tail: Segment | None = None
-        self._held: deque[Segment] = deque()
+        self._arrival_ns = 0  # when the latest segment arrives; no later one may arrive before that
+        self._tail: Segment | None = None  # the latest data segment, which further writes of its instant join
+        self._held: deque[Segment] = deque()  # segments that wait for a retransmission
         self._stalled = False
-        self._timer: SimTimer | None = None
+        self._timer: SimTimer | None = None  # the retransmission timer; None while the pipe is quiet
         self._timeout_ns = RETRANSMIT_MIN_NS
         self._retransmissions = 0
 
@@ -124,6 +110,7 @@ class Pipe:
             tail.parts.append(data)
             return
         segment = Segment("data", [data], now_ns)
+        # Hot path: the first case of _send, inlined.
         if self._timer is None and self._forward.plain and self._back.plain:
             self._launch(segment)
         else:
@@ -171,6 +158,7 @@ class Pipe:
             self.refuse(segment, self._loop.virtual_ns)
         elif passage == "open" and not self._held and not self._stalled:
             self._launch(segment)
+            # The segment arrives, but its acknowledgement may not.
             if self._timer is None and self._back.passage(self._sender.port) != "open":
                 self._start_timer()
         else:
@@ -201,7 +189,8 @@ class Pipe:
             loop.call_at_ns(arrival_ns, receiver.receive, (segment,), receiver.context)
 
     def _schedule_arrival(self, segment: Segment, arrival_ns: int) -> None:
-        self._arrival_ns = arrival_ns = max(arrival_ns, self._arrival_ns, self._loop.virtual_ns)
+        arrival_ns = max(arrival_ns, self._arrival_ns, self._loop.virtual_ns)
+        self._arrival_ns = arrival_ns
         if self._receiver.gone:
             self.refuse(segment, arrival_ns)
         else:
@@ -229,6 +218,7 @@ class Pipe:
         self._retransmissions = 0
 
     def _retransmit(self) -> None:
+        """Send the held segments if both directions answer again. Otherwise back off, and finally give up."""
         passages = {self._forward.passage(self._port), self._back.passage(self._sender.port)}
         if "silent" not in passages:
             self._reset_timer()
@@ -248,11 +238,11 @@ class Pipe:
 
     # ── the receiver's side ──────────────────────────────────────────────────────────────────────────────────────────
 
-    def taken(self, size: int) -> None:
+    def free_buffer(self, size: int) -> None:
         """Free buffer space after the receiving process has read `size` bytes."""
         self.queued_bytes -= size
         if self._sender.writing_paused:
-            self._sender.room_made()
+            self._sender.resume_if_drained()
 
     def refuse(self, segment: Segment, arrival_ns: int) -> None:
         """Answer a segment for a closed port with a reset, if the return link is open."""

@@ -21,7 +21,7 @@ from splitbrain.harness.randomness.streams import Random
 
 if TYPE_CHECKING:
     from splitbrain.harness.environments.simulation.clock import MonotonicClock
-    from splitbrain.harness.environments.simulation.handles import Due
+    from splitbrain.harness.environments.simulation.handles import ReadyHandle
 
 CONTROL: Final = "control"
 """The host of everything that is not a node."""
@@ -57,12 +57,12 @@ class Process:
         log: Writes one log line. Uncaught errors go there.
         wall_ns, monotonic: The host's clocks.
         random: Its seeded random stream.
-        watched: Called with each of its effects, or None.
+        effect_hook: Called with each of its effects, or None.
     """
 
     __slots__ = (
-        "blocked", "blocked_until_ns", "free", "held", "host", "log", "monotonic", "number", "outbox", "random",
-        "sockets", "state", "throttled", "wall_ns", "watched",
+        "blocked", "blocked_until_ns", "effect_hook", "free", "held", "host", "log", "monotonic", "number", "outbox",
+        "random", "sockets", "state", "throttled", "wall_ns",
     )  # fmt: skip
 
     def __init__(
@@ -80,7 +80,7 @@ class Process:
         self.free = True
         self.blocked = False
         self.blocked_until_ns = 0
-        self.held: list[Due] = []
+        self.held: list[ReadyHandle] = []
         self.outbox: list[Callable[[], None]] = []
         self.sockets: dict[int, Socket] = {}
         self.log = log
@@ -88,14 +88,14 @@ class Process:
         self.monotonic = monotonic
         self.random = random
         self.throttled = False
-        self.watched: EffectHook | None = None
+        self.effect_hook: EffectHook | None = None
 
-    def effect(self, what: str, when: When, on: str) -> None:
-        """Report a disk call or a send. `what`, `when` and `on` are the arguments of an `EffectHook`."""
-        if self.watched is not None and self.state != "dead":
-            self.watched(what, when, on)
+    def report_effect(self, what: str, when: When, target: str) -> None:
+        """Pass a disk call or a send to the `EffectHook`, if there is one."""
+        if self.effect_hook is not None and self.state != "dead":
+            self.effect_hook(what, when, target)
 
-    def hold(self, handle: Due) -> None:
+    def hold(self, handle: ReadyHandle) -> None:
         """Keep a callback for later, or drop it if the process is dead."""
         if self.state != "dead":
             self.held.append(handle)

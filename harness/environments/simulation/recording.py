@@ -33,7 +33,7 @@ from typing import Final, NamedTuple
 EVENTS_MAX: Final = 5_000_000
 CONTENT_BYTES_MAX: Final = 160
 MESSAGES_MAX: Final = 400_000
-"""Events that are kept when only messages are recorded, which every run does: some minutes of a small cluster."""
+"""The limit when only messages are recorded, as in every run. It covers a few minutes of a small cluster."""
 MESSAGES: Final = frozenset({"send", "deliver", "drop"})
 
 
@@ -86,15 +86,11 @@ class Recording:
         message: int = 0,
         content: bytes = b"",
     ) -> None:
-        """Record an event, unless its kind is excluded or the list is full.
-
-        Args:
-            time_ns: Virtual time.
-            node, kind, what, peer, size, message, content: See the module docstring.
-        """
+        """Record an event at a virtual time, unless its kind is excluded or the list is full."""
         if self.kinds is not None and kind not in self.kinds:
             return
         if len(self._events) < self.limit:
+            # Positional, because every run records each of its messages.
             self._events.append(RecordedEvent(time_ns, node, kind, what, peer, size, message, _format_content(content)))
         else:
             self.left_out += 1
@@ -103,4 +99,7 @@ class Recording:
 def _format_content(content: bytes) -> str:
     """Decode the first bytes, with a dot for each unprintable character."""
     text = content[:CONTENT_BYTES_MAX].decode("latin-1")
-    return "".join(char if char.isprintable() else "·" for char in text) + "…" * (len(content) > CONTENT_BYTES_MAX)
+    printable = "".join(char if char.isprintable() else "·" for char in text)
+    if len(content) > CONTENT_BYTES_MAX:
+        return printable + "…"
+    return printable

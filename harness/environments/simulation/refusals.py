@@ -30,9 +30,16 @@ class RefusedCallError(SimulationError, NotImplementedError):
     def __init__(self, call: str, instead: str = "") -> None:
         line, library_call = find_caller(sys._getframe())
         if library_call and library_call != call:
-            call, instead = library_call, f"it calls {call}{'; ' if instead else ''}{instead}"
-        where = f" ({line})" if line else ""
-        super().__init__(f"{call} is refused in a simulated run{where}{': ' + instead if instead else ''}.")
+            # Name the function that the user called, and mention the refused one that it calls in turn.
+            reason = f"it calls {call}"
+            instead = f"{reason}; {instead}" if instead else reason
+            call = library_call
+        message = f"{call} is refused in a simulated run"
+        if line:
+            message += f" ({line})"
+        if instead:
+            message += f": {instead}"
+        super().__init__(f"{message}.")
 
 
 class DeadlockError(SimulationError):
@@ -73,16 +80,17 @@ def find_caller(frame: FrameType | None) -> tuple[str, str]:
     return "", ""
 
 
-def _refused(call: str, instead: str = "") -> Any:
-    def method(_self: object, *_arguments: object, **_more: object) -> Any:
+def _make_refusing_method(call: str, instead: str = "") -> Any:
+    def method(_self: object, *_arguments: object, **_keywords: object) -> Any:
         refuse(call, instead)
 
-    method.__name__ = method.__qualname__ = call.rpartition(".")[2]
+    method.__name__ = call.removeprefix("loop.")
+    method.__qualname__ = method.__name__
     method.__doc__ = "Refused."
     return method
 
 
-_STREAMS = "use asyncio.open_connection and asyncio.start_server"
+_USE_STREAMS = "use asyncio.open_connection and asyncio.start_server"
 
 
 class RefusingLoop(asyncio.AbstractEventLoop):
@@ -94,26 +102,26 @@ class RefusingLoop(asyncio.AbstractEventLoop):
 
     refusal: SimulationError | None = None
 
-    add_reader = _refused("loop.add_reader", _STREAMS)
-    remove_reader = _refused("loop.remove_reader", _STREAMS)
-    add_writer = _refused("loop.add_writer", _STREAMS)
-    remove_writer = _refused("loop.remove_writer", _STREAMS)
-    sock_recv = _refused("loop.sock_recv", _STREAMS)
-    sock_recv_into = _refused("loop.sock_recv_into", _STREAMS)
-    sock_recvfrom = _refused("loop.sock_recvfrom", _STREAMS)
-    sock_recvfrom_into = _refused("loop.sock_recvfrom_into", _STREAMS)
-    sock_sendall = _refused("loop.sock_sendall", _STREAMS)
-    sock_sendto = _refused("loop.sock_sendto", _STREAMS)
-    sock_connect = _refused("loop.sock_connect", _STREAMS)
-    sock_accept = _refused("loop.sock_accept", _STREAMS)
-    sock_sendfile = _refused("loop.sock_sendfile", _STREAMS)
-    sendfile = _refused("loop.sendfile", "write the bytes to the transport")
-    start_tls = _refused("loop.start_tls", "simulated links are plain")
-    connect_accepted_socket = _refused("loop.connect_accepted_socket", _STREAMS)
-    create_unix_connection = _refused("loop.create_unix_connection", _STREAMS)
-    create_unix_server = _refused("loop.create_unix_server", _STREAMS)
-    connect_read_pipe = _refused("loop.connect_read_pipe")
-    connect_write_pipe = _refused("loop.connect_write_pipe")
-    subprocess_shell = _refused("loop.subprocess_shell")
-    subprocess_exec = _refused("loop.subprocess_exec")
-    set_default_executor = _refused("loop.set_default_executor", "loop.run_in_executor runs inline")
+    add_reader = _make_refusing_method("loop.add_reader", _USE_STREAMS)
+    remove_reader = _make_refusing_method("loop.remove_reader", _USE_STREAMS)
+    add_writer = _make_refusing_method("loop.add_writer", _USE_STREAMS)
+    remove_writer = _make_refusing_method("loop.remove_writer", _USE_STREAMS)
+    sock_recv = _make_refusing_method("loop.sock_recv", _USE_STREAMS)
+    sock_recv_into = _make_refusing_method("loop.sock_recv_into", _USE_STREAMS)
+    sock_recvfrom = _make_refusing_method("loop.sock_recvfrom", _USE_STREAMS)
+    sock_recvfrom_into = _make_refusing_method("loop.sock_recvfrom_into", _USE_STREAMS)
+    sock_sendall = _make_refusing_method("loop.sock_sendall", _USE_STREAMS)
+    sock_sendto = _make_refusing_method("loop.sock_sendto", _USE_STREAMS)
+    sock_connect = _make_refusing_method("loop.sock_connect", _USE_STREAMS)
+    sock_accept = _make_refusing_method("loop.sock_accept", _USE_STREAMS)
+    sock_sendfile = _make_refusing_method("loop.sock_sendfile", _USE_STREAMS)
+    sendfile = _make_refusing_method("loop.sendfile", "write the bytes to the transport")
+    start_tls = _make_refusing_method("loop.start_tls", "simulated links are plain")
+    connect_accepted_socket = _make_refusing_method("loop.connect_accepted_socket", _USE_STREAMS)
+    create_unix_connection = _make_refusing_method("loop.create_unix_connection", _USE_STREAMS)
+    create_unix_server = _make_refusing_method("loop.create_unix_server", _USE_STREAMS)
+    connect_read_pipe = _make_refusing_method("loop.connect_read_pipe")
+    connect_write_pipe = _make_refusing_method("loop.connect_write_pipe")
+    subprocess_shell = _make_refusing_method("loop.subprocess_shell")
+    subprocess_exec = _make_refusing_method("loop.subprocess_exec")
+    set_default_executor = _make_refusing_method("loop.set_default_executor", "loop.run_in_executor runs inline")

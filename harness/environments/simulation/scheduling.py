@@ -20,31 +20,33 @@ import weakref
 from collections import deque
 from typing import Any, Final
 
-from splitbrain.harness.environments.simulation.handles import Due
+from splitbrain.harness.environments.simulation.handles import ReadyHandle
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.harness.randomness.streams import Random
 
 PRIORITIES: Final = 1 << 20
+"""PCT draws priorities from 0 to PRIORITIES - 1. A demoted owner gets a negative one."""
+BELOW_ALL_PRIORITIES: Final = -(1 << 30)
 WINDOW: Final = 64
 """Schedulers choose among this many of the oldest ready callbacks, which bounds the cost of a choice."""
 
 
-ReadyQueue = deque[Due]
+ReadyQueue = deque[ReadyHandle]
 """The loop takes the next callback with `popleft`, which schedulers override."""
 
 
-def ready_queue(world: World, random: Random) -> ReadyQueue:
+def make_ready_queue(world: World, random: Random) -> ReadyQueue:
     """Create the queue for the world's scheduler."""
     if world.scheduler == "random":
         return RandomQueue(random)
     if world.scheduler == "pct":
         return PctQueue(random, world.pct_depth, world.pct_steps)
-    return deque[Due]()
+    return deque[ReadyHandle]()
 
 
-def owner_of(due: Due) -> Any:
+def find_owner(handle: ReadyHandle) -> Any:
     """The object that a callback is bound to, or else the function itself."""
-    callback = due._callback
+    callback = handle._callback
     return getattr(callback, "__self__", None) or callback
 
 
@@ -54,12 +56,15 @@ class RandomQueue(ReadyQueue):
     def __init__(self, random: Random) -> None:
         self._random = random
 
-    def popleft(self) -> Due:
+    def popleft(self) -> ReadyHandle:
         count = min(len(self), WINDOW)
         if count == 1:
             return self.pop()
-        owner = owner_of(self[self._random.randrange(count)])
-        index, chosen = next((index, due) for index, due in enumerate(self) if owner_of(due) is owner)
+        owner = find_owner(self[self._random.randrange(count)])
+        index = 0
+        while find_owner(self[index]) is not owner:
+            index += 1
+        chosen = self[index]
         del self[index]
         return chosen
 
@@ -70,39 +75,39 @@ class PctQueue(ReadyQueue):
     def __init__(self, random: Random, depth: int, steps: int) -> None:
         self._random = random
         self._priorities: weakref.WeakKeyDictionary[Any, int] = weakref.WeakKeyDictionary()
-        self._changes: dict[int, int] = {}
+        self._demotions: dict[int, int] = {}  # step → the new priority of the owner that runs at that step
         for number in range(1, depth):
             step = random.randrange(steps)
-            if step:  # 0, the mildest, is no change
-                self._changes[step] = -number
+            if step:  # steps count from 1, so a draw of 0 means no demotion
+                self._demotions[step] = -number
         self._step = 0
 
-    def popleft(self) -> Due:
+    def popleft(self) -> ReadyHandle:
         self._step += 1
         best = 0
-        highest = -1 << 30
+        highest = BELOW_ALL_PRIORITIES
         for index in range(min(len(self), WINDOW)):
-            priority = self._priority(self[index])
+            priority = self._get_or_draw_priority(self[index])
             if priority > highest:
                 best = index
                 highest = priority
         chosen = self[best]
         del self[best]
-        if self._step in self._changes:
-            self._set(owner_of(chosen), self._changes[self._step])
+        if self._step in self._demotions:
+            self._set_priority(find_owner(chosen), self._demotions[self._step])
         return chosen
 
-    def _priority(self, due: Due) -> int:
-        owner = owner_of(due)
+    def _get_or_draw_priority(self, handle: ReadyHandle) -> int:
+        owner = find_owner(handle)
         try:
-            known = self._priorities.get(owner)
+            priority = self._priorities.get(owner)
         except TypeError:  # without weak references, an owner cannot keep a priority
             return 0
-        if known is None:
-            known = PRIORITIES - 1 - self._random.randrange(PRIORITIES)
-            self._set(owner, known)
-        return known
+        if priority is None:
+            priority = PRIORITIES - 1 - self._random.randrange(PRIORITIES)
+            self._set_priority(owner, priority)
+        return priority
 
-    def _set(self, owner: Any, priority: int) -> None:
+    def _set_priority(self, owner: Any, priority: int) -> None:
         with contextlib.suppress(TypeError):
             self._priorities[owner] = priority

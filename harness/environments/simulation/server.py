@@ -36,7 +36,7 @@ class SimServer(asyncio.AbstractServer):
         self.context = copy_context()
         self._network = network
         self._protocol_factory = protocol_factory
-        self._waiting = 0
+        self._backlog_size = 0
         self._serving = True
         self._closed = network.loop.create_future()
         self._number = network.loop.next_sequence()
@@ -49,15 +49,15 @@ class SimServer(asyncio.AbstractServer):
 
     def is_full(self) -> bool:
         """Whether the backlog is full, so that a new SYN is dropped."""
-        return self._waiting >= BACKLOG
+        return self._backlog_size >= BACKLOG
 
-    def queue(self, transport: SimTransport) -> None:
-        """Add an established connection to the backlog."""
-        self._waiting += 1
+    def add_to_backlog(self) -> None:
+        """Count a connection that is established, but not accepted yet."""
+        self._backlog_size += 1
 
     def accept(self, transport: SimTransport) -> None:
         """Hand a connection to a new protocol. Runs in the context of the process."""
-        self._waiting -= 1
+        self._backlog_size -= 1
         if not self._serving:
             transport.abort()
             return

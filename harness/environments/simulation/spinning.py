@@ -1,7 +1,8 @@
-"""Ends a run whose servers compute on and on while the virtual clock hardly moves.
+"""Ends a run whose servers keep computing while the virtual clock hardly moves.
 
-That is a loop that never awaits, or a storm of messages. A timer of the operating system interrupts it and looks at who
-is running. Only the servers' time counts, since the harness may need long for a long history.
+The cause is a loop that never awaits, or a storm of messages. A timer of the operating system interrupts the
+simulation every TICK_S of processor time, and checks whose code is running. Only the servers' time counts, because
+the harness may take long to process a long history.
 
 Limits: only the main thread can handle signals, and not while it is inside C code. A server that catches BaseException
 and goes on cannot be ended.
@@ -26,8 +27,8 @@ TICK_S: Final = 0.1
 
 
 @contextmanager
-def ending_spins(loop: RefusingLoop, now_ns: Callable[[], int]) -> Iterator[None]:
-    """While inside, a server that spins is interrupted, and `loop` stops with an error that names the line."""
+def interrupt_spins(loop: RefusingLoop, now_ns: Callable[[], int]) -> Iterator[None]:
+    """Within the block, interrupt a server that spins, and stop `loop` with an error that names the line."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
@@ -43,7 +44,7 @@ def ending_spins(loop: RefusingLoop, now_ns: Callable[[], int]) -> Iterator[None
         if process is None:
             return
         spent_s += TICK_S
-        # If the run has ended already, its clean-up does not wait again for each of the other servers.
+        # After the first spin, interrupt the other servers at once, so that the cleanup doesn't wait for each.
         if spent_s < SPIN_S and not isinstance(loop.refusal, SpinError):
             return
         if loop.refusal is None:

@@ -5,8 +5,8 @@ Most timers are timeouts that get cancelled. They stay in the heap until they ma
 
 from __future__ import annotations
 
-import heapq
 from array import array
+from heapq import heapify, heappop, heappush
 from typing import TYPE_CHECKING, Final
 
 from splitbrain.harness.environments.simulation.handles import SimTimer
@@ -15,8 +15,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.environments.simulation.scheduling import ReadyQueue
 
 SWEEP_MIN: Final = 100
-_push = heapq.heappush
-_pop = heapq.heappop
+"""Up to this many cancelled timers are not worth rebuilding the heap."""
 
 
 class Timers:
@@ -30,18 +29,18 @@ class Timers:
         self._cancelled = 0
 
     def add(self, when_ns: int, timer: SimTimer) -> None:
-        self._added = number = self._added + 1
-        _push(self._heap, (when_ns, number, timer))
+        self._added += 1
+        heappush(self._heap, (when_ns, self._added, timer))
 
-    def one_cancelled(self) -> None:
+    def count_cancellation(self) -> None:
         """Count a cancellation. The timer may have fired already, so the count is an upper bound."""
         self._cancelled += 1
         if self._cancelled > SWEEP_MIN and 2 * self._cancelled > len(self._heap):
-            self._heap = [entry for entry in self._heap if not entry[2]._cancelled]
-            heapq.heapify(self._heap)
+            self._heap = [(when_ns, number, timer) for when_ns, number, timer in self._heap if not timer._cancelled]
+            heapify(self._heap)
             self._cancelled = 0
 
-    def ring(self, now_ns: int, ready: ReadyQueue, trace: array[int]) -> int | None:
+    def fire_next(self, now_ns: int, ready: ReadyQueue, trace: array[int]) -> int | None:
         """Fire all timers of the next deadline.
 
         Args:
@@ -53,19 +52,19 @@ class Timers:
             The new virtual time; None if there are no timers.
         """
         heap = self._heap
-        pop = _pop
         while heap:
-            when_ns, number, timer = pop(heap)
+            when_ns, number, timer = heappop(heap)
             if timer._cancelled:
                 self._cancelled -= 1
                 continue
+            # The first live timer sets the new time. All timers that are due by then fire with it.
             if when_ns > now_ns:
                 now_ns = when_ns
             trace.append(-now_ns)
             trace.append(number)
             ready.append(timer)
             while heap and heap[0][0] <= now_ns:
-                _, number, timer = pop(heap)
+                _, number, timer = heappop(heap)
                 if timer._cancelled:
                     self._cancelled -= 1
                 else:

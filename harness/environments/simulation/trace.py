@@ -18,10 +18,15 @@ from array import array
 from typing import Final
 
 FOLD_NUMBERS: Final = 1 << 16
+"""The loop calls `Trace.fold` when more numbers than this are buffered."""
 
 
 class Trace:
-    """Numbers are gathered in an array and hashed in bulk, which costs a tenth of hashing one by one."""
+    """Buffers numbers and hashes them in bulk, which costs a tenth of hashing them one by one.
+
+    Attributes:
+        numbers: The signed 64-bit numbers that are not hashed yet. Hot code appends to it directly.
+    """
 
     __slots__ = ("_folded", "_hash", "numbers")
 

@@ -63,11 +63,11 @@ class SimTransport(asyncio.Transport):
         self._protocol: Any = None
         self._eof_written = False
         self._reading = True
-        self._delivers_directly = True
+        self._delivers_directly = True  # if not, segments wait in the inbox until `_drain_inbox` runs
         self._inbox: deque[Segment] = deque()
         self.writing_paused = False
-        self._low = HIGH_WATER_BYTES // 4
-        self._high = HIGH_WATER_BYTES
+        self._low_water = HIGH_WATER_BYTES // 4
+        self._high_water = HIGH_WATER_BYTES
         if process is not None:
             process.sockets[sequence] = self
 
@@ -79,7 +79,7 @@ class SimTransport(asyncio.Transport):
     def __repr__(self) -> str:
         return f"<SimTransport {self.sequence} on {self.host}{' closed' if self.gone else ''}>"
 
-    # ── receiving ─── ────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── receiving ────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def receive(self, segment: Segment) -> None:
         """Handle an arriving segment. Runs in the context of the owning process."""
@@ -99,9 +99,9 @@ class SimTransport(asyncio.Transport):
             elif segment.kind == "end":
                 if not self._protocol.eof_received():
                     self.close()
-            elif segment.server is not None:
+            elif segment.server is not None:  # "open"
                 segment.server.accept(self)
-            else:
+            else:  # "reset"
                 self._lose(ConnectionResetError(errno.ECONNRESET, os.strerror(errno.ECONNRESET)))
         except Exception as error:
             self._loop.call_exception_handler(
@@ -115,7 +115,7 @@ class SimTransport(asyncio.Transport):
         record = self._loop.trace.numbers.append
         record(size)
         record(zlib.crc32(data))
-        self.incoming.taken(size)
+        self.incoming.free_buffer(size)
         self._protocol.data_received(data)
 
     def _note(self, segment: Segment) -> None:
@@ -128,7 +128,8 @@ class SimTransport(asyncio.Transport):
         self._loop.call_soon(self._drain_inbox, context=self.context)
 
     def pause_reading(self) -> None:
-        self._reading = self._delivers_directly = False
+        self._reading = False
+        self._delivers_directly = False
 
     def resume_reading(self) -> None:
         if not self._reading:
@@ -143,7 +144,7 @@ class SimTransport(asyncio.Transport):
     def is_reading(self) -> bool:
         return self._reading and not self.gone
 
-    # ── sending ───── ────────────────────────────────────────────────────────────────────────────────────────────────
+    # ── sending ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def write(self, data: Any) -> None:
         """Like asyncio, silently drops data that is written after the connection has closed."""
@@ -153,27 +154,27 @@ class SimTransport(asyncio.Transport):
             return
         process = self.process
         outgoing = self.outgoing
-        if process is None or process.watched is None:
+        if process is None or process.effect_hook is None:
             outgoing.write(bytes(data))
-        elif not self._write_watched(process, bytes(data)):
+        elif not self._write_with_hook(process, bytes(data)):
             return
-        if outgoing.queued_bytes > KERNEL_BUFFER_BYTES + self._high and not self.writing_paused:
+        if outgoing.queued_bytes > KERNEL_BUFFER_BYTES + self._high_water and not self.writing_paused:
             self.writing_paused = True
             self._protocol.pause_writing()
 
-    def _write_watched(self, process: Process, data: bytes) -> bool:
+    def _write_with_hook(self, process: Process, data: bytes) -> bool:
         """Write between two effect hooks, which may kill the process. Returns whether the socket is still open."""
-        process.effect("send", "before", self.outgoing.destination)
+        process.report_effect("send", "before", self.outgoing.destination)
         if not self.gone:
             self.outgoing.write(data)
-            process.effect("send", "after", self.outgoing.destination)
+            process.report_effect("send", "after", self.outgoing.destination)
         if process.state == "dead":
             raise Killed
         return not self.gone
 
-    def room_made(self) -> None:
+    def resume_if_drained(self) -> None:
         """Resume writing if the peer has read enough."""
-        if self.writing_paused and self.outgoing.queued_bytes <= KERNEL_BUFFER_BYTES + self._low:
+        if self.writing_paused and self.outgoing.queued_bytes <= KERNEL_BUFFER_BYTES + self._low_water:
             self.writing_paused = False
             self._loop.call_soon(self._resume_writing, context=self.context)
 
@@ -187,15 +188,18 @@ class SimTransport(asyncio.Transport):
         return queued - KERNEL_BUFFER_BYTES if queued > KERNEL_BUFFER_BYTES else 0
 
     def get_write_buffer_limits(self) -> tuple[int, int]:
-        return self._low, self._high
+        return self._low_water, self._high_water
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        high = (HIGH_WATER_BYTES if low is None else 4 * low) if high is None else high
-        low = high // 4 if low is None else low
+        # The same defaults as in asyncio.
+        if high is None:
+            high = HIGH_WATER_BYTES if low is None else 4 * low
+        if low is None:
+            low = high // 4
         if not high >= low >= 0:
             raise ValueError(f"high ({high!r}) must be >= low ({low!r}) must be >= 0")
-        self._low = low
-        self._high = high
+        self._low_water = low
+        self._high_water = high
 
     def can_write_eof(self) -> bool:
         return True

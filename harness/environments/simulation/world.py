@@ -14,21 +14,35 @@ To change one link's bandwidth, loss or delay during a run, use `harness.interfa
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Literal
+from typing import Any, Final, Literal
 
 import msgspec
 
 from splitbrain.harness.base.errors import PlanError, nearest
 from splitbrain.harness.randomness.moments import parse_skips
 
+PROBABILITY_FIELDS: Final = (
+    "loss",
+    "duplicate",
+    "reorder",
+    "lying_syncs",
+    "flipped_reads",
+    "failed_writes",
+    "bad_disks",
+    "recovery_crashes",
+)
+
 
 class DelayDistribution(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """How long a message takes.
 
     Attributes:
-        kind: "uniform": min to min + span, and one in a hundred up to 20 ms more. "lognormal": min + a lognormal of
-            median span / 2. "heavy-tail": min + a Pareto of index 1.5 that begins at span / 4.
-        min_ms, span_ms: the scale. No message takes longer than 10 s.
+        kind: The distribution of the time that a message takes beyond `min_ms`.
+            "uniform": up to `span_ms`; one message in a hundred takes up to 20 ms more.
+            "lognormal": its median is `span_ms` / 2, and it is capped at 10 s.
+            "heavy-tail": a Pareto distribution of index 1.5 that begins at `span_ms` / 4, capped at 10 s.
+        min_ms: The shortest delay.
+        span_ms: The scale of the distribution.
     """
 
     kind: Literal["uniform", "lognormal", "heavy-tail"] = "uniform"
@@ -99,27 +113,21 @@ def read_world(fields: Mapping[str, Any]) -> World:
     for name in fields:
         if name not in World.__struct_fields__:
             raise PlanError(f"A simulated world has no {name!r}.{nearest(name, World.__struct_fields__)}")
-    values = {
-        name: {"kind": value} if name == "delay" and isinstance(value, str) else value for name, value in fields.items()
-    }
+    values = dict(fields)
+    if isinstance(values.get("delay"), str):
+        values["delay"] = {"kind": values["delay"]}
     try:
         world = msgspec.convert(values, World, strict=False)
     except msgspec.ValidationError as error:
         raise PlanError(f"Invalid setting of the simulated world: {error}.") from error
-    for name in (
-        "loss",
-        "duplicate",
-        "reorder",
-        "lying_syncs",
-        "flipped_reads",
-        "failed_writes",
-        "bad_disks",
-        "recovery_crashes",
-    ):
-        if not 0 <= getattr(world, name) <= 1:
-            raise PlanError(f"The simulated world's {name} must be from 0 to 1, found {getattr(world, name):g}.")
-    parse_skips(world.skips)
+
+    for name in PROBABILITY_FIELDS:
+        probability = getattr(world, name)
+        if not 0 <= probability <= 1:
+            raise PlanError(f"The simulated world's {name} must be from 0 to 1, found {probability:g}.")
+    parse_skips(world.skips)  # raises if they are malformed
     for name in ("pct_depth", "pct_steps"):
-        if getattr(world, name) < 1:
-            raise PlanError(f"The simulated world's {name} must be above zero, found {getattr(world, name)}.")
+        count = getattr(world, name)
+        if count < 1:
+            raise PlanError(f"The simulated world's {name} must be above zero, found {count}.")
     return world

@@ -103,9 +103,9 @@ def test_virtual_ns_is_the_first_moment_at_which_a_clock_shows_a_time():
     for _ in range(2000):
         virtual = SimpleNamespace(virtual_ns=0)
         clock = MonotonicClock(virtual, rng.choice((0, 50, -50, 1000, -100_000, 100_000, 0.3)))
-        shown_ns = rng.randrange(10 ** rng.randrange(1, 18))
-        first_ns = clock.virtual_ns(shown_ns)
-        assert clock.shown_at(first_ns) >= shown_ns
-        assert first_ns == 0 or clock.shown_at(first_ns - 1) < shown_ns
+        reading_ns = rng.randrange(10 ** rng.randrange(1, 18))
+        first_ns = clock.virtual_ns(reading_ns)
+        assert clock.reading_at(first_ns) >= reading_ns
+        assert first_ns == 0 or clock.reading_at(first_ns - 1) < reading_ns
         virtual.virtual_ns = first_ns
-        assert clock.now_ns() == clock.shown_at(first_ns)
+        assert clock.now_ns() == clock.reading_at(first_ns)

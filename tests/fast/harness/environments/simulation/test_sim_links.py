@@ -6,7 +6,7 @@ import statistics
 import pytest
 
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.environments.simulation.link import delays
+from splitbrain.harness.environments.simulation.link import make_delay_sampler
 from splitbrain.harness.environments.simulation.world import DelayDistribution, World
 from splitbrain.harness.interfaces.protocols import ClogsLinks, CutsPorts, LinkShape, ProbesPorts, ShapesLinks
 from splitbrain.harness.randomness.streams import Streams
@@ -82,7 +82,7 @@ def test_the_fault_interface_has_these_capabilities():
     ("kind", "median", "high"), [("uniform", 10, 19), ("lognormal", 10, 107), ("heavy-tail", 8.1, 450)]
 )
 def test_delays_are_distributed_as_the_world_says(kind, median, high):
-    draw = delays(DelayDistribution(kind, min_ms=1, span_ms=18), Streams(5).stream("link"))
+    draw = make_delay_sampler(DelayDistribution(kind, min_ms=1, span_ms=18), Streams(5).stream("link"))
     drawn = sorted(draw() / 1e6 for _ in range(20_000))
     assert drawn[0] >= 1
     assert drawn[-1] <= 10_001

@@ -164,10 +164,10 @@ def test_the_first_difference_is_found_and_described():
     source = itertools.chain([3, 3, 3, 5], itertools.repeat(3))
     difference, _ = play_twice(leaking(source))
     assert difference is not None
-    assert difference.place > 10
+    assert difference.index > 10
     assert difference.first != difference.second
     lines = str(difference).splitlines()
-    assert lines[0] == f"At event {difference.place} the two runs part:"
+    assert lines[0] == f"At event {difference.index} the two runs part:"
     assert lines[1].startswith("  first run   0.")
     assert len(lines) == 9
 
@@ -192,7 +192,7 @@ def test_a_run_that_ends_early_differs_where_it_ends():
         short.add(number, "n1", "log", f"line {number}")
     difference = compare(long, short)
     assert difference is not None
-    assert (difference.place, difference.first, difference.second) == (
+    assert (difference.index, difference.first, difference.second) == (
         3,
         RecordedEvent(3, "n1", "log", "line 3", "", 0),
         None,

@@ -31,8 +31,8 @@ Breakage = Literal["full", "read-only", "slow", "hung", "error", "lying-fsync"]
 BREAKAGES: Final[frozenset[str]] = frozenset(get_args(Breakage))
 SLOW_NS: Final = 100_000_000
 """How long a slow disk takes for each call."""
-REFUSALS: Final[dict[str | None, int]] = {"full": errno.ENOSPC, "read-only": errno.EROFS, "error": errno.EIO}
-GROWING: Final = frozenset({"append", "write"})
+BREAKAGE_ERRNOS: Final[dict[str | None, int]] = {"full": errno.ENOSPC, "read-only": errno.EROFS, "error": errno.EIO}
+GROWING_CALLS: Final = frozenset({"append", "write"})
 
 _T = TypeVar("_T")
 _Ts = TypeVarTuple("_Ts")
@@ -50,26 +50,29 @@ class DiskFailures:
         self.breakage: Breakage | None = None
         self.has_misbehaved = False
         self._random = random
-        bad = random.random() < world.bad_disks if 0 < world.bad_disks < 1 else world.bad_disks > 0
-        self._lying_syncs = world.lying_syncs if bad else 0.0
-        self._flipped_reads = world.flipped_reads if bad else 0.0
-        self._failed_writes = world.failed_writes if bad else 0.0
+        is_bad = world.bad_disks > 0
+        if 0 < world.bad_disks < 1:  # draw only if the outcome is open
+            is_bad = random.random() < world.bad_disks
+        self._lying_syncs = world.lying_syncs if is_bad else 0.0
+        self._flipped_reads = world.flipped_reads if is_bad else 0.0
+        self._failed_writes = world.failed_writes if is_bad else 0.0
 
-    def refuses(self, what: str) -> int | None:
-        """The errno with which the disk call `what` fails; None if it succeeds."""
-        number = REFUSALS.get(self.breakage)
-        if number is not None and not (number == errno.ENOSPC and what not in GROWING):
+    def draw_errno(self, call: str) -> int | None:
+        """The errno with which a disk call, such as "append", fails this time; None if it succeeds."""
+        number = self.find_breakage_errno(call)
+        if number is not None:
             return number
-        if what in ("append", "write", "sync") and self._misbehaves(self._failed_writes):
+        if call in ("append", "write", "sync") and self._misbehaves(self._failed_writes):
             return errno.EIO
         return None
 
-    def answer(self, what: str) -> str | None:
-        """The error text that the breakage causes for the call `what`, or None. Draws no random numbers."""
-        number = REFUSALS.get(self.breakage)
-        return None if number is None or (number == errno.ENOSPC and what not in GROWING) else os.strerror(number)
+    def find_breakage_errno(self, call: str) -> int | None:
+        """The errno with which the injected failure rejects a disk call, or None. Draws no random numbers."""
+        if self.breakage == "full" and call not in GROWING_CALLS:
+            return None
+        return BREAKAGE_ERRNOS.get(self.breakage)
 
-    def lies(self) -> bool:
+    def ignores_sync(self) -> bool:
         """Whether this sync reports success without doing anything."""
         if self.breakage == "lying-fsync":
             return True
@@ -79,25 +82,26 @@ class DiskFailures:
         """Return the content, possibly with one flipped bit."""
         if not (content and self._misbehaves(self._flipped_reads)):
             return content
-        bit = self._random.randrange(len(content) * 8)
+        byte, bit = divmod(self._random.randrange(len(content) * 8), 8)
         flipped = bytearray(content)
-        flipped[bit // 8] ^= 1 << bit % 8
+        flipped[byte] ^= 1 << bit
         return bytes(flipped)
 
     def _misbehaves(self, probability: float) -> bool:
-        happens = bool(probability) and self._random.random() < probability
-        self.has_misbehaved |= happens
-        return happens
+        if probability and self._random.random() < probability:
+            self.has_misbehaved = True
+            return True
+        return False
 
 
 class MachineDisk:
     """Implements `interfaces.protocols.Disk` for one process: applies failures, and reports each call as an effect."""
 
-    def __init__(self, loop: SimLoop, disk: SimDisk, process: Process, trouble: DiskFailures) -> None:
+    def __init__(self, loop: SimLoop, disk: SimDisk, process: Process, failures: DiskFailures) -> None:
         self._loop = loop
         self._disk = disk
         self._process = process
-        self._trouble = trouble
+        self._failures = failures
 
     def read(self, path: str) -> bytes:
         return self._call("read", path, self._read, path)
@@ -124,35 +128,35 @@ class MachineDisk:
         return self._call("list", "", self._disk.list)
 
     def _read(self, path: str) -> bytes:
-        return self._trouble.read_back(self._disk.read(path))
+        return self._failures.read_back(self._disk.read(path))
 
     def _sync(self, path: str) -> None:
         checksum = self._disk.pending_checksum(path)
-        if not self._trouble.lies():
+        if not self._failures.ignores_sync():
             self._disk.sync(path)
         self._loop.trace.add(self._process.number, checksum)
 
-    def _call(self, what: str, path: str, act: Callable[[*_Ts], _T], *args: *_Ts) -> _T:
+    def _call(self, call: str, path: str, function: Callable[[*_Ts], _T], *args: *_Ts) -> _T:
         process = self._process
-        process.effect(what, "before", path)
-        _unwind_dead(process)
-        if what not in ("read", "list"):
-            self._raise_if_failing(what, path)
+        process.report_effect(call, "before", path)
+        _raise_if_dead(process)
+        if call not in ("read", "list"):
+            self._raise_if_failing(call, path)
         if self._loop.recording is not None:
             size = sum(len(arg) for arg in args if isinstance(arg, bytes))
-            self._loop.recording.add(self._loop.now_ns(), process.host, "disk", f"{what} {path}".strip(), "", size)
-        result = act(*args)
-        if self._trouble.breakage in ("slow", "hung"):
+            self._loop.recording.add(self._loop.now_ns(), process.host, "disk", f"{call} {path}".strip(), "", size)
+        result = function(*args)
+        if self._failures.breakage in ("slow", "hung"):
             self._stall()
-        process.effect(what, "after", path)
-        _unwind_dead(process)
+        process.report_effect(call, "after", path)
+        _raise_if_dead(process)
         return result
 
-    def _raise_if_failing(self, what: str, path: str) -> None:
-        number = self._trouble.refuses(what)
+    def _raise_if_failing(self, call: str, path: str) -> None:
+        number = self._failures.draw_errno(call)
         if number is None:
             return
-        if what == "sync" and number == errno.EIO:
+        if call == "sync" and number == errno.EIO:
             self._disk.fail_sync(path)
         raise OSError(number, os.strerror(number), path)
 
@@ -161,17 +165,17 @@ class MachineDisk:
         loop = self._loop
         process = self._process
         loop.block(process)
-        if self._trouble.breakage == "slow":
-            process.blocked_until_ns = max(process.blocked_until_ns, loop.now_ns()) + SLOW_NS
-            loop.call_at_ns(
-                process.blocked_until_ns, self._finish_slow_call, (process.blocked_until_ns,), loop.kernel_context
-            )
+        if self._failures.breakage == "slow":
+            until_ns = max(process.blocked_until_ns, loop.now_ns()) + SLOW_NS
+            process.blocked_until_ns = until_ns
+            loop.call_at_ns(until_ns, self._finish_slow_call, (until_ns,), loop.kernel_context)
 
     def _finish_slow_call(self, when_ns: int) -> None:
-        if self._process.blocked_until_ns == when_ns and self._trouble.breakage != "hung":
+        """Unblock the process, unless a later call has extended its wait or the disk hangs by now."""
+        if self._process.blocked_until_ns == when_ns and self._failures.breakage != "hung":
             self._loop.release(self._process)
 
 
-def _unwind_dead(process: Process) -> None:
+def _raise_if_dead(process: Process) -> None:
     if process.state == "dead":
         raise Killed
