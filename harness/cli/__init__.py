@@ -61,6 +61,7 @@ SUCCESSORS: Final = {
 }
 """Words that are not commands, and the command that does what they suggest."""
 SIMULATING: Final = frozenset({"run", "hunt", "nightly", "replay", "shrink", "demo"})
+"""Commands that may run a simulation, and so need the same order of sets in every process."""
 HELP: Final = ("-h", "--help", "help")
 OBJECTS_PER_COLLECTION: Final = 1_000_000
 """How many new objects start the garbage collector during `check`. Python's default is 700."""
@@ -83,30 +84,32 @@ exit codes: 0 valid, 1 violation, 2 inconclusive or untested, 130 interrupted,
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the command; returns the exit code. An error is one sentence on standard error, with --debug its traceback.
+    """Run a command, and return its exit code. An error becomes one sentence on standard error.
 
     Args:
         argv: None uses the arguments of this process, and takes control of the process: it may re-execute itself
-            (`set_order`), and it exits soon after SIGTERM (`ending`).
+            (`set_order`), and it exits soon after SIGTERM (`shutdown`).
     """
+    owns_process = argv is None
     arguments = list(sys.argv[1:] if argv is None else argv)
-    if len(arguments) > 1 and arguments[0] == "help":
+    if len(arguments) > 1 and arguments[0] == "help":  # `help run` means `run --help`
         arguments = [*arguments[1:], "--help"]
-    if arguments[:1] and arguments[0] in HELP:
+    if arguments and arguments[0] in HELP:
+        # Answer before anything else is imported.
         try:
-            sys.stdout.write(_usage())
+            sys.stdout.write(_format_usage())
             sys.stdout.flush()
             return 0
         except (AttributeError, OSError):  # standard output is closed or full, which is handled below
             pass
-    from splitbrain.harness.base import output, shutdown, system_files
-    from splitbrain.harness.base.errors import HelpShown, SplitbrainError, UsageError
+    from splitbrain.harness.base import output, shutdown
+    from splitbrain.harness.base.errors import HelpShown
 
     debug = "--debug" in arguments
     arguments = [argument for argument in arguments if argument != "--debug"]
-    shutdown.exit_code = 130
+    shutdown.exit_code = 130  # the code after an interruption; a command sets it to 1 once it has found a violation
     try:
-        if argv is None:
+        if owns_process:
             _prepare_process(arguments)
         with output.guarded(), shutdown.sigterm_as_ctrl_c():
             return _dispatch(arguments)
@@ -116,24 +119,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         _print_error("Interrupted.")
         return shutdown.exit_code
     except BaseException as error:  # also `sys.exit` in a plug-in: only a verdict may give 0 or 1
-        if debug:
-            import traceback
-
-            with output.guarded():
-                traceback.print_exception(error)
-        elif isinstance(error, SplitbrainError):
-            _print_error(str(error))
-        elif failure := system_files.describe_failure(error):
-            _print_error(failure)
-            return UsageError.exit_code
-        elif isinstance(error, OSError) and error.errno in (errno.ENAMETOOLONG, errno.ELOOP):
-            _print_error(f"The path {str(error.filename)[:100]!r} cannot be used: {error.strerror}.")
-            return UsageError.exit_code
-        else:
-            _print_error(f"The harness itself failed ({type(error).__name__}: {error}); --debug shows where.")
-        if shutdown.exit_code == 1:
-            return 1  # a violation was found, and a full disk or any other later failure must not hide it
-        return error.exit_code if isinstance(error, SplitbrainError) else 255
+        return _report_error(error, debug=debug)
 
 
 def module_of(command: str) -> str:
@@ -141,7 +127,35 @@ def module_of(command: str) -> str:
     return f"{__name__}.{MODULES.get(command, command)}"
 
 
-def _usage() -> str:
+def _report_error(error: BaseException, *, debug: bool) -> int:
+    """Print an error that ended a command, as one sentence or with its traceback. Return the exit code."""
+    from splitbrain.harness.base import output, shutdown, system_files
+    from splitbrain.harness.base.errors import SplitbrainError, UsageError
+
+    if debug:
+        import traceback
+
+        with output.guarded():
+            traceback.print_exception(error)
+    elif isinstance(error, SplitbrainError):
+        _print_error(str(error))
+    elif failure := system_files.describe_failure(error):  # a mistake in the user's own Python file
+        _print_error(failure)
+        return UsageError.exit_code
+    elif isinstance(error, OSError) and error.errno in (errno.ENAMETOOLONG, errno.ELOOP):
+        _print_error(f"The path {str(error.filename)[:100]!r} cannot be used: {error.strerror}.")
+        return UsageError.exit_code
+    else:
+        _print_error(f"The harness itself failed ({type(error).__name__}: {error}); --debug shows where.")
+
+    if shutdown.exit_code == 1:
+        return 1  # a violation was found, and a full disk or any other later failure must not hide it
+    if isinstance(error, SplitbrainError):
+        return error.exit_code
+    return 255
+
+
+def _format_usage() -> str:
     lines = []
     for title, commands in GROUPS.items():
         lines += ["", f"{title}:"]
@@ -163,7 +177,7 @@ def _prepare_process(arguments: list[str]) -> None:
         # A history becomes millions of objects that live until the end, and the collector would scan them often.
         gc.set_threshold(OBJECTS_PER_COLLECTION)
         atexit.register(gc.freeze)
-    elif arguments[:1] and arguments[0] in SIMULATING:
+    elif arguments and arguments[0] in SIMULATING:
         set_order.fix()
     shutdown.watch()
 
@@ -172,7 +186,7 @@ def _dispatch(arguments: list[str]) -> int:
     from splitbrain.harness.base.errors import UsageError
 
     if not arguments or arguments[0] in HELP:
-        sys.stdout.write(_usage())
+        sys.stdout.write(_format_usage())
         return 0 if arguments else UsageError.exit_code
     if arguments[0] == "--version":
         from importlib.metadata import version
@@ -180,10 +194,11 @@ def _dispatch(arguments: list[str]) -> int:
         sys.stdout.write(f"splitbrain {version('splitbrain')}\n")
         return 0
     name, *rest = arguments
-    if name.partition("=")[0] == "--completion":
+    option, *values = name.split("=")
+    if option == "--completion":
         from splitbrain.harness.cli import completion
 
-        return completion.main([*name.split("=")[1:], *rest])
+        return completion.main([*values, *rest])
     if name not in COMMANDS:
         raise UsageError(_describe_unknown(name))
     if name == "check":
@@ -208,8 +223,10 @@ def _describe_unknown(word: str) -> str:
         return f"{unknown} Use `splitbrain {SUCCESSORS[word]}`."
     if word.partition("@")[0] in registry.names("systems") or word.endswith((".py", ".toml", ".txt")):
         return f"{unknown} Did you mean `splitbrain run {word}`?"
-    for close in get_close_matches(word, [*COMMANDS, *SUCCESSORS], n=1):
-        return f"{unknown} Did you mean {SUCCESSORS.get(close, close)!r}?"
+    matches = get_close_matches(word, [*COMMANDS, *SUCCESSORS], n=1)
+    if matches:
+        command = SUCCESSORS.get(matches[0], matches[0])
+        return f"{unknown} Did you mean {command!r}?"
     return f"{unknown} `splitbrain --help` lists the commands."
 
 
@@ -217,5 +234,7 @@ def _print_error(sentence: str) -> None:
     from splitbrain.harness.base import output
 
     line = output.one_line(sentence)
+    if not line.startswith("splitbrain "):  # a parser's error already begins with its command
+        line = f"splitbrain: {line}"
     with output.guarded():
-        sys.stderr.write(f"{line}\n" if line.startswith("splitbrain ") else f"splitbrain: {line}\n")
+        sys.stderr.write(f"{line}\n")

@@ -28,18 +28,18 @@ def build_parser() -> Parser:
     )
     parser.add_argument("--list", action="store_true", help="list all checkers and models with cost and source")
 
-    what = parser.add_argument_group("what the operations mean, if the file doesn't say, or is wrong").add_argument
-    what("--model", choices=arguments.Choices(suites.models), metavar="MODEL", help="kind of object: %(choices)s")
-    what("--initial", help="state before the first operation, as JSON")
-    what("--fail-cas", choices=("drop", "mismatch", "returned"), help="what a failed cas means")
-    what(
+    add = parser.add_argument_group("what the operations mean, if the file doesn't say, or is wrong").add_argument
+    add("--model", choices=arguments.Choices(suites.models), metavar="MODEL", help="kind of object: %(choices)s")
+    add("--initial", help="state before the first operation, as JSON")
+    add("--fail-cas", choices=("drop", "mismatch", "returned"), help="what a failed cas means")
+    add(
         "--nil-reads",
         choices=("null", "unknown"),
         help="what a read of null means: there was no value (null), or the value is unknown, as in Knossos (unknown)"
         " (default: null)",
     )
-    what("--level", default="", help="isolation level of transactions (default: strict-serializable)")
-    what(
+    add("--level", default="", help="isolation level of transactions (default: strict-serializable)")
+    add(
         "--sessions",
         type=arguments.names,
         default=(),
@@ -47,18 +47,18 @@ def build_parser() -> Parser:
         " real time), weak (each session may see its own order), per-key (default: real-time)",
     )
 
-    how = parser.add_argument_group("how to judge").add_argument
-    how("--checkers", type=arguments.names, help="comma-separated checkers to use; --list names them")
-    how(
+    add = parser.add_argument_group("how to judge").add_argument
+    add("--checkers", type=arguments.names, help="comma-separated checkers to use; --list names them")
+    add(
         "--budget",
         type=arguments.positive,
         help="seconds for reading, judging and verifying (default: 120, or that of the run's plan); the check takes at"
         " most twice as long",
     )
-    how("--memory", type=arguments.count, default=0, help="MiB for each checker, which runs in its own process")
-    how("--jobs", type=arguments.jobs, default=1, help="number of processes that divide the work by key")
-    how("--stream", action="store_true", help="judge event by event, in limited memory")
-    how(
+    add("--memory", type=arguments.count, default=0, help="MiB for each checker, which runs in its own process")
+    add("--jobs", type=arguments.jobs, default=1, help="number of processes that divide the work by key")
+    add("--stream", action="store_true", help="judge event by event, in limited memory")
+    add(
         "--verify",
         choices=("quick", "all", "none"),
         default="quick",
@@ -66,9 +66,9 @@ def build_parser() -> Parser:
         " as many as the budget allows (all), or none (default: %(default)s)",
     )
 
-    instead = parser.add_argument_group("convert instead of judging").add_argument
-    instead("--convert-to", type=Path, metavar="FILE", help="write the history to FILE.jsonl, or to Jepsen's FILE.edn")
-    instead("--format", choices=convert.FORMATS, help="format of that file (default: from its extension)")
+    add = parser.add_argument_group("convert instead of judging").add_argument
+    add("--convert-to", type=Path, metavar="FILE", help="write the history to FILE.jsonl, or to Jepsen's FILE.edn")
+    add("--format", choices=convert.FORMATS, help="format of that file (default: from its extension)")
 
     parser.add_argument("--html", type=Path, metavar="PAGE", help="also write a page with findings and timeline")
     parser.add_argument("--details", action="store_true", help="also print what every checker says")
@@ -77,7 +77,7 @@ def build_parser() -> Parser:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Judge; returns the exit code of the outcome."""
+    """Judge a history, and return the exit code of the outcome."""
     parser = build_parser()
     args = parser.parse_args(argv)
     if args.list:
@@ -120,6 +120,7 @@ def _find_path(path: Path) -> Path:
 
 
 def _convert(parser: Parser, args: argparse.Namespace) -> int:
+    """Convert the history instead of judging it. Options for judging are refused."""
     for name, value in vars(args).items():
         if name not in ("path", "convert_to", "format", "json") and value != parser.get_default(name):
             parser.error(f"--convert-to judges nothing: leave out {arguments.flag(name)}")

@@ -1,7 +1,7 @@
 """`splitbrain cleanup`: remove what a killed harness left behind.
 
-    splitbrain cleanup                                                   on this machine: containers, and all else
-    splitbrain cleanup --on ssh --machines root@10.0.0.1,root@10.0.0.2   on machines that exist
+    splitbrain cleanup                                                   on this machine and its Docker engine
+    splitbrain cleanup --on ssh --machines root@10.0.0.1,root@10.0.0.2   on remote machines
 
 Resources of live runs on this machine are left alone. A machine reached over SSH does not know whether it is in use, so
 cleaning it ends any run there.
@@ -50,7 +50,9 @@ def main(argv: Sequence[str]) -> int:
     """Remove leftovers and say what was removed; returns 0."""
     args = build_parser().parse_args(argv)
     kind = find_environment(args.on)
-    request = CleanupRequest(args.run, args.everything, args.images, arguments.given_options(args))
+    request = CleanupRequest(
+        run_id=args.run, everything=args.everything, images=args.images, options=arguments.given_options(args)
+    )
     if request.options and not kind.is_remote:
         raise UsageError(f"splitbrain cleanup: --on {args.on} cleans no other machines; for those, use --on ssh.")
     removed = 0
@@ -62,6 +64,10 @@ def main(argv: Sequence[str]) -> int:
             f"The run {run_id} was left alone: it is alive, or was started in another container or on another machine."
             f" To remove it: splitbrain cleanup --run {run_id} --everything\n"
         )
-    if not kind.is_remote:
-        sys.stdout.write(f"{removed} removed.\n" if removed or request.skipped else "Nothing was left behind.\n")
+    if kind.is_remote:
+        return 0
+    if removed or request.skipped:
+        sys.stdout.write(f"{removed} removed.\n")
+    else:
+        sys.stdout.write("Nothing was left behind.\n")
     return 0

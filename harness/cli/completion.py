@@ -43,11 +43,11 @@ def main(argv: Sequence[str]) -> int:
     )
     parser.add_argument("shell", choices=SHELLS, metavar="SHELL", help="bash, zsh or fish")
     args = parser.parse_args(argv)
-    whole = argparse.ArgumentParser(prog="splitbrain")
-    whole.add_argument("--version", action="store_true", help="print the version")
-    whole.add_argument("--completion", choices=SHELLS, help="print a script for completion")
-    _add_commands(whole, cli.COMMANDS, {name: cli.module_of(name) for name in cli.COMMANDS})
-    sys.stdout.write(shtab.complete(whole, shell=args.shell) + "\n")
+    root = argparse.ArgumentParser(prog="splitbrain")
+    root.add_argument("--version", action="store_true", help="print the version")
+    root.add_argument("--completion", choices=SHELLS, help="print a script for completion")
+    _add_commands(root, cli.COMMANDS, {name: cli.module_of(name) for name in cli.COMMANDS})
+    sys.stdout.write(shtab.complete(root, shell=args.shell) + "\n")
     return 0
 
 
@@ -56,12 +56,15 @@ def _add_commands(parent: argparse.ArgumentParser, summaries: Mapping[str, str],
     commands = parent.add_subparsers()
     for name, summary in summaries.items():
         module = import_module(modules[name])
-        own = module.build_parser() if hasattr(module, "build_parser") else argparse.ArgumentParser()
-        for action in own._actions:
+        parser = argparse.ArgumentParser()  # for a command such as `runs`, which has only subcommands
+        if hasattr(module, "build_parser"):
+            parser = module.build_parser()
+        for action in parser._actions:
             if action.type is Path:
                 action.complete = shtab.FILE  # type: ignore[union-attr]  # where shtab looks for it
             if action.dest in NAMES and not action.choices:
                 action.choices = registry.names(NAMES[action.dest])
-        parser = commands.add_parser(name, help=summary, parents=[own], add_help=False)
+        subparser = commands.add_parser(name, help=summary, parents=[parser], add_help=False)
         if hasattr(module, "module_of"):
-            _add_commands(parser, module.COMMANDS, {command: module.module_of(command) for command in module.COMMANDS})
+            submodules = {command: module.module_of(command) for command in module.COMMANDS}
+            _add_commands(subparser, module.COMMANDS, submodules)

@@ -15,24 +15,31 @@ if TYPE_CHECKING:
 FORMATS: Final = ("jsonl", "edn")
 
 
-def convert(source: Path, target: Path, form: str | None) -> int:
+def convert(source: Path, target: Path, file_format: str | None) -> int:
     """Write the target atomically, and return the number of events.
 
     Args:
         source: A history file, or a run directory.
         target: The file to write.
-        form: One of `FORMATS`; None to take it from the target's extension.
+        file_format: One of `FORMATS`; None to take it from the target's extension.
+
+    Raises:
+        UsageError: The format is unknown, or the target is not a regular file.
+        HistoryError: The source cannot be read or converted.
+        StoreError: The target cannot be written.
     """
     from splitbrain.harness.history.writer import write_edn, write_jsonl
 
-    form = form or target.suffix.removeprefix(".")
-    if form not in FORMATS:
-        raise UsageError(f"{target}: which form? Its ending is {form!r}; give --format, one of {', '.join(FORMATS)}.")
+    file_format = file_format or target.suffix.removeprefix(".")
+    if file_format not in FORMATS:
+        raise UsageError(
+            f"{target}: which form? Its ending is {file_format!r}; give --format, one of {', '.join(FORMATS)}."
+        )
     file = Path(os.path.realpath(target))  # write through a link instead of replacing it
     if os.path.lexists(file) and not file.is_file():
         raise UsageError(f"{target}: is not a regular file, so it cannot be replaced; name another target.")
     history = _read(source)
-    write = write_edn if form == "edn" else write_jsonl
+    write = write_edn if file_format == "edn" else write_jsonl
     temporary = file.with_name(f"{file.name}.{os.getpid()}.part")
     try:
         with temporary.open("wb") as stream:
@@ -49,7 +56,7 @@ def convert(source: Path, target: Path, form: str | None) -> int:
 
 
 def _read(source: Path) -> History:
-    """Read a history. What its folder asks for goes into the header."""
+    """Read a history. For a run folder of Jepsen, the test's settings go into the header."""
     from splitbrain.harness.history.foreign.jepsen_folder import read_folder
     from splitbrain.harness.history.reader import find_run_folder, read_history
     from splitbrain.harness.runs.foreign_runs import apply_folder

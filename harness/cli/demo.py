@@ -1,4 +1,4 @@
-"""`splitbrain demo`: show that splitbrain finds what there is to find, and nothing else."""
+"""`splitbrain demo`: show that splitbrain catches a broken system, and does not accuse a correct one."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ RUNS: Final[tuple[tuple[str, Outcome, str], ...]] = (
     ("quorum", "valid", "the leader is cut off again and again; a majority acknowledges"),
     ("async", "violation", "the same faults; the leader alone acknowledges, which must fail"),
 )
-"""The way of acknowledging a write, the outcome that it must have, and a heading."""
+"""For each run: its --replication, the outcome that it must have, and its heading."""
 
 
 def build_parser() -> Parser:
@@ -70,4 +70,5 @@ def main(argv: Sequence[str]) -> int:
 
 def module_of(command: str) -> str:
     """The name of the module that implements one of `COMMANDS`."""
-    return f"{__package__}.{'known_anomalies' if command == 'anomalies' else command}"
+    module = "known_anomalies" if command == "anomalies" else command
+    return f"{__package__}.{module}"

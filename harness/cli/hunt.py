@@ -30,6 +30,7 @@ from splitbrain.reports.terminal.hunt import format_summary, wrap
 from splitbrain.reports.terminal.report import print_verdict
 
 SINGLE_KINDS: Final = ("partition", "kill")
+"""The default kinds of faults for --single-faults."""
 REDUCED_MAX: Final = 3
 """How many rounds with findings are reduced. Each may take minutes."""
 _ONLY_FOR_RUN: Final = {
@@ -76,7 +77,7 @@ def main(argv: Sequence[str]) -> int:
     """Hunt; returns 1 for a finding, else 255 if a round failed, 2 if too few were decided, else 0."""
     parser = build_parser()
     args, rest = parser.parse_known_args(argv)
-    typed, fields = _parse_plan(rest, args, parser)
+    run_args, fields = _parse_plan(rest, args, parser)
     if args.executor is None:  # a namespace has no route to a scheduler; each worker enters its own
         enter_namespace(select(fields).plan.on)
     options = HuntOptions(
@@ -89,7 +90,7 @@ def main(argv: Sequence[str]) -> int:
         fields,
         options,
         shard=args.shard or WHOLE,
-        base_image=typed.base_image,
+        base_image=run_args.base_image,
         on_round=lambda ended: _print_round(ended, as_json=args.json, keeps_going=args.keep_going),
     )
     if args.executor is None:
@@ -102,13 +103,14 @@ def main(argv: Sequence[str]) -> int:
     if hunt.findings and result.is_complete and not args.no_shrink:
         _reduce_findings(hunt, result, args)
 
-    exit_code = 0 if hunt.size == 0 else EXIT_CODES[hunt.report.outcome]
+    has_rounds = hunt.size != 0  # a shard may get none
+    exit_code = EXIT_CODES[hunt.report.outcome] if has_rounds else 0
     if args.json:
         data = msgspec.to_builtins(hunt.report)
         data["interrupted"] = result.is_interrupted
         data["exit_code"] = result.final_exit_code(exit_code)
         arguments.print_json(data)
-    elif hunt.size != 0 and (hunt.report.rounds or result.error is None):
+    elif has_rounds and (hunt.report.rounds or result.error is None):
         sys.stdout.write(format_summary(hunt.report))
     return result.finish(exit_code)
 
@@ -116,18 +118,22 @@ def main(argv: Sequence[str]) -> int:
 def _parse_plan(
     words: Sequence[str], args: argparse.Namespace, parser: Parser
 ) -> tuple[argparse.Namespace, dict[str, Any]]:
-    base: dict[str, object] = {"nemesis": SINGLE_KINDS} if args.single_faults else {}
-    shard = [] if args.shard is None else ["--shard", str(args.shard)]  # shards must agree on their first seed
-    typed, fields = plan_arguments.parse_fields([*words, *shard], base, caller=parser)
-    has_default_kinds = args.single_faults and typed.nemesis is None and fields.get("nemesis") == SINGLE_KINDS
+    """Parse the words that the hunt's parser left over. Return them as arguments of `run`, and as a plan's fields."""
+    base: dict[str, object] = {}
+    if args.single_faults:
+        base["nemesis"] = SINGLE_KINDS
+    if args.shard is not None:
+        words = [*words, "--shard", str(args.shard)]  # shards must agree on their first seed
+    run_args, fields = plan_arguments.parse_fields(words, base, caller=parser)
+    has_default_kinds = args.single_faults and run_args.nemesis is None and fields.get("nemesis") == SINGLE_KINDS
     if fields.get("nodes") == 1 and has_default_kinds:
-        fields["nemesis"] = ("kill",)
+        fields["nemesis"] = ("kill",)  # a single node cannot be partitioned
     for name, advice in _ONLY_FOR_RUN.items():
-        if getattr(typed, name):
+        if getattr(run_args, name):
             raise UsageError(f"splitbrain hunt does not take --{name}: {advice}.")
     if args.round_time is not None:
         fields["time_limit_s"] = args.round_time
-    return typed, fields
+    return run_args, fields
 
 
 def _print_round(ended: FinishedRound, *, as_json: bool, keeps_going: bool) -> None:

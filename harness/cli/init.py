@@ -60,7 +60,7 @@ def main(argv: Sequence[str]) -> int:
     """
     args = build_parser().parse_args(argv)
     name = args.name
-    module = f"{args.name.replace('-', '_')}_system"
+    module = name.replace("-", "_") + "_system"
     if not re.fullmatch(r"[a-z][a-z0-9]*(-[a-z0-9]+)*", name):
         raise UsageError(f"A product cannot be called {name!r}. Use small letters, digits and single hyphens.")
     if name in registry.names("systems"):
@@ -68,7 +68,7 @@ def main(argv: Sequence[str]) -> int:
     folder: Path = args.folder or Path(name)
     try:
         folder.mkdir(parents=True)
-        (folder / f"{module}.py").write_text(_render_skeleton(name), encoding="utf-8")
+        (folder / f"{module}.py").write_text(_render_skeleton(name, module), encoding="utf-8")
         (folder / "pyproject.toml").write_text(METADATA.format(name=name, module=module), encoding="utf-8")
     except FileExistsError as error:
         raise UsageError(f"{folder} exists. Remove it, or name another place with --folder.") from error
@@ -80,13 +80,16 @@ def main(argv: Sequence[str]) -> int:
 
 def _quote(path: Path) -> str:
     """A path as it is typed. Without ./ in front, pip would take a folder for the name of a package on PyPI."""
-    return shlex.quote(str(path) if path.is_absolute() else f"./{path}")
+    if path.is_absolute():
+        return shlex.quote(str(path))
+    return shlex.quote(f"./{path}")
 
 
-def _render_skeleton(name: str) -> str:
+def _render_skeleton(name: str, module: str) -> str:
     """The skeleton's source under another name."""
     from splitbrain.system_under_test import skeleton
 
     source = Path(skeleton.__file__).read_text(encoding="utf-8")
-    source = re.sub(r"run (--system )?skeleton", f"run ./{name.replace('-', '_')}_system.py", source)
-    return source.replace("Skeleton", name.title().replace("-", "")).replace("skeleton", name)
+    source = re.sub(r"run (--system )?skeleton", f"run ./{module}.py", source)
+    class_name = name.title().replace("-", "")
+    return source.replace("Skeleton", class_name).replace("skeleton", name)

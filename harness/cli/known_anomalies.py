@@ -81,18 +81,18 @@ def main(argv: Sequence[str]) -> int:
         all_results = []
         for entry in entries:  # always in the same order, so two commands cannot wait for each other
             if not args.fresh:
-                read_trials(store, entry)  # a store that cannot be read is better explained by this than by its lock
+                read_trials(store, entry)  # if the store cannot be read, this gives a clearer error than the lock
             locks.enter_context(locked(store, entry))
             if args.fresh:
                 write_trials(store, Results(entry))
             all_results.append(Results(entry, args.controls, read_trials(store, entry)))
-        result = _complete(all_results, store, args)
+        result = _run_missing(all_results, store, args)
     _print(summarize(all_results))
-    return result.finish(_exit_code(all_results))
+    return result.finish(_find_exit_code(all_results))
 
 
-def _complete(all_results: Sequence[Results], store: Path, args: argparse.Namespace) -> CampaignResult:
-    """Make the missing runs, and print each anomaly as soon as it needs no other."""
+def _run_missing(all_results: Sequence[Results], store: Path, args: argparse.Namespace) -> CampaignResult:
+    """Make the missing runs, and print each anomaly as soon as its runs are complete."""
     plans: dict[str, Plan] = {}
     unfinished = []
     for results in all_results:
@@ -117,7 +117,7 @@ def _complete(all_results: Sequence[Results], store: Path, args: argparse.Namesp
 
 
 def plan_command(command: str, *, is_run_here: bool) -> Plan:
-    """The plan of some arguments of `splitbrain run`. If it is to run on this machine, that must be possible now."""
+    """Resolve the arguments of a `splitbrain run`. With `is_run_here`, also check that this machine can run them."""
     _, test = plan_arguments.parse(shlex.split(command))
     if is_run_here:
         require_available(test)
@@ -144,9 +144,11 @@ def _print(line: str) -> None:
     sys.stdout.flush()
 
 
-def _exit_code(all_results: list[Results]) -> int:
+def _find_exit_code(all_results: list[Results]) -> int:
     if any(results.is_control_broken for results in all_results):
         return 1
     if any(results.next_run() for results in all_results):  # only a failure leaves runs undone
         return InfrastructureError.exit_code
-    return 0 if all(results.is_found and results.is_control_valid for results in all_results) else 2
+    if all(results.is_found and results.is_control_valid for results in all_results):
+        return 0
+    return 2

@@ -12,7 +12,7 @@ from splitbrain.harness.base.output import one_line
 from splitbrain.harness.interfaces.arguments import Parser
 from splitbrain.harness.interfaces.fail_over import find_fail_over
 
-THINGS: Final = ("systems", "workloads", "faults", "checkers", "models", "environments")
+GROUPS: Final = ("systems", "workloads", "faults", "checkers", "models", "environments")
 
 
 def build_parser() -> Parser:
@@ -22,7 +22,7 @@ def build_parser() -> Parser:
         description="List what is installed, with one line about each.",
         epilog="`splitbrain list mysql` lists the versions and workloads of one system.",
     )
-    parser.add_argument("what", choices=THINGS, nargs="?", help="(default: the systems)")
+    parser.add_argument("what", choices=GROUPS, nargs="?", help="(default: the systems)")
     return parser
 
 
@@ -37,12 +37,17 @@ def main(argv: Sequence[str]) -> int:
     group = args.what or "systems"
     names = registry.names(group)
     width = max(map(len, names), default=0)
+
+    def print_row(label: str, text: str) -> None:
+        row = f"{label:<{width}}  {text}"
+        sys.stdout.write(one_line(row.rstrip()) + "\n")
+
     for name in names:
-        sys.stdout.write(one_line(f"{name:<{width}}  {_summary(group, name)}".rstrip()) + "\n")
+        print_row(name, _summarize(group, name))
         if group == "checkers":
-            sys.stdout.write(one_line(f"{'':<{width}}  {_describe_role_and_cost(name)}".rstrip()) + "\n")
+            print_row("", _describe_role_and_cost(name))
     if args.what is None:
-        sys.stdout.write(f"\nAlso: splitbrain list {'|'.join(THINGS[1:])}\n")
+        sys.stdout.write(f"\nAlso: splitbrain list {'|'.join(GROUPS[1:])}\n")
     return 0
 
 
@@ -88,7 +93,7 @@ def _describe_role_and_cost(checker: str) -> str:
     return "; ".join(f"{fact}: {row[fact]}" for fact in ("role", "cost", "source") if row[fact])
 
 
-def _summary(group: str, name: str) -> str:
+def _summarize(group: str, name: str) -> str:
     """Return a plug-in's summary, or its import error, so that a broken plug-in does not hide the others."""
     try:
         return registry.summary(registry.load(group, name))

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import argparse
 import shlex
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -67,8 +68,8 @@ def main(argv: Sequence[str]) -> int:
         time_limit=args.time_limit,
         shard=args.shard or WHOLE,
     )
-    campaign = MatrixCampaign(options, _command(parser, args))
-    # Refuse an environment that the system cannot run in once, and not in every row.
+    campaign = MatrixCampaign(options, _format_command(parser, args))
+    # If the system cannot run in this environment, say so once instead of in every row.
     test = resolve({"system": args.system, "on": campaign.on, "nemesis": ()})
     if args.dry:
         _print_table(campaign.table, None, 0, as_json=args.json)
@@ -91,20 +92,26 @@ def main(argv: Sequence[str]) -> int:
 
 def _print_table(table: MatrixTable, folder: Path | None, exit_code: int, *, as_json: bool) -> None:
     if as_json:
-        facts = {"counts": table.counts(), "exit_code": exit_code, "path": str(folder) if folder else None}
-        arguments.print_json(msgspec.to_builtins(table) | facts)
+        data = msgspec.to_builtins(table)
+        data["counts"] = table.counts()
+        data["exit_code"] = exit_code
+        data["path"] = str(folder) if folder else None
+        arguments.print_json(data)
         return
     from splitbrain.reports.terminal.matrix import print_table
 
     print_table(table, folder)
 
 
-def _command(parser: Parser, args: Any) -> str:
+def _format_command(parser: Parser, args: argparse.Namespace) -> str:
     """The command with all options that are not at their defaults."""
     words = ["splitbrain", "run", args.system, "--matrix"]
     for name in ("on", "rows", "only", "runs", "seed", "time_limit", "shard"):
-        if (value := getattr(args, name)) != parser.get_default(name):
-            words += [arguments.flag(name), f"{value:g}" if isinstance(value, float) else str(value)]
+        value = getattr(args, name)
+        if value == parser.get_default(name):
+            continue
+        text = f"{value:g}" if isinstance(value, float) else str(value)
+        words += [arguments.flag(name), text]
     return shlex.join(words)
 
 

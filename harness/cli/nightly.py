@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
@@ -30,8 +31,17 @@ _ONLY_FOR_RUN: Final = ("plan", "dry", "twice", "json", "base_image", "runs", "m
 """Arguments of `splitbrain run` that a night cannot honour."""
 
 
+@dataclass(frozen=True)
+class _NightPart:
+    """One campaign of a night: its runs, or a hunt. `plans` and `jobs` are for `open_workers`."""
+
+    campaign: Campaign
+    plans: list[Plan]
+    jobs: int | None
+
+
 def build_parser() -> Parser:
-    """The parser of `splitbrain nightly`; what it does not know is for every plan, as in `splitbrain run`."""
+    """The parser of `splitbrain nightly`. Any other option is one of `splitbrain run`, and applies to every plan."""
     parser = Parser(
         prog="splitbrain nightly",
         usage="splitbrain nightly FILE [OPTIONS] [options of splitbrain run]",
@@ -53,43 +63,49 @@ def main(argv: Sequence[str]) -> int:
     night = nightly.read_night(args.file)
     seed = nightly.first_seed(clock.utc_now().date())
     configurations = parse_configurations(night, args.file.parent, rest, seed)
-    hunted = []
-    for hunt in night.hunts:
-        hunted += parse_configurations(nightly.Night((hunt.plan,), plan=night.plan), args.file.parent, rest, seed)
-    environments = {select(fields).plan.on for fields in [*configurations, *hunted]}
+    hunt_configurations = []
+    for hunt_options in night.hunts:
+        only_this_hunt = nightly.Night((hunt_options.plan,), plan=night.plan)
+        hunt_configurations += parse_configurations(only_this_hunt, args.file.parent, rest, seed)
+    environments = {select(fields).plan.on for fields in [*configurations, *hunt_configurations]}
     if len(environments) == 1 and args.executor is None:
         enter_namespace(*environments)
     # Mistakes are refused now, not hours into the night.
     shard = args.shard or WHOLE
     plans = [reopen(resolve(fields).plan, fields["options"]) for fields in configurations]
-    hunts = [Hunt(fields, options, shard=shard) for fields, options in zip(hunted, night.hunts, strict=True)]
+    hunts = [
+        Hunt(fields, options, shard=shard) for fields, options in zip(hunt_configurations, night.hunts, strict=True)
+    ]
 
     runs = nightly.NightCampaign(plans, night.runs, shard, args.store, hunts)
-    parts: list[tuple[Campaign, list[Plan], int | None]] = [(runs, plans, args.jobs)] if plans else []
-    parts += [(hunt, [hunt.swarm.plan], args.jobs or hunt.choose_jobs(args.executor)) for hunt in hunts]
+    parts = []
+    if plans:
+        parts.append(_NightPart(campaign=runs, plans=plans, jobs=args.jobs))
+    for hunt in hunts:
+        jobs = args.jobs or hunt.choose_jobs(args.executor)
+        parts.append(_NightPart(campaign=hunt, plans=[hunt.swarm.plan], jobs=jobs))
     results = _run_parts(parts, args)
     last = results[-1]
     if not any(result.total.runs for result in results) or last.error is not None:
         return last.finish()
 
     made = [folder for result in results for folder in result.made]
-    receipts = [campaign.receipt_folder.name_in_store for campaign, _, _ in parts if campaign.receipt_folder]
+    receipts = [part.campaign.receipt_folder.name_in_store for part in parts if part.campaign.receipt_folder]
     gaps = find_gaps(NightEvidence([read_job(args.store, [*receipts, *made])], is_one_shard=True))
     kept = [Run(args.store / folder) for folder in made]
     return last.finish(night_summary.finish_night(runs.night, kept, gaps, args))
 
 
-def _run_parts(
-    parts: Sequence[tuple[Campaign, list[Plan], int | None]], args: argparse.Namespace
-) -> list[CampaignResult]:
-    """Run campaigns one after another, each with its plans and its number of jobs, until one ends early."""
+def _run_parts(parts: Sequence[_NightPart], args: argparse.Namespace) -> list[CampaignResult]:
+    """Run the campaigns one after another, until one ends early."""
     results: list[CampaignResult] = []
-    for campaign, plans, jobs in parts:
-        with open_workers(jobs, args.executor, plans) as workers:
-            if not results:  # a night that is killed must miss the parts that had not begun
-                for later, _, _ in parts[1:]:
-                    announce(later, args.store)
-            results.append(run_campaign(campaign, workers, args.store))
+    for part in parts:
+        with open_workers(part.jobs, args.executor, part.plans) as workers:
+            if not results:
+                # Write the receipts of the later parts now. If the night is killed, they then count as missing.
+                for later in parts[1:]:
+                    announce(later.campaign, args.store)
+            results.append(run_campaign(part.campaign, workers, args.store))
         if not results[-1].is_complete:
             break
     return results
@@ -99,8 +115,7 @@ def parse_configurations(night: nightly.Night, folder: Path, words: Sequence[str
     """The fields of each configuration under each set of faults, for `resolve`.
 
     Args:
-        night: The parsed file.
-        folder: Where that file is. A system's file is named from there.
+        folder: Where the night's file is. The path of a system's file is relative to it.
         words: Further options of `splitbrain run`, for all configurations.
         seed: The first seed, unless a configuration or `words` sets one.
 

@@ -46,25 +46,21 @@ def parse_fields(
 
     Raises:
         UsageError, PlanError: An argument or the plan file is wrong.
-        SystemExit: The help was asked for, and is printed.
+        HelpShown: The user asked for the help, which is printed.
     """
     subject = find_subject(argv)
     if subject.scenarios:
         raise UsageError(f"{subject.scenarios[0]} is no plan. If it is a scenario, only `splitbrain run` plays it.")
     fields = _read_subject(subject, base or {})
 
+    # Step 1: the options that decide which other options exist.
     command = "splitbrain run" if caller is None else caller.prog
-    first = arguments.Parser(prog=command, add_help=False)
-    first.add_argument("--workload", "-w")
-    for flag in ("--on", "--client", "--server", "--level"):
-        first.add_argument(flag)
-    first.add_argument("--promises", type=arguments.names)
-    first.add_argument("--service", action="append")
-    early, _ = first.parse_known_args(subject.options)
+    early = _parse_early_options(command, subject.options)
     names = _find_typed(early, ("workload", "on", "level", "promises"))
     commands = _find_typed(early, ("client", "server"))
     selection = select(merge_fields(fields, {**names, "options": commands}))
 
+    # Step 2: all options.
     defaults = select({**fields, "system": selection.plan.system}).plan
     parser = run_options.build_parser(selection, defaults)
     if "--help-all" in subject.options:
@@ -74,18 +70,12 @@ def parse_fields(
         run_options.print_short_help(parser, selection)
         parser.exit()
     parser.prog = command
-    parser.other_flags = [] if caller is None else caller.list_flags()
+    if caller is not None:
+        parser.other_flags = caller.list_flags()
     args = parser.parse_args(subject.options)
     args.plan = subject.plan
 
-    typed = _find_typed(args, FLAGS)
-    typed["options"] = arguments.given_options(args)
-    if early.service and "service" in typed["options"]:
-        # `--service a --service b` means both, not only the last.
-        typed["options"]["service"] = ",".join(early.service)
-    bounds = _find_typed(args, [f"threshold:{name}" for name in THRESHOLDS])
-    typed["thresholds"] = {name.removeprefix("threshold:"): bound for name, bound in bounds.items()}
-    fields = merge_fields(fields, typed)
+    fields = merge_fields(fields, _collect_typed_fields(args, early.service))
     _require_utf8(fields)
     if "seed" not in fields:
         fields["seed"] = _choose_seed(is_shard=args.shard is not None)
@@ -94,12 +84,38 @@ def parse_fields(
 
 def hint_at_time_limit(args: argparse.Namespace, plan: Plan) -> None:
     """Tell a user who seems to take --duration for the length of the run."""
-    if args.duration_s is None or (plan.nemesis and plan.duration_s < plan.time_limit_s):
+    if args.duration_s is None:
+        return
+    if plan.nemesis and plan.duration_s < plan.time_limit_s:  # it makes sense as the length of a fault
         return
     sys.stderr.write(
         f"hint: --duration is the length of one fault ({plan.duration_s:g} s);"
         f" --time-limit is the length of the run ({plan.time_limit_s:g} s).\n"
     )
+
+
+def _parse_early_options(command: str, words: Sequence[str]) -> argparse.Namespace:
+    """Parse the options that select the system, the workload and the environment. Ignore all others."""
+    parser = arguments.Parser(prog=command, add_help=False)
+    parser.add_argument("--workload", "-w")
+    for flag in ("--on", "--client", "--server", "--level"):
+        parser.add_argument(flag)
+    parser.add_argument("--promises", type=arguments.names)
+    parser.add_argument("--service", action="append")
+    early, _ = parser.parse_known_args(words)
+    return early
+
+
+def _collect_typed_fields(args: argparse.Namespace, services: Sequence[str] | None) -> dict[str, Any]:
+    """The fields of the plan that the user typed. `services` has the value of each --service."""
+    typed = _find_typed(args, FLAGS)
+    typed["options"] = arguments.given_options(args)
+    if services and "service" in typed["options"]:
+        # `--service a --service b` means both, not only the last.
+        typed["options"]["service"] = ",".join(services)
+    bounds = _find_typed(args, [f"threshold:{name}" for name in THRESHOLDS])
+    typed["thresholds"] = {name.removeprefix("threshold:"): bound for name, bound in bounds.items()}
+    return typed
 
 
 def _read_subject(subject: Subject, base: Fields) -> dict[str, Any]:

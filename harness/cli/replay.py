@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from splitbrain.harness.archive.store import default_store, open_run
 from splitbrain.harness.base.errors import UsageError
@@ -32,33 +32,43 @@ def build_parser() -> Parser:
 def main(argv: Sequence[str]) -> int:
     """Replay; returns 0 if the run was identical, else 255."""
     args = build_parser().parse_args(argv)
-    if args.trace and args.trace[0] not in ("text", "chrome"):
-        raise UsageError(f"The form of --trace must be text or chrome, not {args.trace[0]!r}.")
+    trace_format, trace_file = args.trace or (None, "")
+    if trace_format not in (None, "text", "chrome"):
+        raise UsageError(f"The form of --trace must be text or chrome, not {trace_format!r}.")
     path = args.run or find_latest(args.store or default_store())
     run = open_run(find_run(path))
-    facts, trace = replay(run, args.trace[0] if args.trace else None)
-    if args.trace:
-        file = args.trace[1]
+    facts, trace = replay(run, trace_format)
+    if trace_format is not None:
         try:
-            Path(file).write_bytes(trace)
+            Path(trace_file).write_bytes(trace)
         except OSError as error:
-            raise UsageError(f"{file}: the trace cannot be written: {error.strerror}.") from error
-        facts["trace"] = file
+            raise UsageError(f"{trace_file}: the trace cannot be written: {error.strerror}.") from error
+        facts["trace"] = trace_file
     if args.json:
         arguments.print_json(facts)
-        return 0 if facts["same"] else 255
-    lines = [f"{facts['outcome']}: {'the same run again' if facts['same'] else 'NOT the same run'}"]
+    else:
+        _print_comparison(facts)
+    return 0 if facts["same"] else 255
+
+
+def _print_comparison(facts: Mapping[str, Any]) -> None:
+    """Print whether the run was the same, and each digest of the replay beside the stored one."""
+    conclusion = "the same run again" if facts["same"] else "NOT the same run"
+    lines = [f"{facts['outcome']}: {conclusion}"]
     for name, digests in facts["digests"].items():
         stored = digests["stored"]
         again = digests["again"]
-        sign = "?" if not stored else "=" if stored == again else "≠"
-        lines.append(f"  {sign} {name:<8} {again}" + ("" if sign == "=" else f"  stored: {stored or '-'}"))
+        if not stored:
+            lines.append(f"  ? {name:<8} {again}  stored: -")
+        elif stored == again:
+            lines.append(f"  = {name:<8} {again}")
+        else:
+            lines.append(f"  ≠ {name:<8} {again}  stored: {stored}")
     if facts["first_difference"]:
         lines.append(f"  {facts['first_difference']}")
-    if args.trace:
+    if "trace" in facts:
         lines.append(f"  trace    {facts['trace']}")
     sys.stdout.write("\n".join(lines) + "\n")
-    return 0 if facts["same"] else 255
 
 
 _EXAMPLES: Final = """examples:

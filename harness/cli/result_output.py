@@ -19,14 +19,13 @@ def print_result(run: Run | None, result: Result, story: Story, *, as_json: bool
 
     Args:
         run: None for a history file.
-        result: The verdicts of all checkers.
-        story: The explanation of the result.
-        as_json: Whether to print one JSON document instead of text.
         details: Whether the text includes every checker's summary.
     """
     if as_json:
         data = msgspec.json.decode(result.to_json())
-        print_json({**data, "run": str(run.path) if run else None, "story": msgspec.to_builtins(story)})
+        data["run"] = str(run.path) if run else None
+        data["story"] = msgspec.to_builtins(story)
+        print_json(data)
         return
     from splitbrain.reports.terminal.report import print_verdict
 

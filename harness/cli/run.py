@@ -1,4 +1,7 @@
-"""`splitbrain run`: run a test."""
+"""`splitbrain run`: run a test once, or hand over to the module for many seeds, a matrix or scenarios.
+
+Most imports are inside functions, so that `--help` and `--dry` do not wait for the controller and the reports.
+"""
 
 from __future__ import annotations
 
@@ -72,7 +75,7 @@ def _run_matrix(subject: Subject) -> int:
         raise UsageError(f"--matrix takes its plans from the system's table of promises: leave out {file}.")
     from splitbrain.harness.cli import matrix
 
-    options = [word for word in _with_one_help(subject.options) if word != "--matrix"]
+    options = [word for word in _replace_help_all(subject.options) if word != "--matrix"]
     return matrix.main([subject.system or Plan().system, *options])
 
 
@@ -81,16 +84,19 @@ def _run_scenarios(subject: Subject) -> int:
         raise UsageError(f"A scenario is its own plan: run {subject.plan} and {subject.scenarios[0]} separately.")
     from splitbrain.harness.cli import scenario
 
-    system = ["--system", subject.system] if subject.system else []
-    return scenario.main([*map(str, subject.scenarios), *system, *_with_one_help(subject.options)])
+    words = [str(file) for file in subject.scenarios]
+    if subject.system:
+        words += ["--system", subject.system]
+    return scenario.main([*words, *_replace_help_all(subject.options)])
 
 
-def _with_one_help(options: Sequence[str]) -> list[str]:
-    """--matrix and scenarios have so few options that their --help shows all."""
+def _replace_help_all(options: Sequence[str]) -> list[str]:
+    """Turn --help-all into --help: --matrix and scenarios have so few options that their --help shows all."""
     return ["--help" if word == "--help-all" else word for word in options]
 
 
 def _check_combination(args: argparse.Namespace, test: Test) -> None:
+    """Refuse options that contradict each other, or that would have no effect."""
     if args.twice and not test.environment.is_simulated:
         raise PlanError("--twice needs the simulation, since other runs are never identical: add --on sim.")
     if args.twice and args.runs is not None:
@@ -101,7 +107,8 @@ def _check_combination(args: argparse.Namespace, test: Test) -> None:
 
 
 def _require_writable(store: Path) -> None:
-    """Refuse a store that cannot be made, without making it."""
+    """Refuse a store that cannot be created, without creating it."""
+    # Try the store itself, or else the nearest folder above it that exists.
     existing = next(folder for folder in (store, *store.absolute().parents) if os.path.lexists(folder))
     try:
         tempfile.TemporaryFile(dir=existing).close()
@@ -143,6 +150,7 @@ def _run_and_keep(test: Test, store: Path, *, quiet: bool, twice: bool) -> KeptR
                 observer.on_phase(name)
 
         try:
+            # To say where two runs first differ, both must record every step.
             finished = execute(test, folder, observers, record="everything" if twice else "messages")
         except RunInterrupted as interruption:
             finished = interruption.finished

@@ -60,7 +60,7 @@ def build_parser(selection: Selection, defaults: Plan) -> Parser:
     Raises:
         PlanError: One of those three has an option with the name of one of ours.
     """
-    parser = Parser(prog="splitbrain run", usage=USAGE, description=EXAMPLES, epilog=_list_names(), add_help=False)
+    parser = Parser(prog="splitbrain run", usage=USAGE, description=EXAMPLES, epilog=_format_epilog(), add_help=False)
     parser.advise = lambda option: _advise_on_option(option, selection)
     parser.add_argument("-h", "--help", action="store_true", help="show the common options")
     parser.add_argument("--help-all", action="store_true", help="show all options")
@@ -75,7 +75,7 @@ def build_parser(selection: Selection, defaults: Plan) -> Parser:
         (f"the environment {selection.plan.on}", selection.environment_options),
     ):
         try:
-            arguments.add_options(parser, f"options of {owner}", _with_defaults(options, defaults))
+            arguments.add_options(parser, f"options of {owner}", _apply_defaults(options, defaults))
         except argparse.ArgumentError as error:
             raise PlanError(f"The option {error.argument_name} of {owner} is taken: give it another name.") from error
     _add_own_server(parser)
@@ -120,7 +120,7 @@ def _add_load(parser: Parser, defaults: Plan) -> None:
 
 
 def _add_faults(parser: Parser, defaults: Plan, *, has_episodes: bool) -> None:
-    kinds = "aimed episodes" if has_episodes else format_value(defaults.nemesis)
+    default_kinds = "aimed episodes" if has_episodes else format_value(defaults.nemesis)
     fail_over = find_fail_over(defaults.system)
     others = f"{fail_over} to change the leader, or none" if fail_over else "or none"
     group = parser.add_argument_group("faults")
@@ -130,7 +130,7 @@ def _add_faults(parser: Parser, defaults: Plan, *, has_episodes: bool) -> None:
         "--faults",
         type=arguments.names,
         metavar="KINDS",
-        help=f"what to inject (default: {kinds}), {others}; see `splitbrain list faults`",
+        help=f"what to inject (default: {default_kinds}), {others}; see `splitbrain list faults`",
     )
     add("--target", metavar="NODES", help=f"such as leader, n1,n2 or leader:PROGRAM (default: {defaults.target})")
     _add_time(group, "--interval", "interval_s", "average pause between faults", defaults)
@@ -160,11 +160,15 @@ def _add_guarantees(parser: Parser, defaults: Plan) -> None:
         help="comma-separated checkers to use instead of the workload's; `splitbrain check --list` names them",
     )
     for name, (option, meaning) in THRESHOLDS.items():
-        is_share = name == "success_share_min"
+        parse = arguments.seconds
+        metavar = "TIME"
+        if name == "success_share_min":
+            parse = arguments.share
+            metavar = "SHARE"
         group.add_argument(
             option,
-            type=arguments.share if is_share else arguments.seconds,
-            metavar="SHARE" if is_share else "TIME",
+            type=parse,
+            metavar=metavar,
             dest=f"threshold:{name}",
             help=f"{meaning} (default: {getattr(defaults.thresholds, name) or 'any'})",
         )
@@ -200,18 +204,20 @@ def _add_time(group: argparse._ArgumentGroup, option: str, field: str, meaning: 
     )
 
 
-def _with_defaults(options: Sequence[Option], defaults: Plan) -> list[Option]:
+def _apply_defaults(options: Sequence[Option], defaults: Plan) -> list[Option]:
     """The options, each with the default that a system or a plan file gives it."""
-    changed = []
+    updated = []
     for option in options:
         value = defaults.options.get(option.name)
-        is_changed = type(value) is type(option.default)
-        changed.append(msgspec.structs.replace(option, default=value) if is_changed else option)
-    return changed
+        if type(value) is type(option.default):  # not if it is missing, or has a type that `resolve` will refuse
+            updated.append(msgspec.structs.replace(option, default=value))
+        else:
+            updated.append(option)
+    return updated
 
 
 def _add_own_server(parser: Parser) -> None:
-    """With any other system, the options of the user's own server appear in the help, and say how to use them."""
+    """Add the options of the system `own` if another system is chosen: the help lists them, but they are refused."""
     group = parser.add_argument_group("your own server, in any language (docs/how-to/test-your-system.md)")
     for option in (CLIENT, *OwnServer.options):
         if parser.find_option(flag(option.name)) is None:
@@ -225,7 +231,7 @@ class _NeedsOwnServer(argparse.Action):
 
 
 def _advise_on_option(option: str, selection: Selection) -> str:
-    """Say whose option it is, if another environment, workload or system has it; "" for any other."""
+    """For an unknown option, say which other environment, workload or system has it; "" if none does."""
     name = option.removeprefix("--").replace("-", "_")
     if option != flag(name):
         return ""
@@ -250,15 +256,15 @@ def _find_plugins_with(group: str, option: str) -> list[str]:
     for name in registry.names(group):
         try:
             plugin = registry.load(group, name)
-        except PlanError:  # its driver is not installed, for one
+        except PlanError:  # for example, its driver is not installed
             continue
-        if any(each.name == option for each in getattr(plugin, "options", ())):
+        if any(declared.name == option for declared in getattr(plugin, "options", ())):
             names.append(name)
     return names
 
 
-def _list_names() -> str:
-    """The end of --help-all."""
+def _format_epilog() -> str:
+    """The end of --help-all: the names of faults and targets."""
     paragraphs = (
         f"kinds of faults: {', '.join(registry.names('faults'))}",
         f"targets: {', '.join(targets.NAMED)}, or names: n1,n2",
@@ -279,36 +285,39 @@ def print_short_help(parser: Parser, selection: Selection) -> None:
         for option in options:
             lines += _format_option(parser, option, is_own=isinstance(selection.system, OwnServer))
 
-    end = [""]
+    footer = [""]
     if selection.environment_options:
         names = ", ".join(flag(option.name) for option in selection.environment_options)
-        end += textwrap.wrap(f"options of {selection.plan.on}: {names}", WIDTH, break_on_hyphens=False, max_lines=2)
-    end.append("--help-all shows all options, such as --store.")
+        footer += textwrap.wrap(f"options of {selection.plan.on}: {names}", WIDTH, break_on_hyphens=False, max_lines=2)
+    footer.append("--help-all shows all options, such as --store.")
 
-    own = [flag(option.name) for option in selection.system_options]
-    own = [option for option in own if option not in COMMON["what to test"]]
-    if own:
+    system_flags = [flag(option.name) for option in selection.system_options]
+    system_flags = [option for option in system_flags if option not in COMMON["what to test"]]
+    if system_flags:
         lines += ["", f"options of {system_files.short_name(selection.plan.system)}:"]
-    for position, option in enumerate(own):
+    for position, option in enumerate(system_flags):
         rows = _format_option(parser, option)
+        remaining = system_flags[position:]
+        is_full = len(lines) + len(rows) + len(footer) >= HELP_LINES
         # A few lines more are better than hiding the last two options.
-        if len(lines) + len(rows) + len(end) >= HELP_LINES and len(own) - position > 2:
-            rest = f"and {len(own) - position} more: {', '.join(own[position:])}"
+        if is_full and len(remaining) > 2:
+            rest = f"and {len(remaining)} more: {', '.join(remaining)}"
             lines += textwrap.wrap(rest, WIDTH, initial_indent="  ", break_on_hyphens=False, max_lines=1)
             break
         lines += rows
-    sys.stdout.write("\n".join([*lines, *end]) + "\n")
+    sys.stdout.write("\n".join([*lines, *footer]) + "\n")
 
 
 def _format_option(parser: Parser, option: str, *, is_own: bool = False) -> list[str]:
-    """The lines of one option. `is_own` says that this is `run own --help`, to which the others refer."""
+    """The lines of one option. `is_own` is true for `run own --help`, which explains --server in full."""
     action = parser.find_option(option)
     assert action is not None, option
     label = ", ".join(action.option_strings)
     text = (action.help or "").replace("%%", "%")
-    if option in _COMMANDS:
+    if option in _OWN_SERVER_HELP:
         label += " CMD"
-        text = text if is_own else _COMMANDS[option]
+        if not is_own:
+            text = _OWN_SERVER_HELP[option]
     elif action.choices and len(f"  {label} {'|'.join(action.choices)}") > WIDTH:
         label += " VALUE"
         text = f"{', '.join(action.choices)}: {text}"
@@ -316,7 +325,7 @@ def _format_option(parser: Parser, option: str, *, is_own: bool = False) -> list
         label += f" {'|'.join(action.choices)}"
     elif action.metavar:
         label += f" {action.metavar}"
-    # No line ends between "default:" and its value.
+    # Keep "(default: …)" on one line: its spaces are NUL characters while the text is wrapped.
     meaning, opening, default = text.partition("(default: ")
     value, closing, rest = default.partition(")")
     text = meaning + f"{opening}{value}{closing}".replace(" ", "\0") + rest
@@ -325,7 +334,7 @@ def _format_option(parser: Parser, option: str, *, is_own: bool = False) -> list
     return [row.replace("\0", " ") for row in rows]
 
 
-_COMMANDS: Final = {
+_OWN_SERVER_HELP: Final = {
     "--server": "starts a node of your own server; see `run own --help`. Fills in {node} {host} {port} {peers} {data}",
     "--client": "your client, in any language (docs/how-to/test-your-system.md)",
 }

@@ -57,14 +57,17 @@ def run_seeds(plan: Plan, runs: int, args: argparse.Namespace) -> int:
     elif total.runs:
         sys.stdout.write(f"\n{total.describe()}\n")
     if args.keep:
-        overview.prune(store, args.keep, find_marks(args.plan), [Run(Path(each["run"])) for each in made])
+        new_runs = [Run(Path(row["run"])) for row in made]
+        overview.prune(store, args.keep, find_marks(args.plan), new_runs)
         overview.refresh(store, after_batch=True)
     return result.finish()
 
 
 def _print_run(seed: int, result: CaseResult[None], run: Run) -> None:
     sys.stdout.write(f"seed {seed:<8} {result.outcome:<14} {one_line(str(run.path))}\n")
-    story = read_story(run) if result.outcome == "violation" else None
-    if detail := story.headline if story else result.reason:
+    detail = result.reason
+    if result.outcome == "violation" and (story := read_story(run)):
+        detail = story.headline
+    if detail:
         sys.stdout.write(f"{'':14}{one_line(detail)}\n")
     sys.stdout.flush()

@@ -63,7 +63,7 @@ def main(argv: Sequence[str]) -> int:
 
     def on_played(case: ScenarioCase, result: CaseResult[Played]) -> None:
         assert result.run is not None, "every run is kept"
-        played = result.facts or _unplayed(case, result)
+        played = result.facts or _describe_unplayed(case, result)
         description = {
             "file": case.name,
             "as_told": played.exit_code == 0,
@@ -79,15 +79,16 @@ def main(argv: Sequence[str]) -> int:
     if args.json:
         arguments.print_json(descriptions)
     elif result.total.runs > 1:
-        as_told = sum(description["as_told"] for description in descriptions)
-        sys.stdout.write(f"{as_told} of {result.total.runs} scenarios went as written.\n")
+        as_written = sum(description["as_told"] for description in descriptions)
+        sys.stdout.write(f"{as_written} of {result.total.runs} scenarios went as written.\n")
     # A run that failed after the expected violation has the outcome "violation", but did not reach its end.
     has_failed = any(description["exit_code"] == EXIT_CODES["harness"] for description in descriptions)
-    return result.finish(most_urgent(result.exit_code, EXIT_CODES["harness"] if has_failed else 0))
+    failure_code = EXIT_CODES["harness"] if has_failed else 0
+    return result.finish(most_urgent(result.exit_code, failure_code))
 
 
-def _unplayed(case: ScenarioCase, result: CaseResult[Played]) -> Played:
-    """Stands for a scenario whose worker hung or died."""
+def _describe_unplayed(case: ScenarioCase, result: CaseResult[Played]) -> Played:
+    """The record of a scenario whose worker hung or died."""
     return Played(
         title=case.scenario.title,
         exit_code=EXIT_CODES[result.outcome],

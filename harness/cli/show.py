@@ -50,9 +50,9 @@ def build_parser() -> Parser:
         metavar="RUN",
         help="a run directory, a hunt, a store, or a history file (default: the latest run or hunt)",
     )
-    how = parser.add_mutually_exclusive_group().add_argument
-    how("--web", action="store_true", help="open the page in the browser, and print where it is")
-    how(
+    add = parser.add_mutually_exclusive_group().add_argument
+    add("--web", action="store_true", help="open the page in the browser, and print where it is")
+    add(
         "--format",
         choices=FORMATS,
         metavar="FORMAT",
@@ -71,7 +71,9 @@ def main(argv: Sequence[str]) -> int:
     path = args.run or find_latest(store)
     if (path / "hunt").is_dir() and not find_runs(path):  # a store that has only hunts
         path = find_latest(path)
-    if (hunt := read_hunt(path)) is not None:
+    hunt = read_hunt(path)
+    if hunt is not None:
+        # Show the hunt itself if its page is asked for, or if it found nothing. Otherwise show its first finding.
         if args.web or not (hunt.findings or args.format):
             _show_hunt(hunt, web=args.web)
             return 0
@@ -187,20 +189,22 @@ def _run_viewer(viewer: Viewer) -> int:
 
 
 def make_viewer(run: Path | None, store: Path, known: Path | None = None) -> Viewer:
-    """Read what the first screen shows.
+    """Create the viewer, with the data of its first screen.
 
     Args:
         run: The run to show; None for the list of all runs in the store.
-        store: The folder of run directories.
-        known: The file with marks.
+        known: The file of known findings; None for the default.
 
     Raises:
         UsageError: There is no such run, or the store has none.
     """
-    from splitbrain.reports.comparison import compare
+    from splitbrain.reports.comparison import Comparison, compare
     from splitbrain.reports.viewer.app import Commands, RunScreen, RunsScreen, Viewer
 
-    commands = Commands(load_run, lambda a, b: compare(read_side(a, Path()), read_side(b, Path())), open_page)
+    def compare_runs(first: Path, second: Path) -> Comparison:
+        return compare(read_side(first, Path()), read_side(second, Path()))
+
+    commands = Commands(load=load_run, compare=compare_runs, open_page=open_page)
     if run is not None:
         return Viewer(RunScreen(run, commands))
     triage = overview.triage_store(store, known)
@@ -210,7 +214,7 @@ def make_viewer(run: Path | None, store: Path, known: Path | None = None) -> Vie
 
 
 def load_run(path: Path) -> LoadedRun:
-    """Read a run directory; of very long logs, the lines around the finding."""
+    """Read a run directory for the viewer. Of a very long log, only the lines around the finding are read."""
     from splitbrain.reports.story import build_story
     from splitbrain.reports.viewer.loaded import LoadedRun
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import argparse
 import shlex
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -36,6 +37,7 @@ from splitbrain.harness.shrink.candidates import choose_anomalies, find_wanted
 from splitbrain.harness.shrink.shrinker import Shrunk, shrink_run
 
 SEARCH_LIMIT: Final = 60
+"""How many runs --bugs makes at most to find the first failure of a bug."""
 STORY_LINES_MAX: Final = 60
 
 
@@ -85,7 +87,8 @@ def main(argv: Sequence[str]) -> int:
     if source.is_file() and not _is_plan_of_real_run(source):
         reduced = shrink_simulated(_resolve_file(source), store, args.time_limit, args.jobs, args.anomaly, report)
     else:
-        run = open_run(source.parent) if source.is_file() and source == args.run else _open_trusted(source)
+        is_named_plan = source.is_file() and source == args.run  # by naming plan.json, the user says that they trust it
+        run = open_run(source.parent) if is_named_plan else _open_trusted(source)
         plan = resolve(with_commands(run.plan(), arguments.given_options(args))).plan
         reduced = reduce_finding(
             run, plan, store, time_limit_s=args.time_limit, jobs=args.jobs, anomaly=args.anomaly, report=report
@@ -120,11 +123,14 @@ def _open_trusted(folder: Path) -> Run:
 def _print_listing(reduced: Reduced, shrunk: Shrunk) -> None:
     """Print every step of a shrunk simulated run."""
     path = reduced.run.path
-    needed = f"All of them are needed to make the run fail ({shrunk.seeds} seeds tried)."
-    minimal = needed if shrunk.is_minimal else "The time was up, so some of them may not be needed."
+    if shrunk.is_minimal:
+        minimal = f"All of them are needed to make the run fail ({shrunk.seeds} seeds tried)."
+    else:
+        minimal = "The time was up, so some of them may not be needed."
     story = reduced.run.read_optional("story.txt").decode()
-    if story.count("\n") > STORY_LINES_MAX:
-        story = f"The story has {story.count(chr(10))} lines: {path / 'story.txt'}\n"
+    line_count = story.count("\n")
+    if line_count > STORY_LINES_MAX:
+        story = f"The story has {line_count} lines: {path / 'story.txt'}\n"
     tried = "".join(f"{sentence}\n" for sentence in reduced.story.tried)
     sys.stdout.write(
         f"Reduced from {shrunk.before.describe()} to {shrunk.after.describe()}. {minimal}\n"
@@ -136,12 +142,13 @@ def _print_listing(reduced: Reduced, shrunk: Shrunk) -> None:
 
 def _resolve_file(path: Path) -> Test:
     fields = read_fields(path)
-    if not (selection := select(fields)).environment.is_simulated:
+    selection = select(fields)
+    if not selection.environment.is_simulated:
         raise UsageError(f"{path} is a plan for {selection.plan.on}. Run it, and name the directory of a failing run.")
     return resolve(fields)
 
 
-def _shrink_bugs(args: Any) -> int:
+def _shrink_bugs(args: argparse.Namespace) -> int:
     """Shrink the first failure of each bug, and print a table; returns 2 if one was not found, else 1."""
     sizes = ("operations", "faults", "clients", "nodes")
     bugs = planted_bugs.load()

@@ -26,7 +26,7 @@ def find_latest(store: Path) -> Path:
     if not find_runs(store):
         return hunts[-1]
     run = latest_run(store)
-    # A name is the second at which it began, a hyphen, and random letters.
+    # A directory's name is the time at which it began, a hyphen, and random letters. The times sort as text.
     run_began = run.resolve().name.partition("-")[0]
     hunt_began = hunts[-1].name.partition("-")[0]
     return hunts[-1] if hunt_began > run_began else run

@@ -51,7 +51,7 @@ class Subject:
 
 
 def find_subject(argv: Sequence[str]) -> Subject:
-    """Sort the arguments of `splitbrain run`. Naming a Python file allows splitbrain to load it.
+    """Separate the subject from the options of `splitbrain run`. Naming a Python file allows splitbrain to load it.
 
     >>> find_subject(["--read", "serializable", "etcd@3.5", "--dry"])
     Subject(system='etcd@3.5', plan=None, scenarios=[], options=['--read', 'serializable', '--dry'])
@@ -85,8 +85,12 @@ def allow_system_file(file: Path) -> str:
 
 
 def _takes_next_word(option: str) -> bool:
-    has_value = "=" in option if option.startswith("--") else len(option) > 2  # --seed=1, -c5
-    return option not in SWITCHES and not has_value
+    """Whether the next word is this option's value."""
+    if option in SWITCHES:
+        return False
+    if option.startswith("--"):
+        return "=" not in option  # --seed=1 has its value already
+    return len(option) <= 2  # so has -c5
 
 
 def _set_system(subject: Subject, word: str) -> None:
@@ -97,6 +101,7 @@ def _set_system(subject: Subject, word: str) -> None:
 
 
 def _add_word(subject: Subject, word: str) -> None:
+    """Add a word that is not an option: a system, a plan or a scenario."""
     path = Path(word)
     if system_files.is_file(word) or word.partition("@")[0] in registry.names("systems"):
         _set_system(subject, word)
@@ -114,7 +119,10 @@ def _add_word(subject: Subject, word: str) -> None:
 
 
 def _refuse_other_than_scenario(word: str) -> None:
-    """A scenario's file may have any name. For all else that people try, say what they probably want."""
+    """Refuse a word that cannot be a scenario's file, and say what the user probably wants.
+
+    A scenario may have any name, so every other file that exists is accepted.
+    """
     path = Path(word)
     if path.suffix in HISTORY_SUFFIXES:
         raise UsageError(f"{word} is named like a history: `splitbrain check {word}` judges one.")
@@ -154,5 +162,7 @@ def _require_file(path: Path) -> None:
     except OSError:
         neighbours = []
     close = difflib.get_close_matches(path.name, neighbours, n=1)
-    suggestion = f" Did you mean {str(path.parent / close[0])!r}?" if close else ""
-    raise UsageError(f"There is no file {str(path)!r}.{suggestion}")
+    message = f"There is no file {str(path)!r}."
+    if close:
+        message += f" Did you mean {str(path.parent / close[0])!r}?"
+    raise UsageError(message)

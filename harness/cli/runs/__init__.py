@@ -45,4 +45,5 @@ def main(argv: Sequence[str]) -> int:
 
 def module_of(command: str) -> str:
     """The name of the module that implements one of `COMMANDS`."""
-    return f"{__name__}.{'listing' if command == 'list' else command}"
+    module = "listing" if command == "list" else command
+    return f"{__name__}.{module}"

@@ -48,11 +48,10 @@ def main(argv: Sequence[str]) -> int:
 
 
 def read_side(path: Path, folder: Path) -> Side:
-    """A stored run.
+    """Read a run directory as one side of a comparison.
 
     Args:
-        path: Its directory.
-        folder: Where the page will be, to which the link to the run's page is relative.
+        folder: Where the comparison's page will be. The link to the run's own page is relative to it.
 
     Raises:
         UsageError: It is not a run directory, or its verdict or the history of its violation cannot be read.
@@ -67,4 +66,5 @@ def read_side(path: Path, folder: Path) -> Side:
         raise UsageError(f"{path} cannot be compared without its history. {stored.trouble}")
     versions = records.versions_of(run.first_log_entry(), run.product())
     page = os.path.relpath(run.report_path, folder) if run.report_path.is_file() else ""
-    return Side(result, build_story(result, stored.known), versions, page, str(path))
+    story = build_story(result, stored.known)
+    return Side(result=result, story=story, versions=versions, page=page, name=str(path))

@@ -1,4 +1,4 @@
-"""`splitbrain runs serve`: the pages of a store on this machine, with comparisons, and marks that are written."""
+"""`splitbrain runs serve`: serve a store's pages on loopback, where the user can compare runs and mark findings."""
 
 from __future__ import annotations
 
@@ -84,7 +84,6 @@ def make_server(store: Path, known: Path, port: int) -> StoreServer:
     """A server on loopback that shows a store.
 
     Args:
-        store: The folder of run directories.
         known: The file that marks are written to.
         port: 0 for any that is free.
 
@@ -112,11 +111,11 @@ class _Handler(BaseHTTPRequestHandler):
     timeout = IDLE_S
 
     def do_GET(self) -> None:
-        """A page or a file."""
+        """Send a page or a file."""
         self._answer(self._get)
 
     def do_POST(self) -> None:
-        """A mark."""
+        """Mark a finding as known."""
         self._answer(self._post)
 
     def log_message(self, format: str, *args: object) -> None:
@@ -129,9 +128,9 @@ class _Handler(BaseHTTPRequestHandler):
             if host not in (HOST, "localhost"):
                 self._send(403, b"This server answers on its own address only.", "text/plain")
             elif _is_equal(token, self.server.token):
-                respond(self._inside(path))
+                respond(self._parse_store_path(path))
             elif self.command == "GET" and _is_equal(token, self._find_run_token(unquote(path))):
-                self._send_file(self._inside(path))
+                self._send_file(self._parse_store_path(path))
             else:
                 self._send(403, b"Open the address that `splitbrain runs serve` printed.", "text/plain")
         except ConnectionError:
@@ -176,9 +175,12 @@ class _Handler(BaseHTTPRequestHandler):
         from splitbrain.reports.html.compare_page import render_comparison
 
         store = Run(self.server.store)
-        runs = [store.file(self._inside(query.get(name, [""])[0])) for name in ("a", "b")]
-        a, b = (read_side(open_run(run).path, store.path.resolve()) for run in runs)
-        self._send(200, render_comparison(compare(a, b)), "text/html")
+        folders = []
+        for parameter in ("a", "b"):
+            path = query.get(parameter, [""])[0]
+            folders.append(store.file(self._parse_store_path(path)))
+        sides = [read_side(open_run(folder).path, store.path.resolve()) for folder in folders]
+        self._send(200, render_comparison(compare(*sides)), "text/html")
 
     def _post(self, _path: str) -> None:
         if not _is_equal(self.headers.get("X-Token", ""), self.server.derive_token("mark")):
@@ -195,11 +197,11 @@ class _Handler(BaseHTTPRequestHandler):
         self._send(204, b"", "text/plain")
 
     @staticmethod
-    def _inside(path: str) -> str:
-        """A path relative to the store.
+    def _parse_store_path(path: str) -> str:
+        """Decode the path of a URL into a path relative to the store.
 
         Raises:
-            UsageError: It leads out of it.
+            UsageError: It leads out of the store.
         """
         parts = [part for part in unquote(path).split("/") if part]
         if ".." in parts or "\0" in unquote(path):
@@ -221,5 +223,6 @@ class _Handler(BaseHTTPRequestHandler):
         self.wfile.write(content)
 
 
-def _is_equal(args: str, token: str) -> bool:
-    return secrets.compare_digest(args.encode(), token.encode())
+def _is_equal(received: str, token: str) -> bool:
+    """Compare in constant time, so that the time of an answer reveals nothing about the token."""
+    return secrets.compare_digest(received.encode(), token.encode())

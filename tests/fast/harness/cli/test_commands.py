@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.harness.base import registry
 from splitbrain.harness.cli import main
-from splitbrain.harness.cli.listing import THINGS
+from splitbrain.harness.cli.listing import GROUPS
 from splitbrain.harness.history.validate import MODELS
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs import suites
@@ -114,7 +114,7 @@ def test_a_dry_run_prints_the_plan_and_starts_nothing(tmp_path, capsys):
     assert not (tmp_path / "store").exists()
 
 
-@pytest.mark.parametrize("group", [thing for thing in THINGS if thing != "runs"])
+@pytest.mark.parametrize("group", [thing for thing in GROUPS if thing != "runs"])
 def test_list_describes_everything_registered_in_a_line_of_words(group, capsys):
     assert main(["list", group]) == 0
     lines = capsys.readouterr().out.splitlines()
