@@ -16,7 +16,7 @@ from typing import Final
 
 from rich import box
 from rich.console import Console
-from rich.table import MatrixTable as Grid
+from rich.table import Table as Grid
 from rich.text import Text
 
 from splitbrain.harness.interfaces.matrix.table import STATE_WORDS, MatrixRow, MatrixTable, Observation, State
