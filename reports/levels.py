@@ -221,7 +221,7 @@ def find_level_states(verdicts: Sequence[Verdict]) -> dict[str, Kept]:
     return {level.name: known[level.name] for level in levels}
 
 
-def weakest_broken(verdicts: Sequence[Verdict]) -> list[str]:
+def find_weakest_broken(verdicts: Sequence[Verdict]) -> list[str]:
     """The broken levels that imply no other broken one. Durability is neither weaker nor stronger, and is left out."""
     broken = {name for name, kept in find_level_states(verdicts).items() if kept.state == "broken"} - {"durability"}
     return [level.name for level in levels_for(verdicts) if level.name in broken and broken.isdisjoint(level.implies)]

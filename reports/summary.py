@@ -39,12 +39,12 @@ class NumberedAnomaly:
     anomaly: Anomaly
 
 
-def word(result: Result) -> str:
+def format_outcome(result: Result) -> str:
     """The verdict in one word."""
     return result.outcome.upper()
 
 
-def worst_first(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
+def sort_worst_first(verdicts: tuple[Verdict, ...]) -> list[Verdict]:
     """Sort invalid verdicts first, then unknown ones; otherwise keep their order."""
     return sorted(verdicts, key=lambda verdict: _WORST_FIRST[verdict.answer])
 
@@ -54,7 +54,7 @@ def list_findings(result: Result) -> list[NumberedAnomaly]:
 
     A composed verdict without anomalies of its own contributes those of its parts.
     """
-    columns = [list(_anomalies(verdict)) for verdict in worst_first(result.verdicts)]
+    columns = [list(_anomalies(verdict)) for verdict in sort_worst_first(result.verdicts)]
     pairs = [pair for row in zip_longest(*columns) for pair in row if pair is not None]
     return [NumberedAnomaly(number, verdict, anomaly) for number, (verdict, anomaly) in enumerate(pairs, 1)]
 
@@ -63,24 +63,24 @@ def _anomalies(verdict: Verdict) -> Iterator[tuple[Verdict, Anomaly]]:
     if verdict.anomalies or not verdict.parts:
         yield from ((verdict, anomaly) for anomaly in verdict.anomalies)
         return
-    for part in worst_first(verdict.parts):
+    for part in sort_worst_first(verdict.parts):
         yield from _anomalies(part)
 
 
-def anomaly_count(verdict: Verdict) -> int:
+def count_anomalies(verdict: Verdict) -> int:
     """Return the total number of anomalies, which may exceed the number stored."""
     stored = sum(1 for _ in _anomalies(verdict))
     return max(stored, verdict.counts.get("anomalies", 0))
 
 
-def facts(result: Result) -> list[str]:
+def list_facts(result: Result) -> list[str]:
     """Seed, length and number of operations, as far as they are known."""
     seed = [f"seed {format_name(result.plan['seed'], 24)}"] if "seed" in result.plan else []
     length = [format_duration(result.duration_ns)] if result.duration_ns > 0 else []
     return [*seed, *length, format_count(result.counts.operations, "operation")]
 
 
-def outcomes(result: Result) -> str:
+def describe_outcomes(result: Result) -> str:
     """Format the number of operations with each outcome."""
     counts = result.counts
     parts = [
@@ -91,7 +91,7 @@ def outcomes(result: Result) -> str:
     return ", ".join([*parts, *([f"{format_number(counts.running)} never returned"] if counts.running else [])])
 
 
-def fault_summary(result: Result) -> str:
+def summarize_faults(result: Result) -> str:
     """Return "7 faults, all proven", or name the unproven ones."""
     if not result.faults:
         return "no faults"
@@ -104,21 +104,21 @@ def fault_summary(result: Result) -> str:
     return f"{total}, {format_number(len(unproven))} unproven: {named}{more}"
 
 
-def fault_name(fault: FaultProof) -> str:
+def format_fault_name(fault: FaultProof) -> str:
     """Kind and shape, or kind and nodes: "partition {n1 n2} | {n3 n4 n5}", "kill n2"."""
     where = sanitize(fault.detail, 80) or " ".join(format_name(node, 20) for node in fault.nodes)
     return f"{sanitize(fault.kind, 24)} {where}".strip()
 
 
-def summary_of(verdict: Verdict) -> str:
+def summarize_verdict(verdict: Verdict) -> str:
     """The checker's sentence; for an undecided one, why; and whether its certificate was not re-checked."""
     if verdict.answer == "unknown" and verdict.reason:
         return sanitize(verdict.reason, 600)
     summary = sanitize(verdict.summary or verdict.reason, 600)
-    return f"{summary} {missing_recheck(verdict)}".rstrip()
+    return f"{summary} {describe_missing_recheck(verdict)}".rstrip()
 
 
-def missing_recheck(verdict: Verdict) -> str:
+def describe_missing_recheck(verdict: Verdict) -> str:
     """How much of a certificate was re-checked, as a sentence: "Re-checked 12 of 40 keys."; "" if everything was."""
     text = sanitize(verdict.not_rechecked, 200)
     return f"{text[0].upper()}{text[1:]}." if text else ""

@@ -51,7 +51,7 @@ from splitbrain.harness.shrink.suspects import (
     guess_excerpts,
 )
 from splitbrain.reports.story import Story
-from splitbrain.reports.story.stored import TRIED, Tried
+from splitbrain.reports.story.stored import EXPERIMENTS_FILE, ExperimentResults
 from splitbrain.reports.summary import list_findings
 from splitbrain.reports.text import format_count
 
@@ -130,9 +130,9 @@ def reduce_finding(
     except StoreError:
         raise
     except SplitbrainError as error:
-        return _annotate(run, Tried(sentences=(f"It was not reduced. {error}",)))
+        return _annotate(run, ExperimentResults(sentences=(f"It was not reduced. {error}",)))
     with suppress(StoreError):  # the finding may lie in somebody else's folder
-        _annotate(run, Tried(sentences=reduced.story.tried))
+        _annotate(run, ExperimentResults(sentences=reduced.story.tried))
     return reduced
 
 
@@ -145,14 +145,14 @@ def _read_exact_plan(run: Run, plan: Plan) -> Plan:
     return msgspec.structs.replace(exact, system=plan.system, on=plan.on, options=plan.options)
 
 
-def _build_tried(sentences: tuple[str, ...], faults: Sequence[str]) -> Tried:
+def _build_tried(sentences: tuple[str, ...], faults: Sequence[str]) -> ExperimentResults:
     """The story shows all `faults` that remain, unless they are too many to have been tried one by one."""
-    return Tried(sentences=sentences, faults=tuple(faults) if len(faults) <= SINGLES_MAX else None)
+    return ExperimentResults(sentences=sentences, faults=tuple(faults) if len(faults) <= SINGLES_MAX else None)
 
 
-def _annotate(run: Run, tried: Tried) -> Reduced:
+def _annotate(run: Run, tried: ExperimentResults) -> Reduced:
     """Store what was tried with a run, and write its reports again."""
-    run.write(TRIED, msgspec.json.encode(tried))
+    run.write(EXPERIMENTS_FILE, msgspec.json.encode(tried))
     result = run.result()
     return Reduced(run=run, result=result, story=write_reports(run, result))
 
@@ -269,7 +269,7 @@ def _reduce_real(trials: _Trials, store: Path, limit_s: float, jobs: int | None,
         best = trials.experiments.best
         sentences = _describe_trials(trials)
         if best is None or best not in trials.failing:
-            reduced = _annotate(trials.finding, Tried(sentences=sentences))
+            reduced = _annotate(trials.finding, ExperimentResults(sentences=sentences))
         else:
             with suppress(StoreError):  # the finding may lie in somebody else's folder
                 _annotate(trials.finding, _build_tried(sentences, [fault.window.id for fault in best.faults]))
@@ -349,7 +349,7 @@ def shrink_simulated(
     run.write("story.txt", list_finished(small, remaining).encode())
     run.write(f"{name_test(remaining)}.py", render_test(small.plan, remaining).encode())
     run.write("shrunk.json", msgspec.json.format(msgspec.json.encode(facts), indent=1))  # the page shows it
-    run.write(TRIED, msgspec.json.encode(tried))
+    run.write(EXPERIMENTS_FILE, msgspec.json.encode(tried))
     kept = keep(small, store, index=False)
     return Reduced(run=kept.run, result=kept.result, story=kept.story, shrunk=shrunk)
 

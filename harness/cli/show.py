@@ -221,6 +221,8 @@ def load_run(path: Path) -> LoadedRun:
     run = open_run(path)
     result = run.result()
     stored = stories.load_stored(run, result)
-    story = build_story(result, stored.known)
+    story = build_story(result, stored.sources)
     decisive_ns = next((moment.time_ns for moment in story.moments if moment.decisive), None)
-    return LoadedRun(result, story, stored.known.history, stored.lines(decisive_ns or 0), stored.trouble)
+    return LoadedRun(
+        result, story, stored.sources.history, stored.read_log_lines(decisive_ns or 0), stored.history_error
+    )

@@ -28,21 +28,21 @@ if TYPE_CHECKING:
     from splitbrain.checkers.protocol import Checker
     from splitbrain.reports.html.messages import NetworkMessage
     from splitbrain.reports.story import Story
-    from splitbrain.reports.story.stored import Stored
+    from splitbrain.reports.story.stored import RunContents
 
 LEVELS_ROWS_MAX: Final = 20_000
 LEVELS_BUDGET_S: Final = 5.0
 """For all levels together."""
 
 
-def render_run_page(run: Run, result: Result, story: Story, stored: Stored) -> bytes:
+def render_run_page(run: Run, result: Result, story: Story, stored: RunContents) -> bytes:
     """The page of a stored run.
 
     Args:
         run: The run directory.
         result: The verdicts of all checkers.
         story: The explanation of the result.
-        stored: Its history and logs, from `read_stored`.
+        stored: Its history and logs, from `load_stored`.
     """
     from splitbrain.reports.html import Content, render_html
 
@@ -52,10 +52,10 @@ def render_run_page(run: Run, result: Result, story: Story, stored: Stored) -> b
     content = Content(
         result,
         story,
-        stored.known.history,
-        stored.trouble,
-        levels=judge_levels(result, stored.known.history),
-        logs=stored.lines(decisive_ns or 0),
+        stored.sources.history,
+        stored.history_error,
+        levels=judge_levels(result, stored.sources.history),
+        logs=stored.read_log_lines(decisive_ns or 0),
         messages=_read_messages(run, stored, decisive_ns or 0),
         commands=tuple(_suggest_commands(run, result, is_shrunk=bool(shrunk or story.tried))),
         versions=tuple(_describe_versions(run)),
@@ -72,7 +72,7 @@ def store_messages(run: Run, recording: Recording) -> None:
     run.write(FILE, encode_messages(pair_messages(recording.events)))
 
 
-def _read_messages(run: Run, stored: Stored, about_ns: int) -> list[NetworkMessage]:
+def _read_messages(run: Run, stored: RunContents, about_ns: int) -> list[NetworkMessage]:
     """Read the messages around a point in time; [] if the run stored none."""
     from splitbrain.reports.html.messages import FILE, decode_messages
 

@@ -28,11 +28,11 @@ def progress(step: str) -> Iterator[Callable[[str], None]]:
         return
     from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 
-    from splitbrain.reports.terminal.console import screen
+    from splitbrain.reports.terminal.console import make_console
     from splitbrain.reports.text import sanitize
 
     columns = (SpinnerColumn(), TimeElapsedColumn(), TextColumn("{task.description}", markup=False))
-    with Progress(*columns, console=screen(stderr=True), transient=True) as shown:
+    with Progress(*columns, console=make_console(stderr=True), transient=True) as shown:
         task = shown.add_task(sanitize(step), total=None)
         yield lambda text: shown.update(task, description=sanitize(text))
 

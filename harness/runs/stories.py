@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.interfaces.system import System
     from splitbrain.harness.runs.finished import FinishedRun
     from splitbrain.reports.story import Story
-    from splitbrain.reports.story.stored import Stored
+    from splitbrain.reports.story.stored import RunContents
 
 
 def render_run(run: Run, result: Result) -> tuple[Story, bytes]:
@@ -26,7 +26,7 @@ def render_run(run: Run, result: Result) -> tuple[Story, bytes]:
     from splitbrain.reports.story import build_story
 
     stored = load_stored(run, result)
-    story = build_story(result, stored.known)
+    story = build_story(result, stored.sources)
     return story, render_run_page(run, result, story, stored)
 
 
@@ -34,7 +34,7 @@ def story_of(run: Run, result: Result) -> Story:
     """What happened in a stored run, by its history, its logs and the promises of its system."""
     from splitbrain.reports.story import build_story
 
-    return build_story(result, load_stored(run, result).known)
+    return build_story(result, load_stored(run, result).sources)
 
 
 def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
@@ -42,14 +42,14 @@ def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:
     from splitbrain.reports.story.listing import list_run
 
     stored = load_stored(finished.run, finished.result, finished.test.system)
-    return list_run(finished.result, stored.known, anomaly)
+    return list_run(finished.result, stored.sources, anomaly)
 
 
-def load_stored(run: Run, result: Result, system: System | None = None) -> Stored:
+def load_stored(run: Run, result: Result, system: System | None = None) -> RunContents:
     """Read the history and the logs of a run, with the log patterns and promises of its system."""
     from splitbrain.harness.faults.catalogue import summarize_own_faults
     from splitbrain.harness.runs.resolve import find_system
-    from splitbrain.reports.story.stored import read_stored
+    from splitbrain.reports.story.stored import read_run_contents
 
     name = str(result.plan.get("system", ""))
     system = system or find_system(name)
@@ -57,7 +57,7 @@ def load_stored(run: Run, result: Result, system: System | None = None) -> Store
     plan = Plan(workload=str(result.plan.get("workload", "")), promises=tuple(result.plan.get("promises", ())))
     promises = promises_of(plan, system)
     summaries = summarize_own_faults({fault.kind for fault in result.faults})
-    return read_stored(run, result, system.events, promises, options, summaries)
+    return read_run_contents(run, result, system.events, promises, options, summaries)
 
 
 def story_within(limit_s: float | None, result: Result, history: History | None) -> Story:

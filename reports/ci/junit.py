@@ -25,14 +25,14 @@ from splitbrain.harness.history.verdict import FAILED, Verdict
 from splitbrain.reports.story import Story
 from splitbrain.reports.summary import (
     NumberedAnomaly,
-    anomaly_count,
-    fault_summary,
+    count_anomalies,
+    describe_outcomes,
     list_findings,
-    outcomes,
-    summary_of,
+    summarize_faults,
+    summarize_verdict,
 )
-from splitbrain.reports.terminal.coverage import FIGURES, circumstance_of, coverage_lines, figures_of
-from splitbrain.reports.terminal.report import story_text
+from splitbrain.reports.terminal.coverage import FIGURES, circumstance_of, figures_of, list_coverage_lines
+from splitbrain.reports.terminal.report import format_story
 from splitbrain.reports.text import format_name, format_number, sanitize
 
 _ANOMALIES_MAX: Final = 10
@@ -102,8 +102,15 @@ def _add_run_case(suite: ElementTree.Element, result: Result, undecided: bool) -
     if not passed:
         error = ElementTree.SubElement(case, "error", type=result.outcome, message=sanitize(result.headline, 300))
         error.text = sanitize(result.reason or result.headline, 4000)
-    lines = [result.headline, f"{outcomes(result)}; {fault_summary(result)}", result.truncated, *result.notes]
-    lines += [f"{line.kind}: {line.struck or 'never'}; never: {line.never or '-'}" for line in coverage_lines(result)]
+    lines = [
+        result.headline,
+        f"{describe_outcomes(result)}; {summarize_faults(result)}",
+        result.truncated,
+        *result.notes,
+    ]
+    lines += [
+        f"{line.kind}: {line.struck or 'never'}; never: {line.never or '-'}" for line in list_coverage_lines(result)
+    ]
     for fault in result.faults[:_FAULTS_MAX]:
         figures = ", ".join(f"{name} {figure}" for name, figure in zip(FIGURES, figures_of(fault), strict=True))
         lines.append(f"{fault.fault}: {figures}; hit: {circumstance_of(fault) or 'unknown'}")
@@ -112,7 +119,7 @@ def _add_run_case(suite: ElementTree.Element, result: Result, undecided: bool) -
 
 def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdict, story: Story | None) -> None:
     case = _add_case(suite, result, verdict.checker)
-    summary = summary_of(verdict)
+    summary = summarize_verdict(verdict)
     if verdict.answer == "invalid":
         own_findings = [finding for finding in list_findings(result) if finding.verdict is verdict]
         first = own_findings[0].anomaly if own_findings else None
@@ -120,9 +127,9 @@ def _add_checker_case(suite: ElementTree.Element, result: Result, verdict: Verdi
         message = f"{own_story.headline}. {own_story.summary}" if own_story else first.sentence if first else summary
         kind = sanitize(first.name if first else "violation", 60)
         failure = ElementTree.SubElement(case, "failure", type=kind, message=sanitize(message, 600))
-        lines = [story_text(own_story), ""] if own_story else []
+        lines = [format_story(own_story), ""] if own_story else []
         lines += [_describe_finding(finding) for finding in own_findings[:_ANOMALIES_MAX]]
-        rest = anomaly_count(verdict) - min(len(own_findings), _ANOMALIES_MAX)
+        rest = count_anomalies(verdict) - min(len(own_findings), _ANOMALIES_MAX)
         failure.text = "\n".join([*lines, *([f"and {format_number(rest)} more"] if rest > 0 else [])]) or summary
     elif verdict.answer == "unknown" and verdict.role == "advisory":
         ElementTree.SubElement(case, "skipped", message=sanitize(summary or "undecided", 300))

@@ -19,25 +19,25 @@ from splitbrain.reports.story.structure import AnomalyGroup
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
-    anomaly_count,
-    facts,
-    fault_name,
-    fault_summary,
+    count_anomalies,
+    describe_outcomes,
+    format_fault_name,
+    format_outcome,
+    list_facts,
     list_findings,
-    outcomes,
-    summary_of,
-    word,
-    worst_first,
+    sort_worst_first,
+    summarize_faults,
+    summarize_verdict,
 )
 from splitbrain.reports.terminal.coverage import (
     FIGURES,
     circumstance_of,
-    coverage_lines,
-    coverage_rows,
-    coverage_summary,
     figures_of,
+    list_coverage_lines,
+    list_coverage_rows,
+    summarize_coverage,
 )
-from splitbrain.reports.terminal.report import story_text
+from splitbrain.reports.terminal.report import format_story
 from splitbrain.reports.text import format_count, format_duration, format_json, format_name, sanitize
 
 _ANOMALIES_MAX: Final = 10
@@ -54,10 +54,10 @@ def render_markdown(result: Result, story: Story | None = None) -> str:
     """The whole summary, with the story first where there is one."""
     headline = story.headline if story else sanitize(result.headline, 600)
     parts = [
-        f"## {GLYPHS[result.outcome][0]} {word(result)} · {escaped(headline)}",
+        f"## {GLYPHS[result.outcome][0]} {format_outcome(result)} · {escaped(headline)}",
         *([escaped(story.summary)] if story and story.summary else []),
         escaped(sanitize(result.title, 120)),
-        escaped(" · ".join([*facts(result), outcomes(result), fault_summary(result)])),
+        escaped(" · ".join([*list_facts(result), describe_outcomes(result), summarize_faults(result)])),
         *(f"> **Why:** {escaped(sanitize(text, 2000))}" for text in (result.reason,) if text),
         *(f"> **Note:** {escaped(sanitize(text, 600))}" for text in (result.truncated, *result.notes) if text),
         *_render_anomalies(result, story),
@@ -80,7 +80,7 @@ def _render_anomalies(result: Result, story: Story | None) -> Iterable[str]:
         return
     if story is not None and story.moments:
         yield "### What happened"
-        yield _render_code(story_text(story, 100), "text")
+        yield _render_code(format_story(story, 100), "text")
     yield "### What went wrong"
     if story is not None:
         yield "\n".join(f"- {escaped(_describe_group(group))}" for group in story.groups)
@@ -91,7 +91,7 @@ def _render_anomalies(result: Result, story: Story | None) -> Iterable[str]:
         guarantee = escaped(sanitize(anomaly.guarantee or finding.verdict.checker, 40))
         lines.append(f"{len(lines) + 1}. **{guarantee}**{key} {escaped(sanitize(anomaly.sentence, 2000))}")
     yield "\n".join(lines)
-    rest = sum(anomaly_count(verdict) for verdict in result.verdicts) - len(lines)
+    rest = sum(count_anomalies(verdict) for verdict in result.verdicts) - len(lines)
     if rest > 0:
         yield f"and {format_count(rest, 'more anomaly', 'more anomalies')}"
 
@@ -102,8 +102,12 @@ def _describe_group(group: AnomalyGroup) -> str:
 
 def _render_checkers(result: Result) -> str:
     rows = [
-        (f"{ANSWER_GLYPHS[verdict.answer][0]} {verdict.answer}", sanitize(verdict.checker, 40), summary_of(verdict))
-        for verdict in worst_first(result.verdicts)
+        (
+            f"{ANSWER_GLYPHS[verdict.answer][0]} {verdict.answer}",
+            sanitize(verdict.checker, 40),
+            summarize_verdict(verdict),
+        )
+        for verdict in sort_worst_first(result.verdicts)
     ]
     return _render_table(("", "checker", "what it says"), rows) if rows else ""
 
@@ -112,7 +116,7 @@ def _render_faults(faults: Sequence[FaultProof]) -> str:
     rows = [
         (
             sanitize(fault.fault, 40),
-            fault_name(fault),
+            format_fault_name(fault),
             f"{fault.start_ns / 1e9:.2f} s",
             "never" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns),
             "proven" if fault.proven else "UNPROVEN",
@@ -129,10 +133,14 @@ def _render_faults(faults: Sequence[FaultProof]) -> str:
 def _render_coverage(result: Result) -> str:
     """Render the coverage table, followed by a list of the gaps."""
     table = _render_table(
-        ("fault", "role", *PHASES), [(row.kind, row.role, *row.cells) for row in coverage_rows(result)]
+        ("fault", "role", *PHASES), [(row.kind, row.role, *row.cells) for row in list_coverage_rows(result)]
     )
-    gaps = [f"- {escaped(line.kind)} never: {escaped(line.never)}" for line in coverage_lines(result) if line.never]
-    return _render_details(f"Coverage: {coverage_summary(result)}", "\n\n".join(filter(None, (table, "\n".join(gaps)))))
+    gaps = [
+        f"- {escaped(line.kind)} never: {escaped(line.never)}" for line in list_coverage_lines(result) if line.never
+    ]
+    return _render_details(
+        f"Coverage: {summarize_coverage(result)}", "\n\n".join(filter(None, (table, "\n".join(gaps))))
+    )
 
 
 def _render_repeat(result: Result) -> str:

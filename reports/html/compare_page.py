@@ -12,7 +12,7 @@ from splitbrain.reports.comparison import Comparison, Figure, Side
 from splitbrain.reports.html.shell import render_page
 from splitbrain.reports.html.svg import element, group, share
 from splitbrain.reports.story.structure import NodeRow
-from splitbrain.reports.summary import GLYPHS, word
+from splitbrain.reports.summary import GLYPHS, format_outcome
 from splitbrain.reports.text import format_count, sanitize
 
 ROW_PX: Final = 26
@@ -43,7 +43,7 @@ def _side(letter: str, side: Side, end_ns: int) -> dict[str, Any]:
     return {
         "letter": letter,
         "outcome": side.result.outcome,
-        "word": f"{GLYPHS[side.result.outcome][0]} {word(side.result).capitalize()}",
+        "word": f"{GLYPHS[side.result.outcome][0]} {format_outcome(side.result).capitalize()}",
         "headline": side.story.headline,
         "repeat": sanitize(side.result.repeat or side.name, 400),
         "page": quote(side.page, errors="surrogateescape"),

@@ -14,7 +14,7 @@ from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.reports.html.svg import element, group
 from splitbrain.reports.levels import IMPLIED, Kept, LatticeLevel
 from splitbrain.reports.rows import find_rows, list_dependencies
-from splitbrain.reports.story.calls import READS, ClientCall, read_call, step_text, whole_steps
+from splitbrain.reports.story.calls import READS, ClientCall, describe_transaction_step, normalize_steps, read_call
 from splitbrain.reports.text import format_moment, format_name, sanitize
 
 SIGNS: Final = {"held": "✓", "broken": "✗", "unknown": "?"}
@@ -118,7 +118,7 @@ def json_key(key: Any) -> str:
 
 
 def _steps_of(call: ClientCall) -> list[list[Any]]:
-    return whole_steps(call.result if call.status == "ok" and isinstance(call.result, list) else call.argument)
+    return normalize_steps(call.result if call.status == "ok" and isinstance(call.result, list) else call.argument)
 
 
 def _ends_of(edge: Any, source: Sequence[list[Any]], target: Sequence[list[Any]]) -> tuple[int | None, int | None]:
@@ -172,7 +172,7 @@ class _Box:
     def of(cls, call: ClientCall, name: str, steps: Sequence[list[Any]], ends: tuple[int | None, int | None]) -> _Box:
         """Build a transaction's box. If it has too many steps, those with arrows come first, then the earliest."""
         shown = sorted(sorted(range(len(steps)), key=lambda at: at not in ends)[:STEPS_MAX])
-        texts = [step_text(steps[at]) for at in shown]
+        texts = [describe_transaction_step(steps[at]) for at in shown]
         if len(steps) > len(texts):
             texts.append(f"and {len(steps) - len(texts)} more")
         note = call.client + (f" on {call.node}" if call.node else "")

@@ -41,15 +41,15 @@ from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
     NumberedAnomaly,
-    fault_name,
-    fault_summary,
+    format_fault_name,
+    format_outcome,
     list_findings,
-    summary_of,
-    word,
-    worst_first,
+    sort_worst_first,
+    summarize_faults,
+    summarize_verdict,
 )
 from splitbrain.reports.terminal.coverage import FIGURES, circumstance_of, figures_of
-from splitbrain.reports.terminal.report import story_text
+from splitbrain.reports.terminal.report import format_story
 from splitbrain.reports.text import (
     format_count,
     format_duration,
@@ -129,7 +129,7 @@ def render_html(content: Content) -> str:
     gaps = [gap for gap in result.gaps if not gap.is_tolerated] if result.outcome == "untested" else []
     return load_template("template.html").render(
         outcome=result.outcome,
-        word=_WORDS.get(result.outcome, word(result).lower()).capitalize(),
+        word=_WORDS.get(result.outcome, format_outcome(result).lower()).capitalize(),
         sign=GLYPHS[result.outcome][0],
         icon=_ICON.format(_ICON_COLOURS.get(result.outcome, "#8a5a00"), GLYPHS[result.outcome][0]),
         title=sanitize(result.title, 200),
@@ -149,14 +149,14 @@ def render_html(content: Content) -> str:
         cycle=cycle,
         components=_list_cycles(all_findings, history) if history else {},
         picture=draw_story(story),
-        as_text=story_text(story),
+        as_text=format_story(story),
         decisive=decisive[0] if decisive else next((operation.index for operation in story.operations), 0),
         examples=len(data.get("anomalies", ())),
         anomalies_total=sum(group.count for group in story.groups),
         groups=[_describe_group(group, all_findings, content) for group in story.groups],
         tested=[(_format_title(passed.checker), passed.summary) for passed in story.tested],
         undecided=[
-            (_format_title(sanitize(verdict.checker, 60)), summary_of(verdict))
+            (_format_title(sanitize(verdict.checker, 60)), summarize_verdict(verdict))
             for verdict in result.verdicts
             if verdict.answer == "unknown" and not (gaps and verdict.role == "coverage")
         ],
@@ -167,10 +167,10 @@ def render_html(content: Content) -> str:
         is_simulated=environment_traits(result.plan.get("on")).is_simulated,
         faults=[_describe_fault(number, fault) for number, fault in enumerate(result.faults[:FAULTS_MAX])],
         faults_total=len(result.faults),
-        fault_summary=fault_summary(result),
+        fault_summary=summarize_faults(result),
         figure_names=FIGURES,
         clocks=clocks_of(history, result.duration_ns) if history else (),
-        checkers=[_describe_checker(verdict) for verdict in worst_first(result.verdicts)],
+        checkers=[_describe_checker(verdict) for verdict in sort_worst_first(result.verdicts)],
         plan=list_settings(result),
         filters=FILTERS,
         trouble=sanitize(content.trouble, 1000),
@@ -344,16 +344,16 @@ def _describe_checker(verdict: Verdict) -> dict[str, Any]:
         "answer": verdict.answer,
         "sign": ANSWER_GLYPHS[verdict.answer][0],
         "word": _ANSWERS[verdict.answer],
-        "said": summary_of(verdict),
+        "said": summarize_verdict(verdict),
         "figures": [(sanitize(name, 60), number) for name, number in figures[:60]],
-        "parts": [_describe_checker(part) for part in worst_first(verdict.parts)][:60],
+        "parts": [_describe_checker(part) for part in sort_worst_first(verdict.parts)][:60],
     }
 
 
 def _describe_fault(number: int, fault: FaultProof) -> dict[str, Any]:
     return {
         "number": number,
-        "name": fault_name(fault),
+        "name": format_fault_name(fault),
         "start": f"{fault.start_ns / 1e9:.2f} s",
         "length": "never lifted" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns),
         "proven": fault.proven,
@@ -446,7 +446,7 @@ def _fault_data(fault: FaultProof) -> dict[str, Any]:
     return {
         "id": sanitize(fault.fault, 60),
         "kind": sanitize(fault.kind, 40),
-        "name": fault_name(fault),
+        "name": format_fault_name(fault),
         "start": fault.start_ns / 1000,
         "stop": None if fault.stop_ns is None else fault.stop_ns / 1000,
         "proven": fault.proven,

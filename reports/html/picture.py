@@ -16,7 +16,7 @@ from typing import Final
 from markupsafe import Markup
 
 from splitbrain.reports.html.svg import element, group, share
-from splitbrain.reports.story.picture import CLIENTS_MAX, IN_ROW, NODES_MAX, Axis, axis_of, span_of
+from splitbrain.reports.story.picture import CLIENTS_MAX, IN_ROW, NODES_MAX, Axis, build_axis, find_span
 from splitbrain.reports.story.structure import FaultSpan, NodeRow, Story, StoryOperation
 from splitbrain.reports.text import format_number, format_pause
 
@@ -67,7 +67,7 @@ class StoryPicture:
 
 def draw_story(story: Story) -> StoryPicture | None:
     """The picture of a story; None when it has fewer than two moments."""
-    axis, timed = axis_of(story, UNITS + 1, GAP)
+    axis, timed = build_axis(story, UNITS + 1, GAP)
     if axis is None:
         return None
     nodes = sorted((row for row in story.nodes if row.place and timed), key=lambda row: row.place)[:NODES_MAX]
@@ -234,7 +234,7 @@ def _draw_band(trouble: FaultSpan, axis: Axis, height: int) -> Markup:
 
 def _bar_extent(operation: StoryOperation, axis: Axis, timed: bool) -> tuple[float, float]:
     """Return an operation's (left, right). An unanswered operation extends to the right edge."""
-    start, stop = span_of(operation, timed)
+    start, stop = find_span(operation, timed)
     return _position(axis, start), 1.0 if stop is None else max(_position(axis, stop), _position(axis, start) + 0.012)
 
 

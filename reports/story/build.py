@@ -16,22 +16,22 @@ from splitbrain.harness.history.verdict import AnomalyKind, Verdict
 from splitbrain.harness.interfaces.matrix.promise import Promises
 from splitbrain.harness.plan import Setting
 from splitbrain.reports.levels import TRANSACTIONS
-from splitbrain.reports.story.calls import ClientCall, label
+from splitbrain.reports.story.calls import ClientCall, label_call
 from splitbrain.reports.story.examples import AnomalyExample, choose_example, find_missed_writes
-from splitbrain.reports.story.faults import find_injections_ns, lifted_when_asked
+from splitbrain.reports.story.faults import backdate_fault_ends, find_injections_ns
 from splitbrain.reports.story.gets import explain_gets
 from splitbrain.reports.story.groups import group_anomalies, with_counterexample, with_parts
 from splitbrain.reports.story.kinds import LOCK_ORDER, LOST_APPEND, MISSED_APPEND, find_kind, with_count
-from splitbrain.reports.story.links import describe_cycle, links_of, name_transactions
-from splitbrain.reports.story.lists import missing_appends
-from splitbrain.reports.story.locks import double_holders
+from splitbrain.reports.story.links import build_links, describe_cycle, name_transactions
+from splitbrain.reports.story.lists import find_missing_appends
+from splitbrain.reports.story.locks import find_double_holders
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.losses import narrow_loss
-from splitbrain.reports.story.moments import Narrator, deleted_changes
+from splitbrain.reports.story.moments import Narrator, find_deleted_changes
 from splitbrain.reports.story.nodes import build_node_rows, with_fault_starts
 from splitbrain.reports.story.observers import add_observers
-from splitbrain.reports.story.recoveries import slow_recoveries
-from splitbrain.reports.story.relations import Relations, deletion_of
+from splitbrain.reports.story.recoveries import find_slow_recoveries
+from splitbrain.reports.story.relations import Relations, find_deletion
 from splitbrain.reports.story.structure import (
     AnomalyGroup,
     CycleLink,
@@ -44,7 +44,7 @@ from splitbrain.reports.story.structure import (
 )
 from splitbrain.reports.story.why import explain_anomaly
 from splitbrain.reports.strength import list_untested
-from splitbrain.reports.summary import list_findings, summary_of
+from splitbrain.reports.summary import list_findings, summarize_verdict
 from splitbrain.reports.text import format_number, sanitize
 
 _WITHOUT_FINDING: Final = {
@@ -83,7 +83,7 @@ class StorySources:
 def build_story(result: Result, known: StorySources) -> Story:
     """The story of a run: why it broke, or what was looked for."""
     if known.history is not None:
-        faults = lifted_when_asked(result.faults, known.history.fault_events)
+        faults = backdate_fault_ends(result.faults, known.history.fault_events)
         result = msgspec.structs.replace(result, faults=faults)
     nodes = {row.node: row for row in _build_node_rows(result, known)}
     operations = known.history.operations if known.history is not None else None
@@ -104,7 +104,7 @@ def build_story(result: Result, known: StorySources) -> Story:
     searched = _search_examples(result, known.history, groups, nodes) if known.history is not None else {}
     groups.sort(key=lambda group: not _is_bug(result, known, group))  # what is allowed must not hide a bug
     if known.lost_writes and operations is not None and groups[0].name == "lost-write":
-        covered = len(deleted_changes(operations, known.events).difference(known.lost_writes))
+        covered = len(find_deleted_changes(operations, known.events).difference(known.lost_writes))
         if covered:
             more = f"another {format_number(covered)} were deleted, but later writes cover them"
             groups[0] = msgspec.structs.replace(groups[0], more=more)
@@ -182,7 +182,9 @@ def _choose_example(
         elif group.name == "stale-read" and linearizable and ordered:
             further += find_missed_writes(history, keys, lambda _: 0)
         elif group.name == "slow-recovery":
-            further += slow_recoveries(history, [each for each in anomalies if each.name == group.name], result.faults)
+            further += find_slow_recoveries(
+                history, [each for each in anomalies if each.name == group.name], result.faults
+            )
         if (example := choose_example(history, group.name, anomalies, further)) is not None:
             example = add_observers(history.operations, example)
             return narrow_loss(history.operations, example) if ordered else example
@@ -191,7 +193,7 @@ def _choose_example(
 
 def _gone_since(call: ClientCall, lost: Container[int], events: Sequence[LogEvent]) -> int | None:
     """When a write was deleted; 0 when only the final reads show that it is gone, None when nothing does."""
-    if (deletion := deletion_of(call, events)) is not None:
+    if (deletion := find_deletion(call, events)) is not None:
         return deletion.time_ns
     return 0 if call.index in lost else None
 
@@ -205,7 +207,7 @@ def _search_examples(
     if history.header.order == "session":
         return searched
     if broken and history.header.level in ("", "strict-serializable"):
-        appends = missing_appends(history)
+        appends = find_missing_appends(history)
         for kind, examples in ((MISSED_APPEND, appends.missed), (LOST_APPEND, appends.gone)) if appends else ():
             if appends is not None and examples:
                 searched[kind.name] = examples
@@ -222,7 +224,7 @@ def _search_examples(
             groups.insert(0, own)
     for index, group in enumerate(groups):
         if group.name == "two-holders":
-            holders = double_holders(history.operations, group.keys or (None,))
+            holders = find_double_holders(history.operations, group.keys or (None,))
             searched["two-holders"] = holders
             if holders:
                 kind = find_kind(group.name, group.guarantee, result.verdicts)
@@ -307,7 +309,7 @@ class _Parts:
         return cls(
             moments=moments,
             operations=shown,
-            links=links_of(example, names),
+            links=build_links(example, names),
             places=_order_nodes(moments),
             is_explained=relations.is_explained,
         )
@@ -327,7 +329,7 @@ def _describe_call(call: ClientCall, example: AnomalyExample, name: str, moment:
         index=call.index,
         client=call.client,
         name=name,
-        text=label(call, missing),
+        text=label_call(call, missing),
         status=call.status,
         start_event=call.index,
         stop_event=call.end,
@@ -376,7 +378,7 @@ def _list_passed_checks(result: Result) -> Iterator[PassedCheck]:
         if verdict.role == "guarantee" or (verdict.role == "advisory" and verdict.guarantees):
             for leaf in _leaf_verdicts(verdict):
                 if leaf.answer == "valid":
-                    yield PassedCheck(checker=sanitize(leaf.checker, 40), summary=summary_of(leaf))
+                    yield PassedCheck(checker=sanitize(leaf.checker, 40), summary=summarize_verdict(leaf))
 
 
 def _leaf_verdicts(verdict: Verdict) -> Iterator[Verdict]:

@@ -110,7 +110,7 @@ def _time_or_none(time_ns: int) -> int | None:
     return None if time_ns < 0 else time_ns
 
 
-def value_of(value: Any) -> str:
+def format_call_value(value: Any) -> str:
     """Format a value for a sentence. A long list is shortened to its last elements."""
     if value is None:
         return "nothing"
@@ -120,7 +120,7 @@ def value_of(value: Any) -> str:
     return format_value(value, VALUE_MAX)
 
 
-def sentence(call: ClientCall, ending: str = "", name: str = "", keys: Collection[Any] = ()) -> str:
+def describe_call(call: ClientCall, ending: str = "", name: str = "", keys: Collection[Any] = ()) -> str:
     """Describe what a client did and what it was answered.
 
     Args:
@@ -145,21 +145,21 @@ def sentence(call: ClientCall, ending: str = "", name: str = "", keys: Collectio
         return f"{who} {_describe_steps(call, keys)}{ending or answer}"
     if call.f in ("read", "get"):
         source = f" from {call.node}" if call.node else ""
-        shown = {"ok": ": nothing there." if call.result is None else f": {value_of(call.result)}."}
+        shown = {"ok": ": nothing there." if call.result is None else f": {format_call_value(call.result)}."}
         return (
             f"{who} reads{f' {key}' if key else ''}{source}{ending or shown.get(call.status, _describe_answer(call))}"
         )
     if call.f == "cas" and isinstance(call.argument, list | tuple) and len(call.argument) == 2:
-        old, new = map(value_of, call.argument)
+        old, new = map(format_call_value, call.argument)
         what = f" {key}" if key else ""
         if call.status == "fail" and isinstance(call.result, list | tuple) and len(call.result) == 3:
-            actual = value_of(call.result[2])
+            actual = format_call_value(call.result[2])
             return f"{who} wants to change{what} from {old} to {new}{ending or f', but finds {actual}.'}"
         return f"{who} changes{what} from {old} to {new}{ending or _describe_answer(call)}"
     return _describe_other(call, who, key, ending)
 
 
-def label(call: ClientCall, missing: str = "") -> str:
+def label_call(call: ClientCall, missing: str = "") -> str:
     """The operation in a few words, for a picture: "write 1543", "read: nothing".
 
     Args:
@@ -172,11 +172,13 @@ def label(call: ClientCall, missing: str = "") -> str:
     if did := describe_operation(call.f, call.argument, call.result):
         return call.f if len(did) > LABEL_MAX else did
     if call.f in ("read", "get"):
-        return f"read: {value_of(call.result)}" if call.status == "ok" else "read"
+        return f"read: {format_call_value(call.result)}" if call.status == "ok" else "read"
     if call.f == "cas" and isinstance(call.argument, list | tuple) and len(call.argument) == 2:
-        return f"change to {value_of(call.argument[1])}"
-    result = "" if call.status != "ok" or call.result in (None, call.argument) else f": {value_of(call.result)}"
-    asked = "" if call.argument is None or call.f == "acquire" else f" {value_of(call.argument)}"
+        return f"change to {format_call_value(call.argument[1])}"
+    result = (
+        "" if call.status != "ok" or call.result in (None, call.argument) else f": {format_call_value(call.result)}"
+    )
+    asked = "" if call.argument is None or call.f == "acquire" else f" {format_call_value(call.argument)}"
     return f"{sanitize(call.f, 24)}{asked}{result}"
 
 
@@ -185,34 +187,38 @@ def _describe_other(call: ClientCall, who: str, key: str, ending: str) -> str:
     target = f" {key}" if key else ""
     if call.f == "contains" and call.status == "ok":
         finds = "finds" if call.result else "does not find"
-        return f"{who} {finds} {value_of(call.argument)} in{target or ' the set'}{ending or '.'}"
+        return f"{who} {finds} {format_call_value(call.argument)} in{target or ' the set'}{ending or '.'}"
     if call.f == "pop" and call.status == "ok":
-        return f"{who} pops {value_of(call.result)} from{target or ' the stack'}{ending or '.'}"
+        return f"{who} pops {format_call_value(call.result)} from{target or ' the stack'}{ending or '.'}"
     if call.f == "dequeue":
         if call.status == "ok" and call.result is not None:
-            return f"{who} takes {value_of(call.result)} out of{target or ' the queue'}{ending or '.'}"
+            return f"{who} takes {format_call_value(call.result)} out of{target or ' the queue'}{ending or '.'}"
         if call.status in ("ok", "fail"):
             return f"{who} finds{target or ' the queue'}{ending or ' empty.'}"
     if call.f == "acquire" and call.status == "ok":
         source = f" from {call.node}" if call.node else ""
-        token = "" if call.result is None or call.result == call.argument else f", with token {value_of(call.result)}"
+        token = (
+            ""
+            if call.result is None or call.result == call.argument
+            else f", with token {format_call_value(call.result)}"
+        )
         return f"{who} gets lock{target}{source}{ending or f'{token}.'}"
     if call.f == "acquire" and call.status == "fail":
         return f"{who} asks for lock{target}{ending or ', but it is held.'}"
     if call.f == "generate" and call.status == "ok":
         purpose = f" for {key}" if key else ""
-        return f"{who} gets {value_of(call.result)}{purpose}{ending or '.'}"
+        return f"{who} gets {format_call_value(call.result)}{purpose}{ending or '.'}"
     if call.f in _CHANGES and call.argument is not None:
         verb, where = _CHANGES[call.f]
         text = verb + (where if key or "{value}" in where else "")
         answer = _describe_answer(call)
         if call.f == "increment" and call.status == "ok" and isinstance(call.result, int):
             source = f" from {call.node}" if call.node else ""
-            answer = f" and gets {value_of(call.result)}{source}."
-        return f"{who} {text.format(value=value_of(call.argument), key=key)}{ending or answer}"
-    details = f" {value_of(call.argument)}" if call.argument is not None else ""
+            answer = f" and gets {format_call_value(call.result)}{source}."
+        return f"{who} {text.format(value=format_call_value(call.argument), key=key)}{ending or answer}"
+    details = f" {format_call_value(call.argument)}" if call.argument is not None else ""
     details += f" of {key}" if key else ""
-    answered = f": {value_of(call.result)}." if call.status == "ok" and call.result != call.argument else ""
+    answered = f": {format_call_value(call.result)}." if call.status == "ok" and call.result != call.argument else ""
     return f"{who} asks for {sanitize(call.f, 24)}{details}{ending or answered or _describe_answer(call)}"
 
 
@@ -228,11 +234,11 @@ def _describe_answer(call: ClientCall) -> str:
 def _describe_steps(call: ClientCall, keys: Collection[Any]) -> str:
     """Describe the steps of a transaction that touch these keys, with their results."""
     steps = call.result if call.status == "ok" and isinstance(call.result, list) else call.argument
-    wanted = whole_steps(steps)
+    wanted = normalize_steps(steps)
     relevant = [step for step in wanted if keys and (step[0] in SCANS or _concerns(step[1], keys))]
     if relevant:
         wanted = relevant
-    words = [step_text(step) for step in wanted[: RELEVANT_PARTS_MAX if relevant else PARTS_MAX]]
+    words = [describe_transaction_step(step) for step in wanted[: RELEVANT_PARTS_MAX if relevant else PARTS_MAX]]
     if len(words) < len(wanted):
         return f"{' and '.join(words)}, and {len(steps) - len(words)} more"
     return join_words(words) if words else ""
@@ -243,13 +249,13 @@ def _concerns(key: Any, keys: Collection[Any]) -> bool:
     return any(key == other or (isinstance(other, dict) and key == other.get("key")) for other in keys)
 
 
-def whole_steps(steps: Any) -> list[list[Any]]:
+def normalize_steps(steps: Any) -> list[list[Any]]:
     """Return a transaction's steps as [function, key, value]. Elle omits the value of an empty read."""
     known = steps if isinstance(steps, list | tuple) else ()
     return [[*step, None][:3] for step in known if isinstance(step, list | tuple) and len(step) in (2, 3)]
 
 
-def step_text(step: list[Any]) -> str:
+def describe_transaction_step(step: list[Any]) -> str:
     """One step of a transaction: "appends 1 to k43"."""
     f, key, value = step
     name = format_key(key)
@@ -259,5 +265,5 @@ def step_text(step: list[Any]) -> str:
         if value == {}:
             return f"finds no key from {one} to {other}" if f == "rr" else f"finds no key with a value {one} {other}"
     if f in READS:
-        return f"reads {name}: {value_of(value)}"
-    return f"{'appends' if f == 'append' else 'writes'} {value_of(value)} to {name}"
+        return f"reads {name}: {format_call_value(value)}"
+    return f"{'appends' if f == 'append' else 'writes'} {format_call_value(value)} to {name}"

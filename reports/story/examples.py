@@ -27,7 +27,7 @@ from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.operations import NEVER, Interner
 from splitbrain.harness.history.verdict import Anomaly
 from splitbrain.reports.rows import find_rows, list_dependencies
-from splitbrain.reports.story.calls import ClientCall, read_call, value_of
+from splitbrain.reports.story.calls import ClientCall, format_call_value, read_call
 from splitbrain.reports.text import format_name, format_pause, sanitize
 
 ROWS_MAX: Final = 200_000
@@ -114,13 +114,13 @@ def find_missed_writes(history: History, keys: Iterable[Any], missing_since: Mis
     """
     initial = Interner.token(history.header.initial)
     final = _find_final_reads(history.operations)
-    for calls in calls_by_key(history.operations, keys):
+    for calls in read_calls_by_key(history.operations, keys):
         examples = _missed_on_key(calls, initial, missing_since)
         if (simplest := min(examples, key=lambda example: example.rank(final), default=None)) is not None:
             yield simplest
 
 
-def calls_by_key(operations: Operations, keys: Iterable[Any]) -> Iterator[list[ClientCall]]:
+def read_calls_by_key(operations: Operations, keys: Iterable[Any]) -> Iterator[list[ClientCall]]:
     """Yield the operations on each of these keys, up to ROWS_MAX operations in all."""
     codes = {Interner.token(key): code for code, key in enumerate(operations.keys)}
     rows_left = ROWS_MAX
@@ -173,12 +173,12 @@ def written_value(call: ClientCall) -> Any:
 
 def _missed_write(write: ClientCall, read: ClientCall) -> AnomalyExample:
     """Describe a read that shows an older value than a write that was over before it began."""
-    value = value_of(written_value(write))
-    result = "nothing" if read.result is None else f"{value_of(read.result)}, an older value"
+    value = format_call_value(written_value(write))
+    result = "nothing" if read.result is None else f"{format_call_value(read.result)}, an older value"
     key = "" if write.key is None else format_name(write.key, 24)
     done = _describe_acknowledgement(write, "write", value, key)
-    summary = f"{done} {later(write, read)} {read.client} read{key and f' {key}'} and found {result}."
-    ending = ": nothing there." if read.result is None else f": {value_of(read.result)}, an older value."
+    summary = f"{done} {describe_delay(write, read)} {read.client} read{key and f' {key}'} and found {result}."
+    ending = ": nothing there." if read.result is None else f": {format_call_value(read.result)}, an older value."
     return AnomalyExample((write, read), read, summary, ending, missed=write, value=value)
 
 
@@ -187,7 +187,7 @@ def _describe_acknowledgement(change: ClientCall, noun: str, value: str, key: st
     return f"{change.client}'s {noun} of {value}{key and f' to {key}'} was acknowledged."
 
 
-def later(first: ClientCall, then: ClientCall) -> str:
+def describe_delay(first: ClientCall, then: ClientCall) -> str:
     """Return the opening of a sentence, such as "35 ms later"."""
     if first.stop_ns is None or then.start_ns is None or then.start_ns <= first.stop_ns:
         return "Later"
@@ -233,9 +233,11 @@ def _list_relevant_keys(anomaly: Anomaly) -> Iterator[Any]:
 
 def _missing_element(anomaly: Anomaly, writer: ClientCall, reader: ClientCall) -> AnomalyExample | None:
     """Describe a list, a set or a queue that lacks what was put in; None for any other anomaly."""
-    value = value_of(writer.argument)
+    value = format_call_value(writer.argument)
     key = "" if writer.key is None else format_name(writer.key, 24)
-    summary = f"{_describe_acknowledgement(writer, writer.f, value, key)} {later(writer, reader)} {reader.client}"
+    summary = (
+        f"{_describe_acknowledgement(writer, writer.f, value, key)} {describe_delay(writer, reader)} {reader.client}"
+    )
     if anomaly.name in ("lost-element", "lost", "stale-read") and reader.f == "read" and writer.f in ("append", "add"):
         summary += f" read {key or 'it'}, and {value} was not there."
         ending = f": {value} is not there."

@@ -41,7 +41,7 @@ def listed(names: Sequence[str]) -> str:
     return words[0] if len(words) == 1 else f"{', '.join(words[:-1])} and {words[-1]}"
 
 
-def lifted_when_asked(faults: Iterable[FaultProof], events: Iterable[Op]) -> tuple[FaultProof, ...]:
+def backdate_fault_ends(faults: Iterable[FaultProof], events: Iterable[Op]) -> tuple[FaultProof, ...]:
     """Return the faults, with `stop_ns` moved to the time when the nemesis began to lift them.
 
     `FaultProof.stop_ns` is when the lifting was also proven. Probes take a while, and the servers do not wait for them.
@@ -110,7 +110,7 @@ def _name_targets(fault: FaultProof) -> str:
     return listed(fault.nodes)
 
 
-def sides_of(fault: FaultProof) -> list[list[str]]:
+def find_sides(fault: FaultProof) -> list[list[str]]:
     """Return the two sides of a complete partition; [] for any other shape."""
     if len(fault.sides) != 2:
         return []
@@ -118,7 +118,7 @@ def sides_of(fault: FaultProof) -> list[list[str]]:
 
 
 def _describe_partition(fault: FaultProof) -> str:
-    sides = sides_of(fault)
+    sides = find_sides(fault)
     if sides and len(sides[0]) == 1:
         others = len(sides[1])
         rest = f"the other {number_text(others)}" if others > 1 else listed(sides[1])

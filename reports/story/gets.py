@@ -15,8 +15,8 @@ from typing import Any
 
 from splitbrain.harness.history import History
 from splitbrain.harness.history.verdict import Anomaly, AnomalyKind
-from splitbrain.reports.story.calls import ClientCall, value_of
-from splitbrain.reports.story.examples import AnomalyExample, calls_by_key, later
+from splitbrain.reports.story.calls import ClientCall, format_call_value
+from splitbrain.reports.story.examples import AnomalyExample, describe_delay, read_calls_by_key
 from splitbrain.reports.story.kinds import MISSED_PUT, NEVER_PUT, REFUSED_PUT, UNDELETED
 from splitbrain.reports.text import format_key
 
@@ -24,7 +24,7 @@ from splitbrain.reports.text import format_key
 def explain_gets(history: History, anomalies: Sequence[Anomaly]) -> Iterator[tuple[AnomalyKind, AnomalyExample]]:
     """Yield the kind and an example for each anomaly whose culprit is a get that one of the rules explains."""
     for anomaly in anomalies:
-        for calls in calls_by_key(history.operations, [anomaly.key]):
+        for calls in read_calls_by_key(history.operations, [anomaly.key]):
             get = next((call for call in calls if call.index == anomaly.culprit and call.f == "get"), None)
             if get is None or any(call.f == "append" for call in calls):
                 continue
@@ -38,7 +38,7 @@ def _explain(get: ClientCall, calls: Sequence[ClientCall], initial: Any) -> tupl
     attempts = [call for call in changes if _string(_left_by(call)) == _string(get.result)]
     writers = [call for call in attempts if call.status != "fail"]
     key = "the key" if get.key is None else format_key(get.key)
-    found = f"{get.client} read {key} and found {value_of(get.result)}"
+    found = f"{get.client} read {key} and found {format_call_value(get.result)}"
     if not writers and _string(get.result) != _string(initial):
         if attempts:
             return REFUSED_PUT, AnomalyExample((attempts[-1], get), get, f"{found}, but that change had been refused.")
@@ -50,10 +50,12 @@ def _explain(get: ClientCall, calls: Sequence[ClientCall], initial: Any) -> tupl
     missed = finished[-1]
     shown = (*writers[-1:], missed, get)
     if missed.f == "delete":
-        summary = f"{missed.client}'s deletion of {key} was acknowledged. {later(missed, get)} {found}."
-        return UNDELETED, AnomalyExample(shown, get, summary, ending=f": {value_of(get.result)}, the deleted value.")
-    summary = f"{missed.client}'s write of {value_of(missed.argument)} to {key} was acknowledged."
-    return MISSED_PUT, AnomalyExample(shown, get, f"{summary} {later(missed, get)} {found}.")
+        summary = f"{missed.client}'s deletion of {key} was acknowledged. {describe_delay(missed, get)} {found}."
+        return UNDELETED, AnomalyExample(
+            shown, get, summary, ending=f": {format_call_value(get.result)}, the deleted value."
+        )
+    summary = f"{missed.client}'s write of {format_call_value(missed.argument)} to {key} was acknowledged."
+    return MISSED_PUT, AnomalyExample(shown, get, f"{summary} {describe_delay(missed, get)} {found}.")
 
 
 def _left_by(change: ClientCall) -> Any:

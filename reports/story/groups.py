@@ -24,7 +24,7 @@ from splitbrain.reports.story.calls import ClientCall, read_call
 from splitbrain.reports.story.kinds import find_kind, with_count
 from splitbrain.reports.story.nodes import role_at, trouble_at
 from splitbrain.reports.story.structure import AnomalyGroup, GroupPart, NodeRow
-from splitbrain.reports.summary import anomaly_count, list_findings
+from splitbrain.reports.summary import count_anomalies, list_findings
 
 OPS_MAX: Final = 100
 PARTS_MAX: Final = 20
@@ -78,7 +78,7 @@ def _make_group(result: Result, verdict: Verdict, anomalies: Sequence[Anomaly]) 
     name = anomalies[0].name
     guarantee = anomalies[0].guarantee
     kind = find_kind(name, guarantee, [verdict, *result.verdicts])
-    total = anomaly_count(verdict)
+    total = count_anomalies(verdict)
     everything_stored = total == len(verdict.anomalies)
     alone = len(anomalies) == len(verdict.anomalies)
     counted = kind.counted in verdict.counts and (alone or kind.counted != "anomalies")

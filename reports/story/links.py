@@ -36,7 +36,7 @@ def name_transactions(example: AnomalyExample) -> dict[int, str]:
     return {index: f"T{number}" for number, index in enumerate(counted, 1) if index in shown}
 
 
-def links_of(example: AnomalyExample, names: Mapping[int, str]) -> tuple[CycleLink, ...]:
+def build_links(example: AnomalyExample, names: Mapping[int, str]) -> tuple[CycleLink, ...]:
     """Return the edges of an example's cycle; empty if one of its transactions is not shown."""
     links = []
     clients = {call.index: call.client for call in example.calls}

@@ -22,8 +22,8 @@ from typing import Any, Final, NamedTuple
 from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import History, Operations
 from splitbrain.harness.history.operations import Interner
-from splitbrain.reports.story.calls import ClientCall, read_call, value_of
-from splitbrain.reports.story.examples import ROWS_MAX, AnomalyExample, later
+from splitbrain.reports.story.calls import ClientCall, format_call_value, read_call
+from splitbrain.reports.story.examples import ROWS_MAX, AnomalyExample, describe_delay
 from splitbrain.reports.text import format_name
 
 ELEMENTS_MAX: Final = 5_000_000
@@ -65,7 +65,7 @@ class MissingAppends:
     missed: tuple[AnomalyExample, ...]
 
 
-def missing_appends(history: History) -> MissingAppends | None:
+def find_missing_appends(history: History) -> MissingAppends | None:
     """The appends that later reads lack; None when the history has no lists, or is too long."""
     operations = history.operations
     if "txn" not in operations.fs or len(operations) > ROWS_MAX:
@@ -117,12 +117,12 @@ def _check_append(target: _List, append: _ListAppend) -> Iterator[tuple[bool, An
     read = own or later_reads[0]
     writer = append.call
     key = format_name(target.key, 24)
-    value = value_of(append.value)
+    value = format_call_value(append.value)
     is_gone = len(later_reads) >= READS_MIN
     state = "gone" if is_gone else "missing"
     summary = (
         f"{writer.client}'s append of {value} to {key} was acknowledged. "
-        f"{later(writer, read.call)} {read.call.client} read the list, and {value} was {state}."
+        f"{describe_delay(writer, read.call)} {read.call.client} read the list, and {value} was {state}."
     )
     ending = f". {value} is {state}."
     yield (

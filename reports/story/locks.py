@@ -19,16 +19,16 @@ from splitbrain.harness.base.deadline import checkpoint
 from splitbrain.harness.history import Operations
 from splitbrain.harness.history.operations import NEVER, Interner
 from splitbrain.reports.story.calls import ClientCall
-from splitbrain.reports.story.examples import AnomalyExample, calls_by_key, later
+from splitbrain.reports.story.examples import AnomalyExample, describe_delay, read_calls_by_key
 from splitbrain.reports.text import format_name
 
 HOLDERS_MAX: Final = 50
 """Earlier holders that are compared with each new one."""
 
 
-def double_holders(operations: Operations, keys: Iterable[Any]) -> list[AnomalyExample]:
+def find_double_holders(operations: Operations, keys: Iterable[Any]) -> list[AnomalyExample]:
     """An example for every grant of these locks that was made while another client held the lock."""
-    return [example for calls in calls_by_key(operations, keys) for example in _find_overlaps(calls)]
+    return [example for calls in read_calls_by_key(operations, keys) for example in _find_overlaps(calls)]
 
 
 def _find_overlaps(calls: list[ClientCall]) -> Iterator[AnomalyExample]:
@@ -54,7 +54,7 @@ def _find_overlaps(calls: list[ClientCall]) -> Iterator[AnomalyExample]:
 
 def _make_example(holder: ClientCall, grant: ClientCall, releases: Sequence[ClientCall]) -> AnomalyExample:
     lock = "the lock" if grant.key is None else f"lock {format_name(grant.key, 24)}"
-    summary = f"{holder.client} held {lock}. {later(holder, grant)} {grant.client} was given it as well."
+    summary = f"{holder.client} held {lock}. {describe_delay(holder, grant)} {grant.client} was given it as well."
     ending = f", while {holder.client} holds it."
     # A release of somebody else that succeeded between the two grants may have freed the lock.
     first = bisect_right(releases, holder.response, key=lambda release: release.response)

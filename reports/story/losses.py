@@ -11,7 +11,7 @@ from dataclasses import replace
 from splitbrain.harness.history import Operations
 from splitbrain.harness.history.operations import Interner
 from splitbrain.reports.story.calls import ClientCall
-from splitbrain.reports.story.examples import AnomalyExample, calls_by_key
+from splitbrain.reports.story.examples import AnomalyExample, read_calls_by_key
 
 
 def narrow_loss(operations: Operations, example: AnomalyExample) -> AnomalyExample:
@@ -19,7 +19,7 @@ def narrow_loss(operations: Operations, example: AnomalyExample) -> AnomalyExamp
     missed = example.missed
     if missed is None or missed.f not in ("add", "enqueue") or example.decisive.f not in ("read", "dequeue"):
         return example
-    calls = [call for of_key in calls_by_key(operations, [missed.key]) for call in of_key if call.status == "ok"]
+    calls = [call for of_key in read_calls_by_key(operations, [missed.key]) for call in of_key if call.status == "ok"]
     between = [call for call in calls if missed.response < call.index < example.decisive.index]
     endings: dict[int, str] = {}
     last_sight = None

@@ -27,7 +27,7 @@ from splitbrain.harness.history.fault_families import CRASHING, PAUSING
 from splitbrain.harness.history.operations import OK
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.harness.history.upgrades import NEW, OLD
-from splitbrain.reports.story.calls import ClientCall, read_call, sentence, value_of
+from splitbrain.reports.story.calls import ClientCall, describe_call, format_call_value, read_call
 from splitbrain.reports.story.examples import AnomalyExample, written_value
 from splitbrain.reports.story.faults import describe_fault_end, describe_fault_start
 from splitbrain.reports.story.logs import LogEvent
@@ -97,7 +97,7 @@ class Narrator:
             yield _DraftMoment(
                 time_ns=self._place_operation_ns(call),
                 form="operation",
-                text=sentence(call, ending, self.names.get(call.index, ""), self.example.keys),
+                text=describe_call(call, ending, self.names.get(call.index, ""), self.example.keys),
                 weight=100,
                 nodes=(call.node,) if call.node else (),
                 stop_ns=call.stop_ns,
@@ -191,8 +191,8 @@ class Narrator:
         if origin is None or self.example.missed is not None:
             return self.example.value
         if origin.f == "read" and isinstance(origin.result, int | str):
-            return value_of(origin.result)
-        return value_of(written_value(origin)) if origin.f in ("write", "cas") else ""
+            return format_call_value(origin.result)
+        return format_call_value(written_value(origin)) if origin.f in ("write", "cas") else ""
 
     def _election_line(self, event: LogEvent, weight: int) -> _DraftMoment:
         before = self._leader_before(event)
@@ -241,7 +241,7 @@ class Narrator:
         return _DraftMoment(event.time_ns, "deletion", text, 90, (event.node,), log=event.log)
 
 
-def deleted_changes(operations: Operations, events: Iterable[LogEvent]) -> set[int]:
+def find_deleted_changes(operations: Operations, events: Iterable[LogEvent]) -> set[int]:
     """The invocations of all acknowledged changes that the node which acknowledged them deleted later."""
     deleted: set[int] = set()
     reads = [code for code, f in enumerate(operations.fs) if f == "read"]

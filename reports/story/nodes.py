@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from splitbrain.harness.history.fault_families import CRASHING, PAUSING
 from splitbrain.harness.history.result import FaultProof
 from splitbrain.harness.history.upgrades import UPGRADE, NodeUpgrade
-from splitbrain.reports.story.faults import sides_of
+from splitbrain.reports.story.faults import find_sides
 from splitbrain.reports.story.logs import LogEvent
 from splitbrain.reports.story.structure import FaultSpan, LogMark, NodeRow, RoleSpan, State, VersionSpan
 from splitbrain.reports.text import sanitize
@@ -32,13 +32,13 @@ NO_UPGRADES: Final[Mapping[str, NodeUpgrade]] = MappingProxyType({})
 MARKS: Final = {"dropped": "deleted", "standing": "candidate", "up": "started", "error": "error"}
 
 
-def condition_of(fault: FaultProof) -> str:
+def find_condition(fault: FaultProof) -> str:
     """Return the condition of a fault's nodes: "cut off", "paused", "off", or else the fault's kind."""
     if fault.kind in PAUSING and not fault.program:
         return "paused"
     if fault.kind in CRASHING and not fault.program:
         return "off"
-    return "cut off" if fault.kind == "partition" and sides_of(fault) else sanitize(fault.kind, 24)
+    return "cut off" if fault.kind == "partition" and find_sides(fault) else sanitize(fault.kind, 24)
 
 
 def build_node_rows(
@@ -61,7 +61,7 @@ def build_node_rows(
     for name in names:
         own = [event for event in events if event.node == name]
         troubles = tuple(
-            FaultSpan(condition_of(fault), fault.start_ns, fault.stop_ns, sanitize(fault.fault, 60))
+            FaultSpan(find_condition(fault), fault.start_ns, fault.stop_ns, sanitize(fault.fault, 60))
             for fault in faults
             if fault.proven and name in fault.nodes
         )

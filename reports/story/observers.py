@@ -17,8 +17,8 @@ from splitbrain.harness.history import Operations
 from splitbrain.harness.history.functions import WRITES
 from splitbrain.harness.history.operations import OK
 from splitbrain.reports.rows import find_forcing_readers, find_rows, list_dependencies
-from splitbrain.reports.story.calls import ClientCall, read_call, whole_steps
-from splitbrain.reports.story.examples import CALLS_MAX, ROWS_MAX, AnomalyExample, calls_by_key, written_value
+from splitbrain.reports.story.calls import ClientCall, normalize_steps, read_call
+from splitbrain.reports.story.examples import CALLS_MAX, ROWS_MAX, AnomalyExample, read_calls_by_key, written_value
 
 
 def add_observers(operations: Operations, example: AnomalyExample) -> AnomalyExample:
@@ -39,7 +39,7 @@ def _find_reads_of_unanswered(operations: Operations, example: AnomalyExample) -
         is_unanswered = change.f == "cas" and change.status not in ("ok", "fail")
         if not is_unanswered or written_value(change) in shown:
             continue
-        for of_key in calls_by_key(operations, [change.key]):
+        for of_key in read_calls_by_key(operations, [change.key]):
             reads = [call for call in of_key if call.f == "read" and call.status == "ok"]
             yield from [read for read in reads if read.result == written_value(change)][:1]
 
@@ -49,7 +49,7 @@ def _find_last_change(operations: Operations, example: AnomalyExample) -> Iterat
     anomaly = example.anomaly
     if anomaly is None or anomaly.rule != "no-order" or len(example.calls) > 1:
         return
-    for of_key in calls_by_key(operations, [anomaly.key]):
+    for of_key in read_calls_by_key(operations, [anomaly.key]):
         changes = [call for call in of_key if call.f in WRITES and call.status == "ok"]
         yield from [change for change in changes if change.response < example.decisive.index][-1:]
 
@@ -81,7 +81,7 @@ def _find_older_writes(operations: Operations, example: AnomalyExample) -> Itera
 
 
 def _list_appends(call: ClientCall, key: Any) -> list[Any]:
-    return [value for f, step_key, value in whole_steps(call.argument) if f == "append" and step_key == key]
+    return [value for f, step_key, value in normalize_steps(call.argument) if f == "append" and step_key == key]
 
 
 def _find_list(operations: Operations, key: Any, firsts: list[Any], seconds: list[Any]) -> list[ClientCall]:
@@ -92,7 +92,7 @@ def _find_list(operations: Operations, key: Any, firsts: list[Any], seconds: lis
     for row in with_checkpoints(range(min(len(operations), ROWS_MAX))):
         if operations.status[row] != OK:
             continue
-        for f, step_key, elements in whole_steps(operations.values[operations.result[row]]):
+        for f, step_key, elements in normalize_steps(operations.values[operations.result[row]]):
             if f != "r" or step_key != key or not isinstance(elements, list):
                 continue
             place = next((place for place, element in enumerate(elements) if element in firsts), None)

@@ -144,7 +144,7 @@ class Axis:
         return left + round(share * (right - left))
 
 
-def axis_of(story: Story, width: int, gap: int = GAP_MIN) -> tuple[Axis | None, bool]:
+def build_axis(story: Story, width: int, gap: int = GAP_MIN) -> tuple[Axis | None, bool]:
     """Return a story's axis (None with fewer than two moments), and whether it shows times or only event order.
 
     Args:
@@ -157,14 +157,14 @@ def axis_of(story: Story, width: int, gap: int = GAP_MIN) -> tuple[Axis | None, 
         return None, timed
     moments = [moment.time_ns for moment in story.moments if moment.time_ns is not None]
     starts = moments if timed else [operation.start_event for operation in story.operations]
-    ends = [span_of(operation, timed)[1] for operation in story.operations]
+    ends = [find_span(operation, timed)[1] for operation in story.operations]
     times = sorted({*starts, max([*starts, *(end for end in ends if end is not None)]) + (0 if timed else 1)})
     return (Axis.of(times, width, gap) if len(times) > 1 else None), timed
 
 
-def draw(story: Story, width: int, signs: Signs = UNICODE) -> list[Text]:
+def draw_story(story: Story, width: int, signs: Signs = UNICODE) -> list[Text]:
     """Draw a `story` with these `signs`, in lines of at most `width` cells. Empty with fewer than two moments."""
-    axis, timed = axis_of(story, width)
+    axis, timed = build_axis(story, width)
     if axis is None:
         return []
     nodes = [row for row in story.nodes if row.place and row.roles] if timed else []
@@ -273,7 +273,7 @@ def _draw_node(row: NodeRow, axis: Axis, signs: Signs) -> _TextRow:
     return line
 
 
-def span_of(operation: StoryOperation, timed: bool) -> tuple[int, int | None]:
+def find_span(operation: StoryOperation, timed: bool) -> tuple[int, int | None]:
     """Return an operation's (start, stop) in nanoseconds if `timed`, else as event indices."""
     if timed:
         assert operation.start_ns is not None
@@ -288,7 +288,7 @@ def _draw_client(name: str, operations: Sequence[StoryOperation], axis: Axis, si
     for operation in operations:
         if operation.client != name:
             continue
-        start, stop = span_of(operation, timed)
+        start, stop = find_span(operation, timed)
         left = axis.column(start)
         right = line.width - 1 if stop is None else max(left, axis.column(stop))
         style = "decisive" if operation.decisive else "operation"

@@ -15,7 +15,7 @@ from splitbrain.reports.story.examples import ROWS_MAX, AnomalyExample
 from splitbrain.reports.text import format_count, sanitize
 
 
-def slow_recoveries(
+def find_slow_recoveries(
     history: History, anomalies: Sequence[Anomaly], faults: Sequence[FaultProof]
 ) -> Iterator[AnomalyExample]:
     """For each anomaly that names a lifted fault: the first failure after it, and the first success if there is one."""

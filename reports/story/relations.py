@@ -96,7 +96,7 @@ class Relations:
     @cached_property
     def deletion(self) -> LogEvent | None:
         """The rollback by which a node deleted what the origin made or showed."""
-        deletion = None if self.origin is None else deletion_of(self.origin, self.events)
+        deletion = None if self.origin is None else find_deletion(self.origin, self.events)
         return deletion if deletion is not None and deletion.time_ns <= self.end_ns else None
 
     @cached_property
@@ -357,7 +357,7 @@ def answer_ns(call: ClientCall) -> int:
     return call.stop_ns or call.start_ns or 0
 
 
-def deletion_of(change: ClientCall, events: Iterable[LogEvent]) -> LogEvent | None:
+def find_deletion(change: ClientCall, events: Iterable[LogEvent]) -> LogEvent | None:
     """The log event by which the node that acknowledged a change deleted it; None when no log shows that."""
     if change.version is None or change.stop_ns is None:
         return None

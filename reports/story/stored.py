@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
-from types import MappingProxyType
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -31,99 +29,120 @@ from splitbrain.reports.story.logs import (
 )
 from splitbrain.reports.summary import list_findings
 
-NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
-
-TRIED: Final = "tried.json"
+EXPERIMENTS_FILE: Final = "tried.json"
 
 
-class Tried(msgspec.Struct, frozen=True, kw_only=True):
-    """The content of the file TRIED, which the reduction of a finding leaves.
+class ExperimentResults(msgspec.Struct, frozen=True, kw_only=True):
+    """What the reduction of a finding has learned by repeating the run. It is stored in EXPERIMENTS_FILE.
 
     Attributes:
-        sentences, faults: as `StorySources.tried` and `StorySources.needed_faults`.
+        sentences: What the experiments showed.
+        faults: The ids of the faults that were enough to repeat the failure; None if it was not repeated.
     """
 
     sentences: tuple[str, ...] = ()
     faults: tuple[str, ...] | None = None
 
 
-class Stored(NamedTuple):
+class RunContents(NamedTuple):
     """What a run directory holds besides its verdict.
 
     Attributes:
-        known: the input of the story.
-        trouble: why there is no history; "" if there is one.
-        nodes: the folder with the servers' logs.
-        origin: the clocks at the start of the history; None if unknown.
-        wrong: nodes whose clock was changed, so that their log timestamps cannot be trusted.
+        sources: The input of the story.
+        history_error: Why there is no history; "" if there is one.
+        logs_folder: Holds a folder of logs for each node.
+        origin: The clock readings at the start of the history; None if they are unknown.
+        skewed_nodes: The nodes whose clock was changed, so that their log timestamps cannot be trusted.
     """
 
-    known: StorySources
-    trouble: str
-    nodes: Path
+    sources: StorySources
+    history_error: str
+    logs_folder: Path
     origin: Origin | None
-    wrong: Collection[str]
+    skewed_nodes: Collection[str]
 
-    def lines(self, about_ns: int) -> list[TimedLogLine]:
+    def read_log_lines(self, about_ns: int) -> list[TimedLogLine]:
         """Return the servers' log lines by time. If there are too many, keep those nearest to `about_ns`."""
-        return read_lines(self.nodes, self.known.events, self.origin, about_ns, self.wrong)
+        return read_lines(self.logs_folder, self.sources.events, self.origin, about_ns, self.skewed_nodes)
 
 
-def read_stored(
+def read_run_contents(
     run: Run,
     result: Result,
-    patterns: Mapping[str, str] = NOTHING,
-    promises: Promises | None = None,
-    options: Mapping[str, Setting] = NOTHING,
-    fault_summaries: Mapping[str, str] = NOTHING,
-) -> Stored:
-    """Read a run directory. What cannot be read is left out.
+    patterns: Mapping[str, str],
+    promises: Promises | None,
+    options: Mapping[str, Setting],
+    fault_summaries: Mapping[str, str],
+) -> RunContents:
+    """Read a run directory, and leave out what cannot be read.
 
     Args:
-        run: The run directory.
-        result: The verdicts of all checkers.
-        patterns: Which lines of the nodes' logs are events, by event (`reports/story/logs.py`).
-        promises: The system's promises; None when it makes none.
+        patterns: A regular expression for each kind of log event (see `logs.py`). If empty, COMMON_EVENTS are used.
+        promises: None if the system makes none.
         options: The system's options, under its own names.
-        fault_summaries: As in `StorySources`.
+        fault_summaries: What the system's own faults do, by kind.
     """
-    errors = {
-        (str(anomaly.certificate.get("file")), int(anomaly.certificate.get("line", 0)))
-        for anomaly in (finding.anomaly for finding in list_findings(result))
-        if anomaly.rule == "log-pattern"
-    }
-    # The simulation stamps logs with its global clock. Elsewhere, a clock fault falsifies the timestamps, and the
-    # clocks of remote machines were never compared with ours.
     environment = environment_traits(result.plan.get("on"))
-    nodes = run.path / "nodes"
-    wrong = {
-        node
-        for fault in result.faults
-        if fault.kind.startswith("clock") and not environment.is_simulated
-        for node in fault.nodes
-    }
+    # The clocks of remote machines were never compared with ours.
     origin = None if environment.is_remote else read_origin(run.path / "log.jsonl")
-    events = read_events(nodes, patterns or COMMON_EVENTS, origin, errors, wrong)
-    history, trouble = _try_read_history(run.history_path)
+    # The simulation stamps logs with its global clock, which no fault changes.
+    skewed_nodes = set[str]() if environment.is_simulated else _find_skewed_nodes(result)
+    logs_folder = run.path / "nodes"
+    events = read_events(logs_folder, patterns or COMMON_EVENTS, origin, _find_error_lines(result), skewed_nodes)
+
+    history, history_error = _try_read_history(run.history_path)
     if history is not None and not any(event.kind == "elected" for event in events):
-        events = sorted([*events, *find_seen_leaders(history.fault_events)], key=lambda event: event.time_ns)
-    known = StorySources(history, events, promises, options, _read_lost_writes(run, result), fault_summaries)
-    with suppress(msgspec.MsgspecError):
-        tried = msgspec.json.decode(run.read_optional(TRIED), type=Tried)
-        known = replace(known, tried=tried.sentences, needed_faults=tried.faults)
-    return Stored(known, trouble, nodes, origin, wrong)
+        events += find_seen_leaders(history.fault_events)
+        events.sort(key=lambda event: event.time_ns)
+
+    experiments = _read_experiments(run)
+    sources = StorySources(
+        history=history,
+        events=events,
+        promises=promises,
+        options=options,
+        lost_writes=_read_lost_writes(run, result),
+        fault_summaries=fault_summaries,
+        tried=experiments.sentences,
+        needed_faults=experiments.faults,
+    )
+    return RunContents(
+        sources=sources, history_error=history_error, logs_folder=logs_folder, origin=origin, skewed_nodes=skewed_nodes
+    )
+
+
+def _find_skewed_nodes(result: Result) -> set[str]:
+    return {node for fault in result.faults if fault.kind.startswith("clock") for node in fault.nodes}
+
+
+def _find_error_lines(result: Result) -> set[tuple[str, int]]:
+    """Return the (file, line number) of each log line that a checker reports as an anomaly."""
+    lines = set()
+    for finding in list_findings(result):
+        if finding.anomaly.rule == "log-pattern":
+            certificate = finding.anomaly.certificate
+            lines.add((str(certificate.get("file")), int(certificate.get("line", 0))))
+    return lines
 
 
 def _try_read_history(path: Path) -> tuple[History | None, str]:
-    """The history, or why it cannot be read."""
+    """Return the history and "", or None and the reason why it cannot be read."""
     try:
         return read_history(path), ""
     except SplitbrainError as error:
-        return None, str(error) if path.exists() else "The run recorded no history."
+        reason = str(error) if path.exists() else "The run recorded no history."
+        return None, reason
 
 
-class _Certificate(msgspec.Struct):
-    """The one field of the durability certificate that reports need."""
+def _read_experiments(run: Run) -> ExperimentResults:
+    try:
+        return msgspec.json.decode(run.read_optional(EXPERIMENTS_FILE), type=ExperimentResults)
+    except msgspec.MsgspecError:
+        return ExperimentResults()
+
+
+class _DurabilityCertificate(msgspec.Struct):
+    """The one field of the durability checker's certificate that reports need."""
 
     lost: list[int] = []
 
@@ -134,5 +153,5 @@ def _read_lost_writes(run: Run, result: Result) -> list[int]:
         if verdict.guarantees.get("durability") == "invalid":
             with suppress(msgspec.MsgspecError, SplitbrainError):
                 content = run.read_optional(f"certificates/{verdict.checker}.json")
-                return msgspec.json.decode(content, type=_Certificate).lost
+                return msgspec.json.decode(content, type=_DurabilityCertificate).lost
     return []

@@ -8,8 +8,8 @@ from typing import Final
 from rich.text import Text
 
 from splitbrain.reports.comparison import Comparison
-from splitbrain.reports.summary import GLYPHS, word
-from splitbrain.reports.terminal.console import screen
+from splitbrain.reports.summary import GLYPHS, format_outcome
+from splitbrain.reports.terminal.console import make_console
 
 _WORDS: Final = {
     "new": ("new in B", "bold red"),
@@ -21,7 +21,7 @@ _WORDS: Final = {
 
 def print_comparison(comparison: Comparison) -> None:
     """Print the comparison, at most 100 columns wide."""
-    console = screen()
+    console = make_console()
     for line in format_comparison(comparison):
         console.print(line)
 
@@ -32,7 +32,7 @@ def format_comparison(comparison: Comparison) -> Iterator[Text]:
     yield Text(comparison.lead, "dim")
     for name, side in (("A", comparison.a), ("B", comparison.b)):
         result = side.result
-        yield Text(f"\n {name}  {GLYPHS[result.outcome][0]} {word(result)}  {side.story.headline}")
+        yield Text(f"\n {name}  {GLYPHS[result.outcome][0]} {format_outcome(result)}  {side.story.headline}")
         yield Text(f"    {side.name}", "dim")
     for title, lines in _sections(comparison):
         if lines:

@@ -19,7 +19,7 @@ from rich.segment import Segment
 from splitbrain.harness.base.output import Output, lines
 
 
-class Screen(Console):
+class EscapingConsole(Console):
     """A console that escapes control characters. Everything that it prints passes through `render`."""
 
     def __init__(self, file: TextIO | Output, **settings: Any) -> None:
@@ -32,6 +32,6 @@ class Screen(Console):
             yield segment if segment.control else Segment(lines(segment.text), segment.style)
 
 
-def screen(stderr: bool = False) -> Console:
+def make_console(stderr: bool = False) -> Console:
     """A console on standard output or standard error; NO_COLOR and FORCE_COLOR decide about colour."""
-    return Screen(sys.stderr if stderr else sys.stdout)
+    return EscapingConsole(sys.stderr if stderr else sys.stdout)

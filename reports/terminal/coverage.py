@@ -38,7 +38,7 @@ class CoverageRow(NamedTuple):
     cells: tuple[str, ...]
 
 
-def coverage_lines(result: Result) -> list[CoverageLine]:
+def list_coverage_lines(result: Result) -> list[CoverageLine]:
     """One line for each kind of fault."""
     return [
         CoverageLine(
@@ -56,7 +56,7 @@ def coverage_lines(result: Result) -> list[CoverageLine]:
     ]
 
 
-def coverage_rows(result: Result) -> list[CoverageRow]:
+def list_coverage_rows(result: Result) -> list[CoverageRow]:
     """The table, kind by kind and role by role; its columns are PHASES."""
     return [
         CoverageRow(sanitize(kind, 24), sanitize(role, 24), tuple(_format_cell(cells, phase) for phase in PHASES))
@@ -65,7 +65,7 @@ def coverage_rows(result: Result) -> list[CoverageRow]:
     ]
 
 
-def coverage_summary(result: Result) -> str:
+def summarize_coverage(result: Result) -> str:
     """Say how many of the possible circumstances were hit."""
     reached = sum(cell.count > 0 for cell in result.coverage)
     return f"faults struck in {reached} of {len(result.coverage)} circumstances"

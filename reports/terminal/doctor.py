@@ -11,7 +11,7 @@ from rich.console import Console
 from rich.text import Text
 
 from splitbrain.reports.summary import ANSWER_GLYPHS
-from splitbrain.reports.terminal.console import screen
+from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.text import sanitize, to_ascii
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ def print_overview(diagnoses: Sequence[Diagnosis], console: Console | None = Non
     by_environment = defaultdict(list)
     for diagnosis in diagnoses:
         by_environment[diagnosis.environment].append(diagnosis)
-    table = _DoctorTable(console or screen(), list(by_environment), OVERVIEW_LINES)
+    table = _DoctorTable(console or make_console(), list(by_environment), OVERVIEW_LINES)
     for environment, own in by_environment.items():
         obstacles = [diagnosis for diagnosis in own if diagnosis.is_obstacle]
         if obstacles:
@@ -47,7 +47,7 @@ def print_overview(diagnoses: Sequence[Diagnosis], console: Console | None = Non
 def print_details(diagnoses: Sequence[Diagnosis], console: Console | None = None) -> None:
     """Print every check of one environment. Faults share a row if the same holds for them."""
     checks = [diagnosis for diagnosis in diagnoses if diagnosis.kind != "fault"]
-    table = _DoctorTable(console or screen(), ["faults", *(check.capability for check in checks)], lines_max=None)
+    table = _DoctorTable(console or make_console(), ["faults", *(check.capability for check in checks)], lines_max=None)
     for check in checks:
         table.add(check.capability, check.detail, available=check.available, remedy=check.remedy)
     alike = defaultdict(list)

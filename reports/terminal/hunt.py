@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from splitbrain.reports.hunt import Finding, HuntReport, name_anomalies
-from splitbrain.reports.terminal.console import screen
+from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.terminal.report import WIDEST
 from splitbrain.reports.text import format_count, sanitize
 
@@ -46,7 +46,7 @@ def format_summary(report: HuntReport) -> str:
 
 def wrap(lead: str, text: str) -> list[str]:
     """Fit `text` to the terminal, behind `lead` and indented as far. No text gives no line."""
-    width = max(NARROWEST, min(screen().width, WIDEST))
+    width = max(NARROWEST, min(make_console().width, WIDEST))
     indent = " " * len(lead)
     return textwrap.wrap(
         sanitize(text, TEXT_MAX),

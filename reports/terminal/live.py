@@ -32,7 +32,7 @@ from splitbrain.harness.base.system_files import short_name
 from splitbrain.harness.history.op import NEMESIS, Op, process_name
 from splitbrain.harness.history.upgrades import UPGRADE
 from splitbrain.harness.plan import Plan
-from splitbrain.reports.terminal.console import screen
+from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.text import format_count, format_duration, format_number, sanitize
 
 PHASES: Final = (
@@ -87,7 +87,7 @@ class LivePanel:
         self._now_ns = now_ns
         self._quiet = quiet
         self._header = tuple(sanitize(line, 2000) for line in header)
-        self._console = console or screen(stderr=True)
+        self._console = console or make_console(stderr=True)
         self._unicode = "utf" in self._console.encoding.lower()
         self._live: Live | None = None
         self._origin_ns = self._phase_ns = self._last_line_ns = now_ns()

@@ -20,8 +20,8 @@ from rich.table import Table as Grid
 from rich.text import Text
 
 from splitbrain.harness.interfaces.matrix.table import STATE_WORDS, MatrixRow, MatrixTable, Observation, State
-from splitbrain.reports.terminal.console import screen
-from splitbrain.reports.terminal.report import shown_path
+from splitbrain.reports.terminal.console import make_console
+from splitbrain.reports.terminal.report import format_run_path
 from splitbrain.reports.text import format_count, sanitize
 
 STYLES: Final[dict[State, str]] = {
@@ -38,7 +38,7 @@ WIDEST: Final = 120
 
 def print_table(table: MatrixTable, folder: Path | None = None, console: Console | None = None) -> None:
     """Print a `table` on the `console`, with statements, broken promises and totals. `folder` holds the page."""
-    console = console or screen()
+    console = console or make_console()
     width = min(console.width, WIDEST)
     console.print(_build_grid(table), width=width)
     console.print(Text(LEGEND if table.runs else DRY_LEGEND, "dim"), width=width)
@@ -153,7 +153,7 @@ def _summary_lines(table: MatrixTable, folder: Path | None) -> Iterator[Text]:
     work = f"{format_count(table.runs, 'run')} of {format_count(len(table.rows), 'row')}"
     yield Text(f"{work} in {table.seconds:.0f} s with {_format_processes(table.jobs)}", "dim")
     if folder is not None:
-        yield _command_line("report  ", shown_path(folder / "matrix.html"))
+        yield _command_line("report  ", format_run_path(folder / "matrix.html"))
     yield _command_line("repeat  ", table.command)
 
 

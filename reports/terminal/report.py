@@ -30,26 +30,26 @@ from splitbrain.harness.history.verdict import flat
 from splitbrain.harness.interfaces.environment_kind import environment_traits
 from splitbrain.harness.interfaces.fail_over import find_fail_over
 from splitbrain.harness.interfaces.upgrades import parse_version
-from splitbrain.reports.levels import weakest_broken
+from splitbrain.reports.levels import find_weakest_broken
 from splitbrain.reports.story import Story
 from splitbrain.reports.story.nodes import describe_versions
-from splitbrain.reports.story.picture import ASCII, UNICODE, draw, draw_run
+from splitbrain.reports.story.picture import ASCII, UNICODE, draw_run, draw_story
 from splitbrain.reports.strength import list_blind_spots, list_shown
 from splitbrain.reports.summary import (
     ANSWER_GLYPHS,
     GLYPHS,
-    facts,
-    fault_summary,
+    describe_missing_recheck,
+    describe_outcomes,
+    format_outcome,
+    list_facts,
     list_findings,
-    missing_recheck,
-    outcomes,
-    summary_of,
-    word,
-    worst_first,
+    sort_worst_first,
+    summarize_faults,
+    summarize_verdict,
 )
-from splitbrain.reports.terminal.console import screen
-from splitbrain.reports.terminal.coverage import coverage_lines, coverage_summary
-from splitbrain.reports.terminal.staleness import staleness_lines
+from splitbrain.reports.terminal.console import make_console
+from splitbrain.reports.terminal.coverage import list_coverage_lines, summarize_coverage
+from splitbrain.reports.terminal.staleness import format_staleness_table
 from splitbrain.reports.text import format_moment, format_name, sanitize, to_ascii
 
 WIDEST: Final = 100
@@ -92,7 +92,7 @@ def print_verdict(
         details: Print everything that the checkers say before it.
         with_commands: Whether it ends with the commands to try next.
     """
-    console = console or screen()
+    console = console or make_console()
     unicode = "utf" in console.encoding.lower()
     block = _ReportWriter(result, story, min(console.width, WIDEST), unicode, run)
     for line in [*(block.details() if details else ()), *block.lines(with_commands=with_commands)]:
@@ -102,7 +102,7 @@ def print_verdict(
         )
 
 
-def shown_path(path: Path) -> str:
+def format_run_path(path: Path) -> str:
     """Shorten a path for display: `store/latest` if that points to it, and relative to this folder if possible."""
     here = Path.cwd()
     latest = path.parent.parent / "latest"
@@ -111,7 +111,7 @@ def shown_path(path: Path) -> str:
     return str(path.relative_to(here) if path.is_relative_to(here) else path)
 
 
-def story_text(story: Story, width: int = 80) -> str:
+def format_story(story: Story, width: int = 80) -> str:
     """The story with its picture and its reason as plain text, for JUnit and Markdown."""
     block = _ReportWriter(None, story, width, True, None)
     parts = [block.moments(), [Text()], block.picture(), [Text()], block.log(), block.why(), block.tried()]
@@ -166,12 +166,12 @@ class _ReportWriter:
         assert self.result is not None
         result = self.result
         glyph = GLYPHS[result.outcome][0 if self.unicode else 1]
-        first = Text.assemble((f"{word(result)} {glyph}", _STYLES.get(result.outcome, _UNDECIDED)))
+        first = Text.assemble((f"{format_outcome(result)} {glyph}", _STYLES.get(result.outcome, _UNDECIDED)))
         first.append(
             f"  {self._truncate(self._encodable(self.story.headline), self.width - first.cell_len - 2)}", "bold"
         )
         title = self._encodable(sanitize(result.title, 120))
-        parts = [self._encodable(part) for part in facts(result)]
+        parts = [self._encodable(part) for part in list_facts(result)]
         while parts and cell_len("   ".join([title, *parts])) > self.width:
             if cell_len(title) > 24:
                 title = self._truncate(title, max(24, cell_len(title) - 8))
@@ -193,7 +193,7 @@ class _ReportWriter:
         assert self.result is not None
         verdicts = self.result.verdicts
         text = ", ".join(sanitize(verdict.checker, 40) for verdict in verdicts if verdict.answer == "invalid")
-        if text and (levels := weakest_broken(verdicts)):
+        if text and (levels := find_weakest_broken(verdicts)):
             text += f"; weakest known broken: {', '.join(levels)}"
         return self._wrap_labelled("checker", text, most=2) if text else []
 
@@ -240,7 +240,7 @@ class _ReportWriter:
         """Draw the story or, for a run without findings, the nodes' roles over the whole run."""
         signs = UNICODE if self.unicode else ASCII
         if self.story.moments:
-            return draw(self.story, self.width, signs)
+            return draw_story(self.story, self.width, signs)
         if self.story.groups or self.result is None:
             return []
         return draw_run(self.story, self.result.duration_ns, self.width, signs)
@@ -263,7 +263,7 @@ class _ReportWriter:
         if shown := list_shown(result):
             yield from self._wrap_labelled("shown", " ".join(shown), most=None)
         elif result.plan and not result.claims:
-            yield from self._wrap_labelled("faults", fault_summary(result), most=1)
+            yield from self._wrap_labelled("faults", summarize_faults(result), most=1)
         if self.story.untested and not self._lacks_evidence():
             yield from self._wrap_labelled("limits", " ".join(self.story.untested), "yellow", most=None)
         if result.outcome == "valid" and result.blind_spots:
@@ -319,7 +319,7 @@ class _ReportWriter:
                 yield from self._wrap_labelled("judged", f"by {sanitize(verdict.definition, 600)}", most=2)
             if verdict.not_rechecked:
                 yield from self._wrap_labelled(
-                    "note", f"{sanitize(verdict.checker, 40)}: {missing_recheck(verdict)}", most=2
+                    "note", f"{sanitize(verdict.checker, 40)}: {describe_missing_recheck(verdict)}", most=2
                 )
         if self.run is not None and (product := self.run.product()):
             yield from self._describe_product(product)
@@ -354,7 +354,7 @@ class _ReportWriter:
         assert self.result is not None
         if self.run is None:
             return
-        path = shlex.quote(sanitize(shown_path(self.run.path), 1000))
+        path = shlex.quote(sanitize(format_run_path(self.run.path), 1000))
         is_latest = (default_store() / "latest").resolve() == self.run.path.resolve()
         rows = [("splitbrain show --web" if is_latest else f"splitbrain show {path} --web", "the page")]
         if self.result.outcome == "violation" and not self.story.tried:
@@ -395,10 +395,10 @@ class _ReportWriter:
         """Every checker with what it says, how operations ended, and the circumstances of the faults."""
         assert self.result is not None
         yield from self._wrap(sanitize(self.result.headline, 600), " ")
-        for verdict in worst_first(self.result.verdicts):
+        for verdict in sort_worst_first(self.result.verdicts):
             glyph = ANSWER_GLYPHS[verdict.answer][0 if self.unicode else 1]
             lead = f" {glyph} {sanitize(verdict.checker, 30)}  "
-            lines = self._wrap(summary_of(verdict) or verdict.answer, lead, most=3)
+            lines = self._wrap(summarize_verdict(verdict) or verdict.answer, lead, most=3)
             lines[0].stylize(_ANSWER_STYLES[verdict.answer], 0, len(lead))
             yield from lines
             if proof := next((anomaly for anomaly in verdict.anomalies if anomaly.before), None):
@@ -406,12 +406,12 @@ class _ReportWriter:
                 yield from self._wrap(f"Possible states before that: {sanitize(proof.before, 300)}.", "    ", most=3)
             yield from (
                 Text(f"    {self._truncate(self._encodable(line), self.width - 4)}")
-                for line in staleness_lines(verdict)
+                for line in format_staleness_table(verdict)
             )
-        yield from self._wrap(f"{outcomes(self.result)}; {fault_summary(self.result)}", " run  ")
+        yield from self._wrap(f"{describe_outcomes(self.result)}; {summarize_faults(self.result)}", " run  ")
         if self.result.coverage:
-            yield from self._wrap(coverage_summary(self.result), " coverage  ")
-            for row in coverage_lines(self.result):
+            yield from self._wrap(summarize_coverage(self.result), " coverage  ")
+            for row in list_coverage_lines(self.result):
                 never = f"{' · ' if row.struck else ''}never: {row.never}" if row.never else ""
                 yield from self._wrap(f"{row.struck}{never}", f"   {row.kind}  ", most=3)
         if self.run is not None and (spans := self.run.durations()):
@@ -448,7 +448,7 @@ class _ReportWriter:
 
 def print_checkers(rows: Mapping[str, Sequence[Mapping[str, str]]], console: Console | None = None) -> None:
     """Print every checker with its cost and source, and every model with its checkers."""
-    console = console or screen()
+    console = console or make_console()
     width = min(console.width, WIDEST)
     for row in rows["checkers"]:
         console.print(Text(sanitize(row["name"], 40), style="bold"))

@@ -21,7 +21,7 @@ _NAME_MAX: Final = 28
 _HEAD: Final = ("stale reads", "", "of", "share", "versions", "ms p99", "ms max")
 
 
-def staleness_lines(verdict: Verdict) -> list[str]:
+def format_staleness_table(verdict: Verdict) -> list[str]:
     """The table; [] for other verdicts, and where nothing was read anywhere."""
     parts = [part for part in verdict.parts if part.counts.get("reads") and {"k_max", "stale_reads"} <= {*part.counts}]
     if not parts:

@@ -22,8 +22,8 @@ from splitbrain.harness.base.errors import SplitbrainError
 from splitbrain.harness.history.operations import OK
 from splitbrain.reports.comparison import Comparison
 from splitbrain.reports.html.page import FILTERS
-from splitbrain.reports.story.picture import draw
-from splitbrain.reports.summary import GLYPHS, facts, word
+from splitbrain.reports.story.picture import draw_story
+from splitbrain.reports.summary import GLYPHS, format_outcome, list_facts
 from splitbrain.reports.terminal.comparison import format_comparison
 from splitbrain.reports.text import format_count, format_name, sanitize
 from splitbrain.reports.viewer import tabs
@@ -179,8 +179,8 @@ class RunScreen(TabScreen):
     def redraw(self) -> None:
         super().redraw()
         result = self._run.result
-        verdict = f"{word(result)} {GLYPHS[result.outcome][0]}  {self._run.story.headline}"
-        extra = [*facts(result), result.title] if self.app.size.width >= WIDE else facts(result)[:2]
+        verdict = f"{format_outcome(result)} {GLYPHS[result.outcome][0]}  {self._run.story.headline}"
+        extra = [*list_facts(result), result.title] if self.app.size.width >= WIDE else list_facts(result)[:2]
         self.fill("title", Text(sanitize(f" {'   '.join([verdict, *extra])}", 1000)))
         names = (
             (f" {place} {name} ", "bold blue reverse" if name == self._shown else "")
@@ -205,7 +205,7 @@ class RunScreen(TabScreen):
         if self._shown in ("Findings", "Plan"):
             return []
         if self._shown == "Story" and run.story.moments:
-            return draw(run.story, width - 1)
+            return draw_story(run.story, width - 1)
         self._window.follow(self._time_ns)
         axis = self._window.make_axis(width)
         lines = draw_nodes(run, axis, max(1, (height - LIST_LINES) // 2 - 1))

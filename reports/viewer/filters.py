@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 
 from splitbrain.harness.base.errors import UsageError
 from splitbrain.harness.history.op import process_name
-from splitbrain.reports.summary import fault_name
+from splitbrain.reports.summary import format_fault_name
 from splitbrain.reports.text import format_name
 from splitbrain.reports.viewer.loaded import LoadedRun
 
@@ -104,7 +104,9 @@ def _select(run: LoadedRun, field: str, choice: str) -> Mask:
         case "lat":
             return _select_by_latency(run, choice)
         case "during":
-            faults = [fault for fault in run.result.faults if choice == fault.fault or choice in fault_name(fault)]
+            faults = [
+                fault for fault in run.result.faults if choice == fault.fault or choice in format_fault_name(fault)
+            ]
             return _overlap(run, [(fault.start_ns, fault.stop_ns or math.inf) for fault in faults])
         case "i" | "with":
             return np.isin(operations.invoke, [int(choice)] if choice.isdecimal() else [])

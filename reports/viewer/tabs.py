@@ -16,11 +16,11 @@ from splitbrain.harness.archive.record import Record
 from splitbrain.harness.archive.triage import STATES, Triage
 from splitbrain.reports.html.index_page import format_night
 from splitbrain.reports.html.page import list_settings
-from splitbrain.reports.story.calls import label, read_call, sentence
+from splitbrain.reports.story.calls import describe_call, label_call, read_call
 from splitbrain.reports.story.logs import LINES_MAX
 from splitbrain.reports.story.structure import LogLine
 from splitbrain.reports.strength import list_blind_spots, list_shown
-from splitbrain.reports.summary import fault_name, summary_of, worst_first
+from splitbrain.reports.summary import format_fault_name, sort_worst_first, summarize_verdict
 from splitbrain.reports.text import format_count, format_duration, format_json, format_name, format_number, sanitize
 from splitbrain.reports.viewer.filters import OUTCOMES, match_line, parse_filter, select_operations
 from splitbrain.reports.viewer.loaded import LoadedRun
@@ -191,9 +191,9 @@ def list_findings(run: LoadedRun) -> Tab:
         first = own[0] if own else Item("")
         items.append(Item(group.text, BAD, details, first.time_ns, first.row))
     items += [item for own in examples.values() for item in own]
-    for verdict in worst_first(run.result.verdicts):
+    for verdict in sort_worst_first(run.result.verdicts):
         title = f"{verdict.checker}: {verdict.answer}"
-        items.append(Item(f"{title}. {summary_of(verdict)}", "dim", [title, summary_of(verdict)]))
+        items.append(Item(f"{title}. {summarize_verdict(verdict)}", "dim", [title, summarize_verdict(verdict)]))
     return _make_tab(items, empty="No checker judged this run.")
 
 
@@ -205,7 +205,7 @@ def list_operations(run: LoadedRun) -> Tab:
         status = int(run.operations.status[row])
         took_ns = int(run.took_ns[row])
         key = set_cell_size("" if call.key is None else format_name(call.key), 6)
-        what = set_cell_size(format_json(call.result) if call.f == "txn" else label(call), 26)
+        what = set_cell_size(format_json(call.result) if call.f == "txn" else label_call(call), 26)
         took = format_duration(took_ns) if took_ns >= 0 else ""
         ending = f"{OUTCOMES[status][1]:<9} {call.node:<3} {took:>8}"
         text = f"{_format_time(call.start_ns)}  {call.client:<4} {key} {what} {ending}"
@@ -221,7 +221,7 @@ def list_operations(run: LoadedRun) -> Tab:
 
 def _describe_operation(run: LoadedRun, row: int) -> Iterator[str]:
     call = read_call(run.operations, row)
-    yield sentence(call)
+    yield describe_call(call)
     if example := run.example_of.get(row):
         yield f"{example.name}: {example.sentence}"
     if error := run.errors[run.error[row]]:
@@ -255,8 +255,11 @@ def list_faults(run: LoadedRun) -> Tab:
     items = []
     for fault in run.result.faults:
         length = "for good" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns)
-        text = f"{_format_time(fault.start_ns)}  {length:>8}  {fault_name(fault)}{'' if fault.proven else ', unproven'}"
-        items.append(Item(text, "" if fault.proven else "yellow", [fault_name(fault), *fault.evidence], fault.start_ns))
+        text = f"{_format_time(fault.start_ns)}  {length:>8}  "
+        text += f"{format_fault_name(fault)}{'' if fault.proven else ', unproven'}"
+        items.append(
+            Item(text, "" if fault.proven else "yellow", [format_fault_name(fault), *fault.evidence], fault.start_ns)
+        )
     return _make_tab(items, f"{'second':>7}  {'lasted':>8}  fault", "This run had no faults.")
 
 

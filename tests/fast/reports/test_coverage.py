@@ -14,7 +14,7 @@ from splitbrain.reports.ci.markdown import render_markdown
 from splitbrain.reports.html import Content, render_html
 from splitbrain.reports.story import StorySources, build_story
 from splitbrain.reports.strength import list_untested
-from splitbrain.reports.terminal.coverage import coverage_lines, coverage_rows, coverage_summary, figures_of
+from splitbrain.reports.terminal.coverage import figures_of, list_coverage_lines, list_coverage_rows, summarize_coverage
 from splitbrain.reports.terminal.report import print_verdict
 
 HITS = {("kill", "leader", "steady"): 3, ("kill", "follower", "recovering"): 1}
@@ -36,10 +36,10 @@ GAPS = "leader catching up, recovering; old-leader; follower steady, electing, c
 
 
 def test_gaps_are_named_by_role_and_a_role_that_was_never_hit_stands_alone() -> None:
-    [line] = coverage_lines(RESULT)
+    [line] = list_coverage_lines(RESULT)
     assert line == ("kill", "leader 3 steady; follower 1 recovering", GAPS)
-    assert coverage_summary(RESULT) == "faults struck in 2 of 11 circumstances"
-    assert coverage_rows(RESULT)[0].cells == ("3", "", "never", "never")
+    assert summarize_coverage(RESULT) == "faults struck in 2 of 11 circumstances"
+    assert list_coverage_rows(RESULT)[0].cells == ("3", "", "never", "never")
 
 
 def test_figures_that_are_not_known_are_dashes() -> None:

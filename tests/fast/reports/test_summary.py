@@ -6,14 +6,14 @@ import msgspec
 import pytest
 
 from splitbrain.reports.summary import (
-    anomaly_count,
-    facts,
-    fault_name,
-    fault_summary,
+    count_anomalies,
+    describe_outcomes,
+    format_fault_name,
+    list_facts,
     list_findings,
-    outcomes,
-    summary_of,
-    worst_first,
+    sort_worst_first,
+    summarize_faults,
+    summarize_verdict,
 )
 from tests.support.made_runs import FAULTS, Anomaly, Counts, Verdict, result_of, stale_history
 
@@ -28,7 +28,7 @@ def anomaly(sentence: str) -> Anomaly:
 
 def test_failing_checkers_come_first_and_the_rest_as_asked() -> None:
     verdicts = tuple(verdict(*pair) for pair in (("a", "valid"), ("b", "invalid"), ("c", "unknown"), ("d", "invalid")))
-    assert [entry.checker for entry in worst_first(verdicts)] == ["b", "d", "c", "a"]
+    assert [entry.checker for entry in sort_worst_first(verdicts)] == ["b", "d", "c", "a"]
 
 
 def test_anomalies_are_numbered_over_the_whole_run_parts_included() -> None:
@@ -45,21 +45,22 @@ def test_anomalies_are_numbered_over_the_whole_run_parts_included() -> None:
 
 
 def test_the_true_number_of_anomalies_may_exceed_what_is_stored() -> None:
-    assert anomaly_count(verdict("c", "invalid", anomaly("s"), counts={"anomalies": 5000})) == 5000
-    assert anomaly_count(verdict("c", "invalid", anomaly("s"))) == 1
+    assert count_anomalies(verdict("c", "invalid", anomaly("s"), counts={"anomalies": 5000})) == 5000
+    assert count_anomalies(verdict("c", "invalid", anomaly("s"))) == 1
 
 
 def test_unknown_facts_are_omitted() -> None:
     history = stale_history()
-    assert facts(result_of(history)) == ["seed 8842", "41.3 s", "5 operations"]
-    assert facts(result_of(history, plan={}, duration_ns=0)) == ["5 operations"]
+    assert list_facts(result_of(history)) == ["seed 8842", "41.3 s", "5 operations"]
+    assert list_facts(result_of(history, plan={}, duration_ns=0)) == ["5 operations"]
 
 
 def test_operations_that_never_returned_are_counted_separately() -> None:
     assert (
-        outcomes(result_of(stale_history(), counts=Counts(10, 5, 2, 1, 2))) == "5 ok, 2 fail, 1 info, 2 never returned"
+        describe_outcomes(result_of(stale_history(), counts=Counts(10, 5, 2, 1, 2)))
+        == "5 ok, 2 fail, 1 info, 2 never returned"
     )
-    assert outcomes(result_of(stale_history(), counts=Counts(8, 5, 2, 1))) == "5 ok, 2 fail, 1 info"
+    assert describe_outcomes(result_of(stale_history(), counts=Counts(8, 5, 2, 1))) == "5 ok, 2 fail, 1 info"
 
 
 @pytest.mark.parametrize(
@@ -73,17 +74,17 @@ def test_operations_that_never_returned_are_counted_separately() -> None:
     ],
 )
 def test_unproven_faults_are_named(faults: tuple, expected: str) -> None:
-    assert fault_summary(result_of(stale_history(), faults=faults)) == expected
+    assert summarize_faults(result_of(stale_history(), faults=faults)) == expected
 
 
 def test_a_fault_is_called_by_its_shape_or_else_by_its_nodes() -> None:
-    assert fault_name(FAULTS[0]) == "partition n1 n2 | n3 n4 n5"
-    assert fault_name(msgspec.structs.replace(FAULTS[0], detail="")) == "partition n1 n2"
+    assert format_fault_name(FAULTS[0]) == "partition n1 n2 | n3 n4 n5"
+    assert format_fault_name(msgspec.structs.replace(FAULTS[0], detail="")) == "partition n1 n2"
 
 
 def test_an_undecided_checker_says_why() -> None:
     assert (
-        summary_of(verdict("c", "unknown", summary="Of 50 keys.", reason="the budget is spent"))
+        summarize_verdict(verdict("c", "unknown", summary="Of 50 keys.", reason="the budget is spent"))
         == "the budget is spent"
     )
-    assert summary_of(verdict("c", "valid", summary="All well.", reason="ignored")) == "All well."
+    assert summarize_verdict(verdict("c", "valid", summary="All well.", reason="ignored")) == "All well."

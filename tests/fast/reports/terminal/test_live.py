@@ -16,7 +16,7 @@ from splitbrain.harness.history.op import NEMESIS
 from splitbrain.harness.history.upgrades import make_upgrade_event
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.runs.log_tails import following_logs
-from splitbrain.reports.terminal.console import Screen
+from splitbrain.reports.terminal.console import EscapingConsole
 from splitbrain.reports.terminal.live import PHASES, LivePanel
 from tests.support.made_runs import MS, SECOND, Op, busy_history
 
@@ -321,7 +321,7 @@ def test_a_pipe_that_closes_does_not_stop_the_run() -> None:
             raise BrokenPipeError
 
     clock = FakeClock()
-    with LivePanel(PLAN, clock, header=["x"], console=Screen(file=ClosedPipe())) as panel:
+    with LivePanel(PLAN, clock, header=["x"], console=EscapingConsole(file=ClosedPipe())) as panel:
         panel.phase("main")
         feed(panel, clock, list(busy_history(300).events), clock.now_ns)
     assert panel.counts["ok"] > 200

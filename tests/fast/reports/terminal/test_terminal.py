@@ -16,9 +16,9 @@ from splitbrain.checkers.facts import with_facts
 from splitbrain.checkers.protocol import CheckerInfo
 from splitbrain.harness.history.verdict import Outcome
 from splitbrain.reports.story import Story, StorySources, build_story
-from splitbrain.reports.story.picture import draw
+from splitbrain.reports.story.picture import draw_story
 from splitbrain.reports.story.structure import LogLine, Moment, NodeRow, PassedCheck, RoleSpan, StoryOperation
-from splitbrain.reports.terminal.report import LINES_MAX, print_verdict, story_text
+from splitbrain.reports.terminal.report import LINES_MAX, format_story, print_verdict
 from tests.support.made_runs import (
     MS,
     Counts,
@@ -190,7 +190,7 @@ def test_a_file_that_somebody_else_recorded_has_no_commands(tmp_path: Path) -> N
 
 def test_the_story_alone_is_plain_text() -> None:
     history = stale_history()
-    text = story_text(build_story(violation(history), StorySources(history)))
+    text = format_story(build_story(violation(history), StorySources(history)))
     assert text.startswith(" 1  ")
     assert "p2 read 3 after p7 had read 5" in text and "├" in text and "VIOLATION" not in text
 
@@ -276,7 +276,7 @@ def test_the_log_line_of_a_deletion_is_quoted(width: int, place: str) -> None:
     console = screen(width)
     print_verdict(violation(stale_history()), story, console=console)
     assert f" log     {place}: {dropped}\n" in output_of(console)
-    assert f"{place}: {dropped}" in story_text(story, width)
+    assert f"{place}: {dropped}" in format_story(story, width)
 
 
 def test_a_full_block_still_says_what_held_under_which_faults() -> None:
@@ -295,5 +295,5 @@ def test_the_picture_keeps_the_client_that_saw_the_anomaly() -> None:
         StoryOperation(index=n, client=f"p{n}", text="read", status="ok", start_event=n, stop_event=9, decisive=n == 4)
         for n in range(5)
     )
-    rows = draw(Story(headline="", summary="", operations=operations), 80)[1:]
+    rows = draw_story(Story(headline="", summary="", operations=operations), 80)[1:]
     assert [row.plain.split()[0] for row in rows] == ["p0", "p1", "p4"]
