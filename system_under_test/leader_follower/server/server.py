@@ -106,8 +106,6 @@ class NodeServer:
         self._machine = machine
         self._configuration = configuration
         self._address = addresses[configuration.name]
-        self._loop = asyncio.get_running_loop()
-        self._failed: asyncio.Future[None] = self._loop.create_future()
 
         self._wal, self._node = _recover(machine, configuration)
         self._syncs_each_write = configuration.fsync == "always" and not configuration.has_bug("ack-before-fsync")
@@ -124,6 +122,8 @@ class NodeServer:
         self._last_message: Message | None = None
         self._last_frame = b""
 
+        self._loop = asyncio.get_running_loop()
+        self._failed: asyncio.Future[None] = self._loop.create_future()
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ns = 0
         self._monotonic_ns = machine.monotonic_ns
