@@ -86,7 +86,7 @@ def read_status(http: HTTPConnectionPool) -> sb.Status:
     )
 
 
-class Store:
+class EtcdStore:
     """One client's connection to one member. A key's version is the revision of its last change.
 
     Attributes:
@@ -202,8 +202,8 @@ class Etcd(sb.KeyValue, sb.Elastic):
     options: tuple[sb.Option, ...] = (READ, SNAPSHOT_COUNT)
     # By default, a short run ends before the first snapshot. So a hunt also tries a small interval.
     varies = {"snapshot_count": (50, 0)}
-    operations = sb.KeyValue.operations | {"txn"}  # because `Store` has `commit`
-    reads_ranges = True  # because `Store` has `scan`
+    operations = sb.KeyValue.operations | {"txn"}  # because `EtcdStore` has `commit`
+    reads_ranges = True  # because `EtcdStore` has `scan`
     promises = sb.PromiseTable(
         {"read": READ.choices},
         sb.stale_reads(read=["serializable"]),
@@ -232,8 +232,8 @@ class Etcd(sb.KeyValue, sb.Elastic):
     def status(self, node: sb.Node) -> sb.Status:
         return read_status(sb.open_http(node, timeout_s=1))
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
-        return Store(node, serializable=options["read"] == "serializable", deadline_s=deadline_s)
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> EtcdStore:
+        return EtcdStore(node, serializable=options["read"] == "serializable", deadline_s=deadline_s)
 
     def list_members(self, leader: sb.Node) -> dict[str, str]:
         """Return the id of each member, by the name of its node."""

@@ -18,7 +18,7 @@ from typing import Any
 
 from splitbrain.harness import products as sb
 from splitbrain.harness.faults.process import PAUSE
-from splitbrain.system_under_test.etcd import Etcd, Store
+from splitbrain.system_under_test.etcd import Etcd, EtcdStore
 
 PROGRAM = Path(__file__).with_name("lease_holder.py")
 FENCING = sb.Option(
@@ -29,7 +29,7 @@ FENCING = sb.Option(
 )
 
 
-class HolderStore(Store):
+class HolderStore(EtcdStore):
     """Sends increments to the application on a node, and reads from the etcd beside it."""
 
     def __init__(self, node: sb.Node, deadline_s: float) -> None:
@@ -116,7 +116,7 @@ class EtcdLock(Etcd):
             version=f"on etcd {etcd.version}",
         )
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> EtcdStore:
         return HolderStore(node, deadline_s)
 
 

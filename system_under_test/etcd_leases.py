@@ -18,7 +18,7 @@ from urllib3 import HTTPConnectionPool
 
 from splitbrain.harness import products as sb
 from splitbrain.harness.base import clock
-from splitbrain.system_under_test.etcd import Etcd, Store, ask
+from splitbrain.system_under_test.etcd import Etcd, EtcdStore, ask
 
 LEASE_ID = "1"
 TTL_S = 4
@@ -77,7 +77,7 @@ class Lease:
         return (until_ns - self._renewed_ns) / 1e9
 
 
-class LeasingStore(Store):
+class LeasingStore(EtcdStore):
     """A connection that attaches every value to the lease."""
 
     lease_id = LEASE_ID
@@ -106,7 +106,7 @@ class EtcdLeases(Etcd):
         leader_first = sorted(cluster.nodes, key=lambda node: not self.status(node).leads)
         self.lease = Lease(leader_first)
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> EtcdStore:
         return LeasingStore(node, self.lease, serializable=options["read"] == "serializable", deadline_s=deadline_s)
 
 

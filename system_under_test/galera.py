@@ -256,9 +256,11 @@ class Galera(family.MysqlClients):
         """Connect so that reads go where writes go: there are no replicas."""
         return super().connect(node, {**options, "read": "primary"}, deadline_s)
 
-    def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> family.Connection:
+    def open(
+        self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool
+    ) -> family.MysqlConnection:
         server = node if options["route"] == "own" else node.members.nodes[0]
-        connection = family.Connection(server, deadline_s)
+        connection = family.MysqlConnection(server, deadline_s)
         if options["sync_wait"] == "on":
             connection.execute("SET wsrep_sync_wait = 7")  # a bit each for reads, updates and inserts
         return connection

@@ -15,7 +15,7 @@ from splitbrain.harness.faults.links import links_of
 from splitbrain.harness.faults.process import prove_state
 from splitbrain.harness.interfaces.protocols import CutsPorts, Processes
 from splitbrain.system_under_test.kafka import SYSTEM as KAFKA
-from splitbrain.system_under_test.kafka_metadata import Partition, ask_metadata, broker_id
+from splitbrain.system_under_test.kafka_metadata import PartitionState, ask_metadata, broker_id
 
 ALONE_S = 3.0
 """How long the leader serves without followers."""
@@ -58,7 +58,7 @@ class LastReplica:
         await self._processes.start(old_leader)
         return await prove_state(self._processes, nodes, "running")
 
-    async def _wait_for(self, node: str, holds: Callable[[Partition], bool]) -> Partition | None:
+    async def _wait_for(self, node: str, holds: Callable[[PartitionState], bool]) -> PartitionState | None:
         """Return the first partition as a node sees it, once a condition holds; None if that takes too long."""
         with suppress(TimeoutError):
             async with asyncio.timeout(NOTICE_S):
@@ -69,7 +69,7 @@ class LastReplica:
                     await asyncio.sleep(POLL_S)
         return None
 
-    async def _ask_first_partition(self, node: str) -> Partition | None:
+    async def _ask_first_partition(self, node: str) -> PartitionState | None:
         try:
             metadata = await ask_metadata(self._members[node])
         except (OSError, EOFError):  # the node may still be starting

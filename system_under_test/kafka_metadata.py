@@ -19,7 +19,7 @@ METADATA_VERSION = 7
 """The first version that has the leader's generation."""
 
 
-class Partition(NamedTuple):
+class PartitionState(NamedTuple):
     """The id of a partition's leader (-1 for none), its generation, and the ids of the replicas that are in sync."""
 
     leader: int
@@ -31,7 +31,7 @@ class Metadata(NamedTuple):
     """The number of live brokers, and the partitions by number. An unknown topic has none."""
 
     brokers: int
-    partitions: dict[int, Partition]
+    partitions: dict[int, PartitionState]
 
 
 def broker_id(name: str) -> int:
@@ -118,5 +118,5 @@ def parse_metadata(answer: bytes) -> Metadata:
         fields.read_numbers()  # all replicas
         in_sync = fields.read_numbers()
         fields.read_numbers()  # the replicas that are offline
-        partitions[index] = Partition(leader=leader, generation=generation, in_sync=in_sync)
+        partitions[index] = PartitionState(leader=leader, generation=generation, in_sync=in_sync)
     return Metadata(brokers=brokers, partitions=partitions)

@@ -31,9 +31,9 @@ from splitbrain.system_under_test.kubernetes_client import (
     NAMESPACE,
     NODES,
     READ,
+    ApiSession,
+    ConfigMapStore,
     KubernetesClient,
-    Session,
-    Store,
     ask,
     open_api,
 )
@@ -299,10 +299,10 @@ class Kubernetes(sb.KeyValue):
         return dataclasses.replace(self.find_leaders(answers), lease_holder=holder)
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> KubernetesClient:
-        return KubernetesClient(self, self.members_of(cluster), home, {**options, "session": Session()})
+        return KubernetesClient(self, self.members_of(cluster), home, {**options, "session": ApiSession()})
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
-        return Store(open_api(node, deadline_s), read=options["read"], session=options["session"])
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> ConfigMapStore:
+        return ConfigMapStore(open_api(node, deadline_s), read=options["read"], session=options["session"])
 
 
 SYSTEM = Kubernetes()

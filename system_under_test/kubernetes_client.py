@@ -79,7 +79,7 @@ def parse_revision(resource: Mapping[str, Any]) -> int:
     return int(resource["metadata"]["resourceVersion"])
 
 
-class Session:
+class ApiSession:
     """What one client remembers when it moves to another API server.
 
     Attributes:
@@ -98,7 +98,7 @@ class Session:
         return version
 
 
-class Store:
+class ConfigMapStore:
     """One client's connection to one API server. `read` is a value of `READ`.
 
     Attributes:
@@ -107,7 +107,7 @@ class Store:
 
     listed_at: int | None = None
 
-    def __init__(self, api: HTTPConnectionPool, read: str, session: Session) -> None:
+    def __init__(self, api: HTTPConnectionPool, read: str, session: ApiSession) -> None:
         self.api = api
         self.read = read
         self.session = session

@@ -180,7 +180,7 @@ class Holder:
             return total
 
 
-class Server(ThreadingTCPServer):
+class HolderServer(ThreadingTCPServer):
     """Serves each connection on a thread of its own."""
 
     allow_reuse_address = True  # a restarted holder can listen at once
@@ -189,10 +189,10 @@ class Server(ThreadingTCPServer):
     holder: Holder
 
 
-class Handler(BaseHTTPRequestHandler):
+class HolderRequestHandler(BaseHTTPRequestHandler):
     """Answers `GET /status` and `POST /increment`."""
 
-    server: Server
+    server: HolderServer
     protocol_version = "HTTP/1.1"  # clients keep their connections
     disable_nagle_algorithm = True  # else the body would wait until the headers are acknowledged
 
@@ -234,7 +234,7 @@ def main(settings: Mapping[str, Any]) -> None:
         etcd=LocalEtcd(host=host, port=ports["client"]),
         is_fenced=settings["is_fenced"],
     )
-    server = Server((host, ports["holder"]), Handler)
+    server = HolderServer((host, ports["holder"]), HolderRequestHandler)
     server.holder = holder
     Thread(target=server.serve_forever, daemon=True).start()
     holder.compete()

@@ -22,7 +22,7 @@ from splitbrain.harness.interfaces.protocols import Cluster
 from splitbrain.harness.plan import Plan
 from splitbrain.harness.products.key_value import KeyValueClient
 from splitbrain.harness.products.sql import READ_OPTION
-from splitbrain.system_under_test.mongodb_client import COLLECTION, DATABASE, Session, Store
+from splitbrain.system_under_test.mongodb_client import COLLECTION, DATABASE, MongodbSession, MongodbStore
 
 REPLICA_SET = "splitbrain"
 OPERATOR = "__system"
@@ -264,11 +264,11 @@ class Mongodb(sb.KeyValue):
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> KeyValueClient:
         """Give each client a session, which goes with it from node to node."""
-        return super().client(cluster, home, {**options, "session": Session()}, seed)
+        return super().client(cluster, home, {**options, "session": MongodbSession()}, seed)
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> MongodbStore:
         pools = {member.name: self._drivers.get(member, CLIENT) for member in node.members.nodes}
-        return Store(pools, home=node.name, options=options, deadline_s=deadline_s)
+        return MongodbStore(pools, home=node.name, options=options, deadline_s=deadline_s)
 
     async def close_clients(self) -> None:
         await asyncio.to_thread(self._drivers.close)

@@ -26,7 +26,7 @@ NOT_WRITABLE_PRIMARY = 10107
 WRITE_CONCERNS = {"majority": WriteConcern(w="majority"), "1": WriteConcern(w=1)}
 
 
-class Session:
+class MongodbSession:
     """What a client has written or seen, as times of the cluster's logical clock.
 
     A session of the driver belongs to one pool, and so to one node. These two times carry it over to another.
@@ -53,13 +53,13 @@ class Session:
             session.advance_cluster_time(self._cluster_time)
 
 
-class Store:
+class MongodbStore:
     """Implements `harness.products.key_value.Store`.
 
     Args:
         pools: The driver's pool for each node, by name.
         home: The name of the client's own node.
-        options: The system's options, and the client's `Session` as "session".
+        options: The system's options, and the client's `MongodbSession` as "session".
         deadline_s: How long a call may take.
 
     Attributes:
@@ -73,7 +73,7 @@ class Store:
         self._pools = pools
         self._home = home
         self._deadline_s = deadline_s
-        self._session: Session = options["session"]
+        self._session: MongodbSession = options["session"]
         self._write_concern = WRITE_CONCERNS[options["write_concern"]]
         self._read_concern: str = options["read_concern"]
         self._is_causal = options["causal_sessions"] == "on"

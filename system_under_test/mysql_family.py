@@ -164,7 +164,7 @@ def drop_version_suffix(version: str) -> str:
     return number
 
 
-class Connection:
+class MysqlConnection:
     """A client's connection, in the shape that the family `Sql` expects."""
 
     def __init__(self, node: sb.Node, timeout_s: float) -> None:
@@ -184,10 +184,10 @@ class Connection:
         self._driver.close()
 
 
-def connect_if_primary(node: sb.Node, deadline_s: float) -> Connection | None:
+def connect_if_primary(node: sb.Node, deadline_s: float) -> MysqlConnection | None:
     """Return a client's connection to a node; None if the node is read-only or does not answer."""
     try:
-        connection = Connection(node, deadline_s)
+        connection = MysqlConnection(node, deadline_s)
     except pymysql.Error:
         return None
     with suppress(StatementError):
@@ -207,10 +207,10 @@ class MysqlClients(sb.Sql):
     upsert = f"{INSERT} ON DUPLICATE KEY UPDATE v = %s, n = n + 1"
     append = f"{INSERT} ON DUPLICATE KEY UPDATE v = CONCAT(TRIM(TRAILING ']' FROM v), ', ', %s, ']'), n = n + 1"
 
-    def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> Connection:
+    def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> MysqlConnection:
         """Connect. Clients try their own node first, so that some of them stay with a primary that is cut off."""
         if not writable:
-            return Connection(node, deadline_s)
+            return MysqlConnection(node, deadline_s)
         others = [other for other in node.members.nodes if other is not node]
         for candidate in [node, *others]:
             connection = connect_if_primary(candidate, deadline_s)
@@ -218,7 +218,7 @@ class MysqlClients(sb.Sql):
                 return connection
         raise OSError("no node takes writes")
 
-    def node_of(self, connection: Connection, node: sb.Node) -> str:
+    def node_of(self, connection: MysqlConnection, node: sb.Node) -> str:
         return connection.node.name
 
     async def wait_for_primary(self, nodes: Sequence[sb.Node]) -> sb.Node | None:

@@ -216,7 +216,9 @@ class MysqlGroup(family.MysqlClients):
         _, _, view_number = (own["view_id"] or "").rpartition(":")  # such as "17982674581234567:3"
         return sb.Status(leads=leads, term=int(view_number or 1), missing=missing, version=version)
 
-    def open(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool) -> family.Connection:
+    def open(
+        self, node: sb.Node, options: Mapping[str, Any], deadline_s: float, writable: bool
+    ) -> family.MysqlConnection:
         connection = super().open(node, options, deadline_s, writable)
         level = options["consistency"].replace("-", "_")
         try:

@@ -115,7 +115,7 @@ def find_leader(node: sb.Node, jetstream: Mapping[str, Any]) -> str | None:
     return leader
 
 
-class Store:
+class NatsStore:
     """A connection to one node. A key's version is the sequence number of its last message.
 
     Attributes:
@@ -222,9 +222,9 @@ class Nats(sb.KeyValue):
             await create_bucket(connection.jetstream(), replicas)
         await asyncio.gather(*(sync_data(node) for node in cluster.nodes))
 
-    async def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
+    async def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> NatsStore:
         connection = await dial(node)
-        return Store(connection, direct=options["read"] == "direct", deadline_s=deadline_s)
+        return NatsStore(connection, direct=options["read"] == "direct", deadline_s=deadline_s)
 
 
 SYSTEM = Nats()

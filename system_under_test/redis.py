@@ -72,7 +72,7 @@ def dial(node: sb.Node, port: str, timeout_s: float) -> Any:
     )
 
 
-class Store:
+class RedisStore:
     """One client's connections. Redis has no versions, so a text serves as its own version.
 
     Attributes:
@@ -262,11 +262,11 @@ class Redis(sb.KeyValue):
             missing = "its Sentinel does not know all others"
         return sb.Status(leads=leads, term=group["config-epoch"], missing=missing, version=version)
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> RedisStore:
         replicas = 0
         if options["replication"] == "wait":
             replicas = len(node.members.nodes) // 2  # with the primary, these are a majority
-        return Store(node, replicas=replicas, deadline_s=deadline_s)
+        return RedisStore(node, replicas=replicas, deadline_s=deadline_s)
 
 
 SYSTEM = Redis()

@@ -31,7 +31,7 @@ return 1
 """A compare-and-set, in Lua: Redis runs a script atomically. Its arguments are the new text and the expected one."""
 
 
-class Connection:
+class SkeletonConnection:
     """One connection to one node. Use your product's client library instead, and turn its retries off."""
 
     def __init__(self, node: sb.Node, timeout_s: float) -> None:
@@ -81,7 +81,7 @@ class Connection:
         self.socket.close()
 
 
-class Store:
+class SkeletonStore:
     """One client's connections. Reads go to the node `reader`, and writes to the primary.
 
     Attributes:
@@ -93,7 +93,7 @@ class Store:
         self.primary = primary
         self.timeout_s = timeout_s
         self.served_by = reader.name
-        self.connections: dict[str, Connection] = {}
+        self.connections: dict[str, SkeletonConnection] = {}
 
     def get(self, key: str) -> tuple[str | None, str]:
         """Return the text and its version. Redis has no versions, so the text serves as its version."""
@@ -124,7 +124,7 @@ class Store:
         self.served_by = node.name
         if node.name not in self.connections:
             try:
-                self.connections[node.name] = Connection(node, self.timeout_s)
+                self.connections[node.name] = SkeletonConnection(node, self.timeout_s)
             except OSError as error:  # nothing was sent
                 raise sb.Refused(str(error)) from error
         return self.connections[node.name].ask(*words)
@@ -178,7 +178,7 @@ class Skeleton(sb.KeyValue):
 
     def status(self, node: sb.Node) -> sb.Status:
         """Say what a node reports about itself. An exception means that it does not answer."""
-        with closing(Connection(node, timeout_s=1.0)) as connection:
+        with closing(SkeletonConnection(node, timeout_s=1.0)) as connection:
             info = connection.ask("INFO") or ""
         facts = {}
         for line in info.splitlines():  # such as "role:master"
@@ -191,11 +191,11 @@ class Skeleton(sb.KeyValue):
             missing = "it does not follow the primary"
         return sb.Status(leads=leads, missing=missing, version=facts["redis_version"])
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> SkeletonStore:
         """Return the connections of a client whose own node is `node`. It reads there with `--read replica`."""
         primary = node.members.nodes[0]
         reader = node if options["read"] == "replica" else primary
-        return Store(reader=reader, primary=primary, timeout_s=deadline_s)
+        return SkeletonStore(reader=reader, primary=primary, timeout_s=deadline_s)
 
 
 SYSTEM = Skeleton()

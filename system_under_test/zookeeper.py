@@ -60,7 +60,7 @@ PROMISES = sb.PromiseTable(
 )
 
 
-class Store:
+class ZooKeeperStore:
     """A session with one node. A key's version is its znode's plus one, so that 0 can mean that there is none."""
 
     def __init__(self, session: Any, read: str, deadline_s: float) -> None:
@@ -215,10 +215,10 @@ class ZooKeeper(sb.KeyValue):
             with connection.makefile(encoding="utf-8") as answer:
                 return parse_status(answer.read())
 
-    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> Store:
+    def connect(self, node: sb.Node, options: Mapping[str, Any], deadline_s: float) -> ZooKeeperStore:
         session = KazooClient(f"{node.host}:{node.ports['client']}")  # it reconnects, but never repeats a request
         session.start(timeout=deadline_s / 2)  # a session that came after the deadline would never be closed
-        return Store(session, read=options["read"], deadline_s=deadline_s)
+        return ZooKeeperStore(session, read=options["read"], deadline_s=deadline_s)
 
 
 SYSTEM = ZooKeeper()

@@ -15,7 +15,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.interfaces.product_protocol import members_at
 from splitbrain.harness.runs.repeat_command import repeat_command
 from splitbrain.system_under_test import kafka_client
-from splitbrain.system_under_test.kafka_metadata import Partition, parse_metadata
+from splitbrain.system_under_test.kafka_metadata import PartitionState, parse_metadata
 from splitbrain.workloads.kafka import WORKLOAD, LogOps
 from tests.support.imperfect import imperfect
 
@@ -146,7 +146,7 @@ def test_metadata_has_the_leader_its_generation_and_the_replicas_in_sync():
     brokers = struct.pack(">iii ih1sih", 0, 0, 1, 2, 1, b"h", 9092, -1)
     topic = struct.pack(">hii hh1s?i", -1, 2, 1, 0, 1, b"t", False, 1)
     partition = struct.pack(">hiii 3i 2i i", 0, 0, 2, 9, 2, 1, 2, 1, 2, 0)
-    assert parse_metadata(brokers + topic + partition) == (1, {0: Partition(2, 9, [2])})
+    assert parse_metadata(brokers + topic + partition) == (1, {0: PartitionState(2, 9, [2])})
 
 
 def test_a_process_polls_only_after_it_has_taken_logs():

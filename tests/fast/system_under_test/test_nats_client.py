@@ -9,12 +9,12 @@ import pytest
 from nats.js.errors import APIError, NoStreamResponseError, NotFoundError
 
 from splitbrain.harness.products import Refused
-from splitbrain.system_under_test.nats import Store
+from splitbrain.system_under_test.nats import NatsStore
 
 
-def failing_store(error: Exception) -> Store:
+def failing_store(error: Exception) -> NatsStore:
     jetstream = Mock(publish=AsyncMock(side_effect=error), get_msg=AsyncMock(side_effect=error))
-    return Store(Mock(jetstream=Mock(return_value=jetstream)), direct=True, deadline_s=1)
+    return NatsStore(Mock(jetstream=Mock(return_value=jetstream)), direct=True, deadline_s=1)
 
 
 @pytest.mark.parametrize(

@@ -67,7 +67,7 @@ def test_a_replaced_primary_is_unhealthy_and_older_than_its_successor(server) ->
 
 def test_nodes_that_share_a_host_are_told_apart_by_their_ports(server) -> None:
     members = members_at({"n1": ("host2", 6378), "n2": ("host2", 6379)}, redis.SYSTEM.ports)
-    store = redis.Store(members["n1"], replicas=0, deadline_s=600)
+    store = redis.RedisStore(members["n1"], replicas=0, deadline_s=600)
     store.get("k")
     assert store.served_by == "n2"
     server.info.return_value = {"role": "master", "redis_version": "7.0.15"}

@@ -8,16 +8,16 @@ import pytest
 from kazoo.exceptions import BadVersionError, ConnectionLoss, NodeExistsError, NoNodeError
 
 from splitbrain.harness.products import Status
-from splitbrain.system_under_test.zookeeper import Store, parse_status
+from splitbrain.system_under_test.zookeeper import ZooKeeperStore, parse_status
 
 
-def scripted_store(*answers: object, read: str = "local") -> Store:
+def scripted_store(*answers: object, read: str = "local") -> ZooKeeperStore:
     """A store whose requests get these answers, in order."""
     session = Mock()
     request = Mock(name="request", get=Mock(side_effect=answers))
     for method in (session.get_async, session.set_async, session.create_async, session.sync_async):
         method.return_value = request
-    return Store(session, read, deadline_s=1)
+    return ZooKeeperStore(session, read, deadline_s=1)
 
 
 @pytest.mark.parametrize(("read", "before"), [("local", []), ("sync", ["sync_async"]), ("quorum", ["set_async"])])

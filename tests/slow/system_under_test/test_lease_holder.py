@@ -65,7 +65,10 @@ def test_a_write_without_an_answer_is_indeterminate_for_the_client_and_ends_the_
     def time_out(values, revisions):
         raise TimeoutError("etcd is silent")
 
-    with lease_holder.Server(("127.0.0.1", 0), lease_holder.Handler) as server, ThreadPoolExecutor(1) as threads:
+    with (
+        lease_holder.HolderServer(("127.0.0.1", 0), lease_holder.HolderRequestHandler) as server,
+        ThreadPoolExecutor(1) as threads,
+    ):
         server.holder = make_holder(is_fenced=True)
         server.daemon_threads, server.timeout = False, 120  # closing the server joins its handler
         threads.submit(server.handle_request)
