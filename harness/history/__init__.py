@@ -16,10 +16,10 @@ else:
 
     def __getattr__(name: str) -> object:
         """Import these lazily, so that commands which read no history don't load NumPy."""
-        homes = {"History": "history", "Operations": "operations"}
-        if name not in homes:
+        modules = {"History": "history", "Operations": "operations"}
+        if name not in modules:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return getattr(import_module(f"{__name__}.{homes[name]}"), name)
+        return getattr(import_module(f"{__name__}.{modules[name]}"), name)
 
 
 __all__ = ["Header", "History", "Operations"]

@@ -17,7 +17,7 @@ import msgspec
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import Op, Version, canonical
 from splitbrain.harness.history.shapes import fits
-from splitbrain.harness.history.validate import MODELS, EventCheck, is_pair, quote_value
+from splitbrain.harness.history.validate import MODELS, EventCheck, quote_value
 
 MALFORMED: Final = "malformed-answer: "
 WITH_STEPS: Final = ("txn", "send", "poll")
@@ -45,7 +45,9 @@ class AnswerCheck:
                 problem = self._describe_misfit(_as_recorded(invocation), _as_recorded(op))
         except (TypeError, ValueError, OverflowError):
             problem = f"the answer to {op.f} is not JSON"
-        return invocation.info(MALFORMED + problem, value=None, node=op.node) if problem else op
+        if problem:
+            return invocation.info(MALFORMED + problem, value=None, node=op.node)
+        return op
 
     def _describe_misfit(self, invocation: Op, op: Op) -> str:
         f = invocation.f
@@ -53,31 +55,42 @@ class AnswerCheck:
         if op.key != invocation.key:
             return f"{f} was asked for the key {quote_value(invocation.key)}, and answered for {quote_value(op.key)}"
         if op.version is not None and not fits(Version, op.version):
-            return f"the version of an answer must be two whole numbers, [generation, index], not {quote_value(op.version)}"
+            found = quote_value(op.version)
+            return f"the version of an answer must be two whole numbers, [generation, index], not {found}"
         if f == "cas" and op.type != "info" and self._model in MODELS:
             return _describe_other_cas(asked, op)
         if op.type != "ok":
             return ""
-        if problem := self._check.problem("ok", f, op.value):
+        problem = self._check.describe_problem("ok", f, op.value)
+        if problem:
             return problem
         if self._model not in MODELS:  # the functions of a plug-in's model may mean anything
             return ""
+        return self._describe_other_result(f, asked, op)
+
+    def _describe_other_result(self, f: str, asked: Any, op: Op) -> str:
+        """Describe how a well-formed `ok` of a built-in model differs from what was `asked`; "" if it fits."""
         if f == "increment" and not fits(COUNT, op.value):
             return f"the value of an increment that succeeded must be a number, not {quote_value(op.value)}"
         if f in WITH_STEPS and _list_requests(op.value, is_answer=True) != _list_requests(asked, is_answer=False):
-            return f"the answer to {f} must have the steps of its request, {quote_value(asked)}, not {quote_value(op.value)}"
+            return f"the answer to {f} must have the steps of its request, {_contrast(asked, op.value)}"
         if f == "txn" and any(step[0] == "r" and len(step) < 3 for step in op.value):
             return f"every read of a txn that succeeded needs its result, even if that is null: {quote_value(op.value)}"
         if f in REPEATING and op.value != asked:
-            return f"the answer to {f} must repeat its request, {quote_value(asked)}, not {quote_value(op.value)}"
+            return f"the answer to {f} must repeat its request, {_contrast(asked, op.value)}"
         if f in BY_KEY and self._model == "kafka" and not set(op.value) <= set(asked):
-            return f"the answer to {f} must have only the keys {quote_value(asked)}, not {quote_value(list(op.value))}"
+            return f"the answer to {f} must have only the keys {_contrast(asked, list(op.value))}"
         if f == "watch" and not asked.get("from") and op.version is None:
             return 'the answer to a watch without "from" needs a version: the revision at which the stream begins'
         return ""
 
 
+def _contrast(wanted: Any, found: Any) -> str:
+    return f"{quote_value(wanted)}, not {quote_value(found)}"
+
+
 def _as_recorded(op: Op) -> Op:
+    """Return the event as a reader of the history will see it, after a round trip through JSON."""
     key, value = msgspec.json.decode(msgspec.json.encode([op.key, op.value]))
     return msgspec.structs.replace(op, key=key, value=value)
 
@@ -85,9 +98,9 @@ def _as_recorded(op: Op) -> Op:
 def _describe_other_cas(asked: Any, op: Op) -> str:
     """A compare-and-set need not repeat [old, new] in its answer. If it does, they must be those of the request."""
     answered = op.value
-    repeats = isinstance(answered, list) and (is_pair(answered) or len(answered) == 3)
+    repeats = isinstance(answered, list) and len(answered) in (2, 3)
     if repeats and answered[:2] != asked:
-        return f"the answer to cas must begin with the values of its request, {quote_value(asked)}, not {quote_value(answered)}"
+        return f"the answer to cas must begin with the values of its request, {_contrast(asked, answered)}"
     return ""
 
 
@@ -106,6 +119,8 @@ def _list_requests(steps: Any, *, is_answer: bool) -> list[bytes]:
         elif f == "send" and is_answer:
             _offset, message = step[2]
             requests.append(canonical([f, step[1], message]))
+        elif f in WRITING_STEPS:
+            requests.append(canonical(step[:3]))
         else:
-            requests.append(canonical(step[:3] if f in WRITING_STEPS else step[:2]))
+            requests.append(canonical(step[:2]))
     return requests

@@ -68,7 +68,9 @@ class Situation:
         """Return a node's role; `led_before` is the previous leader."""
         if node == self.leader:
             return LEADER
-        return OLD_LEADER if node in self.claimants or node == led_before else FOLLOWER
+        if node in self.claimants or node == led_before:
+            return OLD_LEADER
+        return FOLLOWER
 
     def phase(self, lifted_s_ago: float | None) -> str:
         """Return the cluster's phase, given how many seconds ago the last fault was lifted."""
@@ -76,12 +78,15 @@ class Situation:
             return ELECTING
         if self.catching_up:
             return CATCHING_UP
-        return RECOVERING if lifted_s_ago is not None and lifted_s_ago < RECOVERING_S else STEADY
+        if lifted_s_ago is not None and lifted_s_ago < RECOVERING_S:
+            return RECOVERING
+        return STEADY
 
 
 def list_circumstances(kinds: Collection[str]) -> list[Circumstance]:
     """List every possible circumstance. During an election there is no leader to hit."""
-    return [case for case in product(sorted(kinds), ROLES, PHASES) if case[1:] != (LEADER, ELECTING)]
+    combinations = product(sorted(kinds), ROLES, PHASES)
+    return [(kind, role, phase) for kind, role, phase in combinations if (role, phase) != (LEADER, ELECTING)]
 
 
 def count_hits(windows: Iterable[FaultWindow]) -> Counter[Circumstance]:
@@ -91,9 +96,3 @@ def count_hits(windows: Iterable[FaultWindow]) -> Counter[Circumstance]:
         if window.had_effect and window.phase:
             counts.update({(window.kind, role, window.phase) for role in window.roles})
     return counts
-
-
-def list_untested(kinds: Collection[str], covered: Iterable[Circumstance]) -> list[Circumstance]:
-    """List the circumstances in which no fault was injected."""
-    seen = set(covered)
-    return [case for case in list_circumstances(kinds) if case not in seen]

@@ -30,31 +30,42 @@ from splitbrain.harness.history.op import Op, canonical
 
 
 def expand_drains(events: Sequence[Op]) -> list[Op]:
-    """The events with dequeues instead of drains, numbered again from 0.
+    """Replace each drain by dequeues, and number the events again from 0.
 
     Raises:
         HistoryError: A drain succeeded without a list of elements.
     """
-    unused = 1 + max((op.process for op in events if isinstance(op.process, int)), default=-1)
-    ends = dict(_find_drains(events))
-    missing = _count_missing(events) if any(end is None or events[end].type == "info" for end in ends.values()) else 0
-    dequeues: dict[int, list[Op]] = {}
-    for start, end in ends.items():
+    next_process = 1 + max((op.process for op in events if isinstance(op.process, int)), default=-1)
+    drains = list(_find_drains(events))
+    missing = 0
+    if any(end is None or events[end].type == "info" for _, end in drains):
+        missing = _count_missing(events)
+
+    replacements: dict[int, list[Op]] = {}  # by the position of the event that they replace
+    for start, end in drains:
         answer = None if end is None else events[end]
-        results = _results(answer, missing)
-        processes = [events[start].process, *range(unused, unused + len(results) - 1)][: len(results)]
-        unused += len(processes)
-        dequeues[start] = [_as_dequeue(events[start], process, None) for process in processes]
-        if answer is not None and end is not None:
-            dequeues[end] = [
-                _as_dequeue(answer, process, result) for process, result in zip(processes, results, strict=True)
-            ]
-    expanded = [part for row, op in enumerate(events) for part in dequeues.get(row, (op,))]
-    return [op if op.index == index else msgspec.structs.replace(op, index=index) for index, op in enumerate(expanded)]
+        results = _list_results(answer, missing)
+        # The first dequeue keeps the process of the drain, and the others get new ones.
+        processes: list[int | str] = []
+        if results:
+            processes = [events[start].process, *range(next_process, next_process + len(results) - 1)]
+        next_process += len(processes)
+        replacements[start] = [_as_dequeue(events[start], process, None) for process in processes]
+        if end is not None:
+            outcomes = zip(processes, results, strict=True)
+            replacements[end] = [_as_dequeue(events[end], process, result) for process, result in outcomes]
+
+    expanded: list[Op] = []
+    for position, event in enumerate(events):
+        for op in replacements.get(position, (event,)):
+            if op.index != len(expanded):
+                op = msgspec.structs.replace(op, index=len(expanded))
+            expanded.append(op)
+    return expanded
 
 
 def _find_drains(events: Sequence[Op]) -> Iterator[tuple[int, int | None]]:
-    """For each drain the position of its invocation, and of its completion or None."""
+    """Yield the positions of each drain's invocation and completion; the second is None if it never completed."""
     running: dict[int | str, int] = {}
     for row, op in enumerate(events):
         if op.f != DRAIN or not op.is_client():
@@ -66,8 +77,8 @@ def _find_drains(events: Sequence[Op]) -> Iterator[tuple[int, int | None]]:
     yield from ((row, None) for row in running.values())
 
 
-def _results(answer: Op | None, missing: int) -> Sequence[Any]:
-    """The results of the dequeues that replace a drain, as many as may have happened."""
+def _list_results(answer: Op | None, missing: int) -> Sequence[Any]:
+    """List the results of the dequeues that replace a drain, as many as may have happened."""
     if answer is None or answer.type == "info":
         return [None] * missing
     if answer.type == "fail":
@@ -91,10 +102,13 @@ def _count_missing(events: Sequence[Op]) -> int:
     for op in events:
         if op.type == "invoke":
             calls[op.process] = op
-            enqueued[canonical(op.value)] += op.f == "enqueue"
+            if op.f == "enqueue":
+                enqueued[canonical(op.value)] += 1
         elif op.type == "fail" and op.f == "enqueue" and op.process in calls:
             enqueued[canonical(calls[op.process].value)] -= 1
         elif op.type == "ok" and op.f in ("dequeue", DRAIN):
-            out = op.value if op.f == DRAIN and isinstance(op.value, list | tuple) else [op.value]
-            dequeued.update(map(canonical, out))
+            if op.f == DRAIN and isinstance(op.value, list | tuple):
+                dequeued.update(map(canonical, op.value))
+            else:
+                dequeued[canonical(op.value)] += 1
     return (enqueued - dequeued).total()

@@ -29,10 +29,11 @@ NEED_A_SERVER: Final = KILLING | PAUSING | {"restart"}
 
 
 def assess_faults(history: History, exits: Sequence[ServerExit] = ()) -> list[FaultWindow]:
-    """The faults of a history in order of injection, each with what speaks against its evidence."""
+    """Return the faults of a history in order of injection, and mark those that were refuted or hit nothing."""
     faults = []
     for fault in fault_windows(history.fault_events):
-        if refutation := _find_refutation(history, fault):
+        refutation = _find_refutation(history, fault)
+        if refutation:
             faults.append(replace(fault, refutation=refutation, evidence=(*fault.evidence, refutation)))
         elif exits and _has_hit_nothing(history, fault, exits):
             sentence = f"{', '.join(fault.nodes)} had exited already"
@@ -43,6 +44,7 @@ def assess_faults(history: History, exits: Sequence[ServerExit] = ()) -> list[Fa
 
 
 def _has_hit_nothing(history: History, fault: FaultWindow, exits: Sequence[ServerExit]) -> bool:
+    """Whether every server that the fault was aimed at had exited by itself, and was still down."""
     if fault.kind not in NEED_A_SERVER or not fault.nodes:
         return False
     began_s = fault.start_ns / 1e9
@@ -51,22 +53,23 @@ def _has_hit_nothing(history: History, fault: FaultWindow, exits: Sequence[Serve
     for server_exit in exits:
         is_back = server_exit.back_s is not None and server_exit.back_s < began_s
         is_aimed_at = server_exit.program in (SERVER, fault.program)
-        if is_aimed_at and server_exit.started_s < began_s and server_exit.noticed_s <= injected_s and not is_back:
+        had_exited = server_exit.started_s < began_s and server_exit.noticed_s <= injected_s
+        if is_aimed_at and had_exited and not is_back:
             down.add(server_exit.node)
     return down.issuperset(fault.nodes)
 
 
 def _find_refutation(history: History, fault: FaultWindow) -> str:
-    """An operation that a node answered although the fault had silenced it, as a sentence; "" if there is none."""
+    """Describe an operation that a node answered while the fault should have silenced it; "" if there is none."""
     if fault.kind not in SILENCING or not fault.injected_proven or fault.certain_until is None:
         return ""
     if fault.program:  # another program of the node may have answered
         return ""
     operations = history.operations
-    silent = [code for code, name in enumerate(operations.names) if name in fault.nodes]
+    silenced_codes = [code for code, name in enumerate(operations.names) if name in fault.nodes]
     answered = np.flatnonzero(
         (operations.status == OK)
-        & np.isin(operations.node, silent)
+        & np.isin(operations.node, silenced_codes)
         & (operations.invoke > fault.certain_from)
         & (operations.completion < fault.certain_until)
     )

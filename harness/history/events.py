@@ -17,13 +17,14 @@ from splitbrain.harness.base.memory import gc_paused
 from splitbrain.harness.history.op import Op
 
 _OPS: Final = msgspec.json.Decoder(Op)
+_CACHED_BLOCKS_MAX: Final = 4
 
 
 class Events(Sequence[Op]):
-    """A sequence that decodes blocks of a file when they are accessed, and caches four of them.
+    """A sequence that decodes blocks of a file when they are accessed, and caches the last few.
 
     Raises:
-        HistoryError: the file was changed since it was read.
+        HistoryError: On access, if the file has changed since it was read.
     """
 
     def __init__(
@@ -43,7 +44,7 @@ class Events(Sequence[Op]):
         self._ends = ends
         self._firsts = firsts
         self._count = count
-        self._file = file.fileno()
+        self._descriptor = file.fileno()
         self._stamp = self._read_stamp()
         finalize(self, file.close)
         self._cache: dict[int, list[Op]] = {}
@@ -66,8 +67,9 @@ class Events(Sequence[Op]):
             raise IndexError(f"there are {self._count} events, none with index {index}")
         block = bisect_right(self._firsts, number) - 1
         if block not in self._cache:
-            if len(self._cache) >= 4:
-                self._cache.pop(next(iter(self._cache)))
+            if len(self._cache) >= _CACHED_BLOCKS_MAX:
+                oldest = next(iter(self._cache))
+                del self._cache[oldest]
             self._cache[block] = self._decode(block)
         return self._cache[block][number - self._firsts[block]]
 
@@ -81,12 +83,14 @@ class Events(Sequence[Op]):
         if self._read_stamp() != self._stamp:
             raise HistoryError(f"{self._path}: the file was changed while it was judged.")
         # Threads and forked processes share the file's position, so each read says where it begins.
-        ops = _OPS.decode_lines(os.pread(self._file, self._ends[block] - self._starts[block], self._starts[block]))
+        start = self._starts[block]
+        ops = _OPS.decode_lines(os.pread(self._descriptor, self._ends[block] - start, start))
         first = self._firsts[block]
-        return [
-            op if op.index == index else msgspec.structs.replace(op, index=index) for index, op in enumerate(ops, first)
-        ]
+        for index, op in enumerate(ops, first):
+            if op.index != index:
+                ops[index - first] = msgspec.structs.replace(op, index=index)
+        return ops
 
     def _read_stamp(self) -> tuple[int, int]:
-        stat = os.fstat(self._file)
+        stat = os.fstat(self._descriptor)
         return stat.st_size, stat.st_mtime_ns

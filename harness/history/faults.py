@@ -7,12 +7,10 @@ the completion says what was done, and gives the evidence:
      "proven": true, "evidence": "n3 did not receive what n1 sent, probed 12 ms after the cut."}
 
 The completion of the stop carries the same "fault", or "all": true if it lifts all faults of its kind.
-A window opens when the injection was *invoked* and closes when
-the lifting *completed*: in between the fault may have been in force, outside it certainly was not. A scenario
-does not wait for the probes of a cut, so its stop gives their result: "was_in_force".
 
-    >>> fault_windows([])
-    []
+A window opens when the injection is *invoked*, and closes when the lifting *completes*. In between, the fault may have
+been in force; outside, it certainly was not. A scenario does not wait for the probes of a cut, so its stop reports
+their result as "was_in_force".
 
 An injection that ends `fail` did not happen, and neither did one that ends `info` with an error of NOT_DONE: there was
 no target. A lifting that ends `info` "nothing-to-lift" closes the window all the same, unproven.
@@ -46,12 +44,14 @@ _PLAIN_NOUNS: Final = frozenset({"partition", "kill", "pause", "restart", "freez
 
 
 def name_fault(kind: str) -> str:
-    """A noun for one fault of a kind. Its plural ends in "s".
+    """Return the noun for one fault of a kind. Its plural ends in "s".
 
     >>> [name_fault(kind) for kind in ("kill", "clock", "latency")]
     ['kill', 'clock jump', 'latency fault']
     """
-    return kind if kind in _PLAIN_NOUNS else _NOUNS.get(kind, f"{kind} fault")
+    if kind in _PLAIN_NOUNS:
+        return kind
+    return _NOUNS.get(kind, f"{kind} fault")
 
 
 @dataclass(frozen=True)
@@ -67,20 +67,20 @@ class FaultWindow:
         detail: A description for people, such as "n1 n2 | n3 n4 n5".
         roles, phase: The role of each node, and what the cluster was doing, when the fault was injected; empty if
             that is unknown (`harness.history.circumstances`).
-        start_ns, stop_ns: times since the run's start; `stop_ns` is None when it was never lifted. A history without
+        start_ns, stop_ns: Times since the start of the run; `stop_ns` is None if it was never lifted. A history without
             times has 0 and None.
-        start_index, stop_index: the same as event indices; None when it was never lifted.
-        injected_proven: whether evidence says that it took effect.
-        lifted_proven: whether evidence says that it was lifted.
-        evidence: sentences, injection first.
-        reached: whether the servers ran into it; None if that isn't counted (`harness.faults.encounters`).
-        is_unmet: whether the servers' encounters with it were counted, and there was none. If it was too short to
+        start_index, stop_index: The same two moments as indexes of events.
+        injected_proven: Whether evidence shows that it took effect.
+        lifted_proven: Whether evidence shows that it was lifted.
+        evidence: Sentences, first those about the injection.
+        reached: Whether the servers ran into it; None if that isn't counted (`harness.faults.encounters`).
+        is_unmet: Whether the servers' encounters with it were counted, and there was none. If it was too short to
             expect one, `reached` is None all the same.
-        lifting_ns: when the first attempt to lift it began; 0 if there was none.
-        hit_nothing: whether the servers that it was to end or to pause had all exited already.
-        certain_from, certain_until: event indices of the completed injection and of the attempt to lift it: between
-            them it was in force. None: never lifted.
-        refutation: a sentence that refutes the evidence, from `harness.history.effects`; else "".
+        lifting_ns: When the first attempt to lift it began; 0 if there was none.
+        hit_nothing: Whether the servers that it was to end or to pause had all exited already.
+        certain_from, certain_until: It was certainly in force between these two events: the completion of the
+            injection, and the first attempt to lift it (None if there was none).
+        refutation: A sentence that refutes the evidence, from `harness.history.effects`; else "".
     """
 
     id: str
@@ -123,7 +123,9 @@ class FaultWindow:
 
         A history writes them as "n2 | n1 n3 n4 n5", with the fault's own nodes first.
         """
-        shape = self.detail.partition(f", {self.crash_point}")[0] if self.crash_point else self.detail
+        shape = self.detail
+        if self.crash_point:
+            shape, _, _ = shape.partition(f", {self.crash_point}")
         sides = tuple(tuple(side.split()) for side in shape.split("|"))
         if len(sides) < 2 or not all(sides) or sides[0] != tuple(self.nodes):
             return ()
@@ -135,123 +137,143 @@ class FaultWindow:
 
 
 def fault_windows(events: Iterable[Op]) -> list[FaultWindow]:
-    """The windows of a history, in order of injection."""
-    windows: list[FaultWindow | None] = []
-    open_windows: dict[str, int] = {}
-    invoked: dict[str, Op] = {}
+    """Return the windows of a history, in order of injection."""
+    builder = _WindowBuilder()
     for op in events:
-        if op.process != NEMESIS or not isinstance(op.f, str):
-            continue
+        if op.process == NEMESIS and isinstance(op.f, str):
+            builder.add(op)
+    return list(builder.windows.values())
+
+
+class _WindowBuilder:
+    """Opens and closes windows as it follows the events of the nemesis."""
+
+    def __init__(self) -> None:
+        self.windows: dict[int, FaultWindow] = {}  # by the number of the injection
+        self._injections = 0
+        self._open: dict[str, int] = {}  # the numbers of the open windows, by fault id, oldest first
+        self._invocations: dict[str, Op] = {}  # the running ones, by function
+
+    def add(self, op: Op) -> None:
         verb, _, kind = op.f.partition("-")
-        if not kind or verb not in {"start", "stop"}:
-            continue
+        if not kind or verb not in ("start", "stop"):
+            return
         if op.type == "invoke":
-            # The fault may be active from here on, even if the injection never completes. Its id is not known yet.
-            invoked[op.f] = op
+            self._invocations[op.f] = op
             if verb == "start":
-                open_windows[f"? {kind}"] = len(windows)
-                windows.append(_new_window(op, kind, len(windows)))
-        elif verb == "start":
-            _complete_injection(windows, open_windows, invoked.pop(op.f, None), op, kind)
+                # The fault may be active from here on, even if the injection never completes.
+                self._open[_provisional_id(kind)] = self._open_window(op, kind)
+            return
+        invocation = self._invocations.pop(op.f, None)
+        if verb == "start":
+            self._complete_injection(invocation, op, kind)
         else:
-            _complete_lifting(windows, open_windows, invoked.pop(op.f, op), op, kind)
-    return [window for window in windows if window is not None]
+            self._complete_lifting(invocation or op, op, kind)
+
+    def _open_window(self, op: Op, kind: str) -> int:
+        self._injections += 1
+        number = self._injections
+        self.windows[number] = FaultWindow(
+            id=f"{kind}-{number}", kind=kind, start_ns=op.time or 0, start_index=op.index
+        )
+        return number
+
+    def _complete_injection(self, invocation: Op | None, op: Op, kind: str) -> None:
+        """Fill in a window from the completion of its injection, or drop it if the fault didn't happen."""
+        number = None
+        if invocation is not None:
+            number = self._open.pop(_provisional_id(kind), None)
+        if op.type == "fail" or _parse_error_code(op) in NOT_DONE:
+            if number is not None:
+                del self.windows[number]
+            return
+        if number is None:
+            number = self._open_window(op, kind)
+        fields = _read_fields(op)
+        window = replace(
+            self.windows[number],
+            id=_read_text(fields, "fault") or self.windows[number].id,
+            kind=_read_text(fields, "kind") or kind,
+            nodes=_read_names(fields, "nodes"),
+            program=_read_text(fields, "program"),
+            crash_point=_read_text(fields, "crash_point"),
+            detail=_read_text(fields, "detail"),
+            roles=_read_names(fields, "roles"),
+            phase=_read_text(fields, "phase"),
+            injected_proven=op.type == "ok" and fields.get("proven") is True,
+            evidence=_read_evidence(op, fields),
+            certain_from=op.index,
+        )
+        self.windows[number] = window
+        self._open[window.id] = number
+
+    def _complete_lifting(self, invocation: Op, op: Op, kind: str) -> None:
+        """Close the window that the completion names; without a name, the newest open one of its kind, or all."""
+        if op.type == "fail" and _parse_error_code(op) != NOTHING_TO_LIFT:
+            return  # the fault is still active
+        fields = _read_fields(op)
+        named_id = _read_text(fields, "fault")
+        if named_id:
+            if named_id in self._open:
+                self._close_window(named_id, invocation, op)
+            return
+        fault_ids = [fault_id for fault_id, number in self._open.items() if self.windows[number].kind == kind]
+        if fields.get("all") is not True:
+            fault_ids = fault_ids[-1:]
+        for fault_id in fault_ids:
+            self._close_window(fault_id, invocation, op)
+
+    def _close_window(self, fault_id: str, invocation: Op, op: Op) -> None:
+        number = self._open[fault_id]
+        window = self.windows[number]
+        fields = _read_fields(op)
+        reached = fields.get("reached")
+        if not isinstance(reached, bool):
+            reached = None
+        window = replace(
+            window,
+            injected_proven=window.injected_proven or fields.get("was_in_force") is True,
+            lifted_proven=op.type == "ok" and fields.get("proven") is True,
+            lifting_ns=window.lifting_ns or invocation.time or 0,
+            is_unmet=fields.get("unmet") is True or reached is False,
+            certain_until=window.certain_until or invocation.index,
+            reached=reached,
+            refutation=_read_text(fields, "refutation"),
+            evidence=window.evidence + _read_evidence(op, fields),
+        )
+        # An indeterminate lifting leaves the window open for the next attempt.
+        if op.type == "ok" or _parse_error_code(op) == NOTHING_TO_LIFT:
+            window = replace(window, stop_ns=op.time, stop_index=op.index)
+            del self._open[fault_id]
+        self.windows[number] = window
 
 
-def _new_window(op: Op, kind: str, position: int) -> FaultWindow:
-    return FaultWindow(f"{kind}-{position + 1}", kind, start_ns=op.time or 0, start_index=op.index)
+def _provisional_id(kind: str) -> str:
+    """Name a fault whose injection has not completed yet, so that its id is unknown."""
+    return f"? {kind}"
 
 
-def _complete_injection(
-    windows: list[FaultWindow | None], open_windows: dict[str, int], invocation: Op | None, op: Op, kind: str
-) -> None:
-    """Fill in a window from the completion of its injection, or drop it if the fault didn't happen."""
-    position = open_windows.pop(f"? {kind}", None) if invocation is not None else None
-    if op.type == "fail" or _error_code(op.error) in NOT_DONE:  # it certainly did not happen
-        if position is not None:
-            windows[position] = None
-        return
-    if position is None:
-        position = len(windows)
-        windows.append(_new_window(op, kind, position))
-    fields = op.value if isinstance(op.value, dict) else {}
-    window = windows[position]
-    assert window is not None
-    windows[position] = window = replace(
-        window,
-        id=_text(fields.get("fault")) or window.id,
-        kind=_text(fields.get("kind")) or kind,
-        nodes=_names(fields.get("nodes")),
-        program=_text(fields.get("program")),
-        crash_point=_text(fields.get("crash_point")),
-        detail=_text(fields.get("detail")),
-        roles=_names(fields.get("roles")),
-        phase=_text(fields.get("phase")),
-        injected_proven=op.type == "ok" and fields.get("proven") is True,
-        evidence=_read_evidence(op, fields),
-        certain_from=op.index,
-    )
-    open_windows[window.id] = position
+def _parse_error_code(op: Op) -> str:
+    code, _, _ = (op.error or "").partition(":")
+    return code
 
 
-def _complete_lifting(
-    windows: list[FaultWindow | None], open_windows: dict[str, int], invocation: Op, op: Op, kind: str
-) -> None:
-    """Close the window that the completion names. If it names none, close the newest open one of its kind, or all."""
-    if op.type == "fail" and _error_code(op.error) != NOTHING_TO_LIFT:
-        return  # the fault is still active
-    fields = op.value if isinstance(op.value, dict) else {}
-    name = _text(fields.get("fault"))
-    same_kind = [fault for fault, position in open_windows.items() if _kind(windows[position]) == kind]
-    if name:
-        lifted = [name] if name in open_windows else []
-    else:
-        lifted = same_kind if fields.get("all") is True else same_kind[-1:]
-    for fault in lifted:
-        _close_window(windows, open_windows, fault, invocation, op)
+def _read_fields(op: Op) -> dict[str, Any]:
+    return op.value if isinstance(op.value, dict) else {}
 
 
-def _close_window(
-    windows: list[FaultWindow | None], open_windows: dict[str, int], name: str, invocation: Op, op: Op
-) -> None:
-    fields = op.value if isinstance(op.value, dict) else {}
-    window = windows[open_windows[name]]
-    assert window is not None
-    proven = op.type == "ok" and fields.get("proven") is True
-    done = op.type == "ok" or _error_code(op.error) == NOTHING_TO_LIFT
-    windows[open_windows[name]] = replace(
-        window,
-        stop_ns=op.time if done else None,
-        stop_index=op.index if done else None,
-        injected_proven=window.injected_proven or fields.get("was_in_force") is True,
-        lifted_proven=proven,
-        lifting_ns=window.lifting_ns or invocation.time or 0,
-        is_unmet=fields.get("unmet") is True or fields.get("reached") is False,
-        certain_until=window.certain_until or invocation.index,
-        reached=reached if isinstance(reached := fields.get("reached"), bool) else None,
-        refutation=_text(fields.get("refutation")),
-        evidence=window.evidence + _read_evidence(op, fields),
-    )
-    if done:  # an indeterminate lifting leaves the window open for the next attempt
-        del open_windows[name]
-
-
-def _error_code(error: str | None) -> str:
-    return (error or "").partition(":")[0]
-
-
-def _kind(window: FaultWindow | None) -> str:
-    return window.kind if window else ""
-
-
-def _text(value: Any) -> str:
+def _read_text(fields: dict[str, Any], name: str) -> str:
+    value = fields.get(name)
     return value if isinstance(value, str) else ""
 
 
-def _names(value: Any) -> tuple[str, ...]:
+def _read_names(fields: dict[str, Any], name: str) -> tuple[str, ...]:
+    value = fields.get(name)
     if isinstance(value, str):
         return (value,)
-    return tuple(str(node) for node in value) if isinstance(value, list | tuple) else ()
+    if isinstance(value, list | tuple):
+        return tuple(map(str, value))
+    return ()
 
 
 def _read_evidence(op: Op, fields: dict[str, Any]) -> tuple[str, ...]:

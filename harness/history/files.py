@@ -33,7 +33,11 @@ A harness that is killed while it compresses may leave the first two, with the s
 """
 _LEVEL: Final = 3
 _CHUNK: Final = 1 << 20
-_MAGIC: Final = b"\x1f\x8b"
+_GZIP_MAGIC: Final = b"\x1f\x8b"
+_GZIP_BYTES_MIN: Final = 18
+"""The header and the trailer of a gzip file. The trailer's last four bytes are the uncompressed size."""
+_GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
+"""Makes zlib write the gzip format, with no time in its header."""
 
 
 def open_history(path: Path) -> BinaryIO:
@@ -42,7 +46,9 @@ def open_history(path: Path) -> BinaryIO:
     Raises:
         OSError: It cannot be read. Reading raises the same where compressed data is damaged.
     """
-    return cast(BinaryIO, io.BufferedReader(_Unpacking(path), _CHUNK)) if _is_packed(path) else path.open("rb")
+    if not _is_packed(path):
+        return path.open("rb")
+    return cast(BinaryIO, io.BufferedReader(_GzipReader(path), _CHUNK))
 
 
 def open_for_jumps(path: Path) -> BinaryIO:
@@ -65,7 +71,7 @@ def open_for_jumps(path: Path) -> BinaryIO:
 
 
 def read_content(path: Path) -> bytes:
-    """The whole history, uncompressed. Only this function can read a pipe, which gives its content once."""
+    """Read the whole history, uncompressed. Only this function can read a pipe, which gives its content once."""
     if path.is_fifo():
         with tempfile.NamedTemporaryFile() as copy, path.open("rb") as pipe:
             shutil.copyfileobj(pipe, copy, _CHUNK)
@@ -78,7 +84,7 @@ def read_content(path: Path) -> bytes:
 def size_of(path: Path) -> int:
     """Return the uncompressed size in bytes. Above 4 GB it is a lower bound, since gzip stores only 32 bits."""
     size = path.stat().st_size
-    if size < 18 or path.is_fifo() or not _is_packed(path):
+    if size < _GZIP_BYTES_MIN or path.is_fifo() or not _is_packed(path):
         return size
     with path.open("rb") as file:
         file.seek(-4, os.SEEK_END)
@@ -86,29 +92,32 @@ def size_of(path: Path) -> int:
 
 
 def digest_of(path: Path) -> str:
-    """The SHA-256 of the uncompressed history, in hex."""
+    """Return the SHA-256 of the uncompressed history, in hex."""
     with open_history(path) as file:
         return hashlib.file_digest(cast(io.BufferedReader, file), "sha256").hexdigest()
 
 
 def pack(path: Path) -> bytes:
-    """The file as gzip; equal files give equal bytes."""
-    packer = zlib.compressobj(_LEVEL, wbits=31)
+    """Compress a file with gzip. Equal files give equal bytes."""
+    compressor = zlib.compressobj(_LEVEL, wbits=_GZIP_WBITS)
+    chunks = []
     with path.open("rb") as file:
-        chunks = [packer.compress(chunk) for chunk in iter(lambda: file.read(_CHUNK), b"")]
-    return b"".join([*chunks, packer.flush()])
+        while chunk := file.read(_CHUNK):
+            chunks.append(compressor.compress(chunk))
+    chunks.append(compressor.flush())
+    return b"".join(chunks)
 
 
 def _is_packed(path: Path) -> bool:
     with path.open("rb") as file:
-        return file.read(2) == _MAGIC
+        return file.read(2) == _GZIP_MAGIC
 
 
-class _Unpacking(io.RawIOBase):
+class _GzipReader(io.RawIOBase):
     """Reads a gzip file, and reports damaged data as an `OSError`, like a disk error."""
 
     def __init__(self, path: Path) -> None:
-        self._file = gzip.open(path)  # noqa: SIM115 - closed with this one
+        self._file = gzip.open(path)  # noqa: SIM115 - `close` closes it
 
     def readable(self) -> bool:
         return True

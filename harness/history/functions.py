@@ -5,7 +5,7 @@ The verifiers in `checkers/certificates/` keep their own lists, because they sha
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Iterable, Sequence
 from typing import Any, Final
 
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -25,9 +25,20 @@ READING_STEPS: Final = ("r", "rr", "rp", "read", "poll", "rebalance")
 
 
 def list_steps(value: Any) -> list[Sequence[Any]]:
-    """The well-formed steps in the value of a transaction, such as ["r", key, None]."""
-    steps = value if isinstance(value, list | tuple) else ()
-    return [step for step in steps if isinstance(step, list | tuple) and step]
+    """List the well-formed steps in the value of a transaction, such as ["r", key, None]."""
+    if not isinstance(value, list | tuple):
+        return []
+    return [step for step in value if isinstance(step, list | tuple) and step]
+
+
+def find_first_steps(events: Iterable[Op], functions: Container[str]) -> list[Sequence[Any]]:
+    """Return the steps of the first event that has one of these functions and any steps; [] if there is none."""
+    for event in events:
+        if event.f in functions:
+            steps = list_steps(event.value)
+            if steps:
+                return steps
+    return []
 
 
 def is_read_only(op: Op) -> bool:

@@ -55,7 +55,9 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
         """
         if self.fail_cas == "drop":
             return False
-        return error.startswith("mismatch") if error else not self.splitbrain
+        if error:
+            return error.startswith("mismatch")
+        return not self.splitbrain
 
     def returns_state(self, error: str | None) -> bool:
         """Whether the third element in the value of such a compare-and-set is the state that it observed."""

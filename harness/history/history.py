@@ -24,11 +24,11 @@ class History:
     """Events in one total order.
 
     Attributes:
-        header: what the operations mean.
-        events: every event, `events[i].index == i`; fault events are among them.
-        truncated: a sentence when the file was cut off inside a line, else "".
-        unknown: indices of the write invocations whose value was not recorded; the value is null in `events`.
-        lines: for Jepsen's formats, the line of the file in which each event begins; else empty.
+        header: Says what the operations mean.
+        events: Every event, including those of faults. `events[i].index == i`.
+        truncated: A sentence if the file was cut off inside a line, else "".
+        unknown: The indexes of the write invocations whose value was not recorded. It is null in `events`.
+        lines: For Jepsen's formats, the line of the file in which each event begins; else empty.
     """
 
     header: Header
@@ -54,9 +54,10 @@ class History:
     @cached_property
     def last_ns(self) -> int:
         """The time of the latest event; 0 if events have no times."""
-        operations = self.operations
-        faults = (op.time for op in self.fault_events if op.time is not None)
-        return max(0, *(int(c.max(initial=0)) for c in (operations.invoke_ns, operations.response_ns)), *faults)
+        last_invoke_ns = int(self.operations.invoke_ns.max(initial=0))
+        last_response_ns = int(self.operations.response_ns.max(initial=0))
+        fault_times = [op.time for op in self.fault_events if op.time is not None]
+        return max(last_invoke_ns, last_response_ns, *fault_times)
 
     def with_relative_times(self) -> History:
         """If times count from 1970, return a copy in which they count from the earliest event."""
@@ -66,4 +67,4 @@ class History:
         if start_ns < SINCE_1970_NS:  # the times come from different clocks
             return self
         events = [op if op.time is None else replace(op, time=op.time - start_ns) for op in self.events]
-        return History(self.header, events, self.truncated, self.unknown, self.lines)
+        return History(self.header, events, truncated=self.truncated, unknown=self.unknown, lines=self.lines)

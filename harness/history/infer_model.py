@@ -15,7 +15,7 @@ from collections import defaultdict
 from collections.abc import Sequence, Set
 from typing import Any, Final, NamedTuple
 
-from splitbrain.harness.history.functions import list_steps
+from splitbrain.harness.history.functions import find_first_steps
 from splitbrain.harness.history.op import NEMESIS, Op
 
 DRAIN: Final = "drain"
@@ -108,7 +108,7 @@ def guess_model(events: Sequence[Op], preferred: Sequence[str] = ()) -> Guess:
             return Guess(("eventual-counter",))
         case "counter" if "read" in functions:
             return _choose_preferred(_COUNTERS, preferred)
-        case "kv" if len({event.key is None for event in events if event.type == "invoke" and event.is_client()}) > 1:
+        case "kv" if _has_only_some_keys(events):
             return Guess(("kv",), "only some operations have a key, so the others may have it as their value")
         case "queue" if "total-queue" in preferred:
             return Guess(("total-queue",))
@@ -118,7 +118,14 @@ def guess_model(events: Sequence[Op], preferred: Sequence[str] = ()) -> Guess:
             return Guess(("bank",), "a balance is negative, which some banks allow")
         case _ if model in _STORES_AND_RETURNS:
             return _compare_shapes(model, events, types)
-    return Guess((model,) if model else ())
+        case "":
+            return Guess()
+    return Guess((model,))
+
+
+def _has_only_some_keys(events: Sequence[Op]) -> bool:
+    has_key = {event.key is not None for event in events if event.type == "invoke" and event.is_client()}
+    return has_key == {True, False}
 
 
 def _find_by_functions(functions: Set[str]) -> str:
@@ -129,7 +136,7 @@ def _find_by_functions(functions: Set[str]) -> str:
 
 
 def _guess_set_or_counter(events: Sequence[Op], types: Types, preferred: Sequence[str]) -> Guess:
-    """The reads tell a set from a counter. What was promised shows only in final reads, or in `preferred`."""
+    """Tell a set from a counter by its reads. Only final reads or `preferred` show whether reads may lag."""
     results = types["read", "ok"]
     are_numbers = types["add", "invoke"] <= {int, float}
     candidates: tuple[str, ...] = ()
@@ -137,9 +144,9 @@ def _guess_set_or_counter(events: Sequence[Op], types: Types, preferred: Sequenc
         candidates += _SETS
     if are_numbers and (results & {int, float} or not results):
         candidates += _COUNTERS
-    fitting = [model for model in preferred if model in candidates]
+    prefers_bounds = "counter-bounds" in preferred and "counter-bounds" in candidates
     eventual = [model for model in candidates if model in EVENTUAL_MODELS]
-    if len(eventual) == 1 and any(event.final for event in events) and "counter-bounds" not in fitting:
+    if len(eventual) == 1 and any(event.final for event in events) and not prefers_bounds:
         return Guess((eventual[0],))
     return _choose_preferred(candidates, preferred)
 
@@ -149,12 +156,14 @@ def _choose_preferred(candidates: tuple[str, ...], preferred: Sequence[str]) -> 
     for model in preferred:
         if model in candidates:
             return Guess((model,))
-    return Guess(candidates, "the history does not say whether reads may lag" if candidates else "")
+    if not candidates:
+        return Guess()
+    return Guess(candidates, "the history does not say whether reads may lag")
 
 
 def _guess_transactions(events: Sequence[Op]) -> Guess:
     """Three models have a txn. The steps of the first one tell them apart."""
-    steps = next((steps for event in events if event.f == "txn" and (steps := list_steps(event.value))), [])
+    steps = find_first_steps(events, ["txn"])
     if any(step[0] in ("send", "poll") for step in steps):
         return Guess(("kafka",))
     if any(step[0] in ("read", "write") for step in steps):
@@ -171,16 +180,18 @@ def _compare_shapes(model: str, events: Sequence[Op], types: Types) -> Guess:
     store, give_back = _STORES_AND_RETURNS[model]
     stored = {_SHAPES[value_type] for value_type in types[store, "invoke"] | types[store, "ok"]}
     returned = {_SHAPES[value_type] for value_type in types[give_back, "ok"]}
-    others = ("comments",) if model == "register" and returned == {_LISTS} else ()
     if stored and returned and stored.isdisjoint(returned):
-        doubt = (
-            f"its {store}s have {' and '.join(sorted(stored))}, but its {give_back}s {' and '.join(sorted(returned))}"
-        )
-        return Guess((model, *others), doubt)
+        stored_shapes = " and ".join(sorted(stored))
+        returned_shapes = " and ".join(sorted(returned))
+        doubt = f"its {store}s have {stored_shapes}, but its {give_back}s {returned_shapes}"
+        if model == "register" and returned == {_LISTS}:
+            return Guess((model, "comments"), doubt)
+        return Guess((model,), doubt)
     if stored - {_SINGLE} and types[give_back, "invoke"]:
         return Guess((model,), f"a {give_back} is invoked with a value, so the values may contain keys")
     if model == "cas-register" and stored == {_LISTS}:
         changes = [event.value for event in events if event.f == "cas" and isinstance(event.value, list)]
-        if any(isinstance(old, int | str) for change in changes for old in change[:1]):
+        expected_values = [change[0] for change in changes if change]
+        if any(isinstance(value, int | str) for value in expected_values):
             return Guess((model,), "a cas expects a single value where lists are written, so these may contain keys")
     return Guess((model,))

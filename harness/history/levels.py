@@ -24,6 +24,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
+# The orders, and then the strengths, weakest first.
 NO_ORDER = 0
 SESSION = 1
 REAL_TIME = 2
@@ -46,30 +47,27 @@ class Level:
         return self.strength >= other.strength and self.order >= other.order
 
 
-LEVELS: Final = tuple(
-    Level(*row)
-    for row in (
-        ("read-uncommitted", UNCOMMITTED, NO_ORDER),
-        ("strong-session-read-uncommitted", UNCOMMITTED, SESSION),
-        ("strong-read-uncommitted", UNCOMMITTED, REAL_TIME),
-        ("read-committed", COMMITTED, NO_ORDER),
-        ("strong-session-read-committed", COMMITTED, SESSION),
-        ("strong-read-committed", COMMITTED, REAL_TIME),
-        ("monotonic-atomic-view", MONOTONIC, NO_ORDER),
-        ("monotonic-read-committed", MONOTONIC, SESSION),
-        ("read-atomic", ATOMIC, NO_ORDER),
-        ("strong-session-read-atomic", ATOMIC, SESSION),
-        ("causal-cerone", CAUSAL, NO_ORDER),
-        ("causal", CAUSAL, SESSION),
-        ("parallel-snapshot-isolation", PARALLEL, NO_ORDER),
-        ("strong-session-parallel-snapshot-isolation", PARALLEL, SESSION),
-        ("snapshot-isolation", SNAPSHOT, NO_ORDER),
-        ("strong-session-snapshot-isolation", SNAPSHOT, SESSION),
-        ("strong-snapshot-isolation", SNAPSHOT, REAL_TIME),
-        ("serializable", SERIAL, NO_ORDER),
-        ("strong-session-serializable", SERIAL, SESSION),
-        ("strict-serializable", SERIAL, REAL_TIME),
-    )
+LEVELS: Final = (
+    Level("read-uncommitted", UNCOMMITTED, NO_ORDER),
+    Level("strong-session-read-uncommitted", UNCOMMITTED, SESSION),
+    Level("strong-read-uncommitted", UNCOMMITTED, REAL_TIME),
+    Level("read-committed", COMMITTED, NO_ORDER),
+    Level("strong-session-read-committed", COMMITTED, SESSION),
+    Level("strong-read-committed", COMMITTED, REAL_TIME),
+    Level("monotonic-atomic-view", MONOTONIC, NO_ORDER),
+    Level("monotonic-read-committed", MONOTONIC, SESSION),
+    Level("read-atomic", ATOMIC, NO_ORDER),
+    Level("strong-session-read-atomic", ATOMIC, SESSION),
+    Level("causal-cerone", CAUSAL, NO_ORDER),
+    Level("causal", CAUSAL, SESSION),
+    Level("parallel-snapshot-isolation", PARALLEL, NO_ORDER),
+    Level("strong-session-parallel-snapshot-isolation", PARALLEL, SESSION),
+    Level("snapshot-isolation", SNAPSHOT, NO_ORDER),
+    Level("strong-session-snapshot-isolation", SNAPSHOT, SESSION),
+    Level("strong-snapshot-isolation", SNAPSHOT, REAL_TIME),
+    Level("serializable", SERIAL, NO_ORDER),
+    Level("strong-session-serializable", SERIAL, SESSION),
+    Level("strict-serializable", SERIAL, REAL_TIME),
 )
 """Weakest first: no level comes before one that it implies."""
 BY_NAME: Final = {level.name: level for level in LEVELS}
@@ -118,7 +116,9 @@ STRONG_SESSION: Final = BY_NAME["strong-session-serializable"]
 
 def level_of(names: str | Iterable[str]) -> Level | None:
     """Return the level for the first known name or synonym, or None."""
-    for name in (names,) if isinstance(names, str) else names:
+    if isinstance(names, str):
+        names = [names]
+    for name in names:
         level = _JUDGED.get(SYNONYMS.get(name, name))
         if level is not None:
             return level
@@ -126,7 +126,7 @@ def level_of(names: str | Iterable[str]) -> Level | None:
 
 
 def describe_unknown(name: str) -> str:
-    """Say why a name is no level that can be judged, and what to choose. The text is a clause without a full stop."""
+    """Explain why this level cannot be judged, and what to choose instead. The text has no full stop."""
     if name in NEXT_WEAKER:
         return f"splitbrain cannot decide the isolation level {name}; it implies {NEXT_WEAKER[name]}, so choose that"
     return f"there is no isolation level {name!r}; choose one of {', '.join(_JUDGED)}"
@@ -140,4 +140,8 @@ def broken_by(strength: int, order: int) -> list[Level]:
 def weakest(levels: Iterable[Level]) -> list[Level]:
     """Keep the levels that imply none of the others."""
     given = list(levels)
-    return [level for level in given if not any(level.implies(other) for other in given if other is not level)]
+    weakest_levels = []
+    for level in given:
+        if not any(level.implies(other) for other in given if other is not level):
+            weakest_levels.append(level)
+    return weakest_levels

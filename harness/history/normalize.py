@@ -47,18 +47,25 @@ class ArrangementError(MalformedError):
 # ── order ────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def is_in_order(index: NDArray[np.int64], time: NDArray[np.int64], invokes: NDArray[np.bool_]) -> bool:
+def is_in_order(index: NDArray[np.int64], time: NDArray[np.int64], is_invoke: NDArray[np.bool_]) -> bool:
     """Whether events are already sorted.
 
     Args:
-        index, time: One entry per event, ABSENT where it is missing.
-        invokes: Whether each event is an invocation.
+        index, time: Shape (events,). ABSENT where the field is missing.
+        is_invoke: Shape (events,).
     """
-    given = index[index >= 0]
-    if len(given) == len(index) or (time < 0).any():
-        return _is_ascending(given)
-    ends_then_begins = ~invokes[:-1] & invokes[1:] & (time[:-1] == time[1:])
-    return _is_ascending(given) and _is_ascending(time) and (len(given) > 0 or not ends_then_begins.any())
+    given_indexes = index[index >= 0]
+    if not _is_ascending(given_indexes):
+        return False
+    if len(given_indexes) == len(index) or (time < 0).any():
+        return True  # the times do not decide the order
+    if not _is_ascending(time):
+        return False
+    if len(given_indexes):
+        return True
+    # If one operation ends just when the next begins, only `order_by_time` can say whether they overlap.
+    ends_then_begins = ~is_invoke[:-1] & is_invoke[1:] & (time[:-1] == time[1:])
+    return not ends_then_begins.any()
 
 
 def _is_ascending(numbers: NDArray[np.int64]) -> bool:
@@ -74,21 +81,32 @@ def sort_events(events: Sequence[WrittenEvent]) -> tuple[list[WrittenEvent], boo
     Raises:
         ArrangementError: Only some events have an index, and those indexes contradict the order.
     """
-    numbered = [e if e.index == row else msgspec.structs.replace(e, index=row) for row, e in enumerate(events)]
+    numbered = list(events)
+    for row, event in enumerate(events):
+        if event.index != row:
+            numbered[row] = msgspec.structs.replace(event, index=row)
+
+    # These have the shape (events,), and hold what the file says.
     index = np.array([event.index for event in events], np.int64)
     time = np.array([ABSENT if event.time is None else event.time for event in events], np.int64)
-    if is_in_order(index, time, np.array([event.type == "invoke" for event in events], np.bool_)):
+    is_invoke = np.array([event.type == "invoke" for event in events], np.bool_)
+    if is_in_order(index, time, is_invoke):
         return numbered, False
+
     unindexed = np.flatnonzero(index < 0)
     if not len(unindexed):
-        return [numbered[row] for row in np.argsort(index, kind="stable").tolist()], False
-    ordered, is_arbitrary = (numbered, False) if (time < 0).any() else order_by_time(numbered)
-    indexes = index[[event.index for event in ordered]]
-    if not _is_ascending(indexes[indexes >= 0]):
-        raise ArrangementError(
-            numbered[unindexed[0]], "the event has no index, while those of others give another order"
-        )
-    return ordered, is_arbitrary
+        rows_by_index = np.argsort(index, kind="stable").tolist()
+        return [numbered[row] for row in rows_by_index], False
+
+    ordered = numbered
+    has_ties = False
+    if (time >= 0).all():
+        ordered, has_ties = order_by_time(numbered)
+    ordered_index = index[[event.index for event in ordered]]
+    if not _is_ascending(ordered_index[ordered_index >= 0]):
+        problem = "the event has no index, while those of others give another order"
+        raise ArrangementError(numbered[unindexed[0]], problem)
+    return ordered, has_ties
 
 
 # ── names and keys ───────────────────────────────────────────────────────────────────────────────────────────────────
@@ -121,18 +139,20 @@ def split_keys(events: list[WrittenEvent]) -> list[WrittenEvent]:
     sample = next((event for event in keyless if shows_keys(event.f, event.type, event.value)), None)
     if sample is None:
         return events
-    keys: dict[int | str, Any] = {}
+    keys: dict[int | str, Any] = {}  # by process, the key of its latest invocation
     split: list[WrittenEvent] = []
     for event in events:
+        if event.key is not None or event.process == NEMESIS:
+            split.append(event)
+            continue
         value = event.value
-        if event.key is None and event.process != NEMESIS:
-            begins = event.type == "invoke"
-            if is_pair(value) and (begins or value[0] == keys.get(event.process)):
-                keys[event.process], value = value
-            elif begins or (event.type == "ok" and event.f in ASKS and value is not msgspec.UNSET):
-                raise ArrangementError(event, f"the value must be [key, value], as a {sample.f} asks for [key, null]")
-            event = msgspec.structs.replace(event, key=keys.get(event.process), value=value)
-        split.append(event)
+        is_invocation = event.type == "invoke"
+        if is_pair(value) and (is_invocation or value[0] == keys.get(event.process)):
+            key, value = value
+            keys[event.process] = key
+        elif is_invocation or (event.type == "ok" and event.f in ASKS and value is not msgspec.UNSET):
+            raise ArrangementError(event, f"the value must be [key, value], as a {sample.f} asks for [key, null]")
+        split.append(msgspec.structs.replace(event, key=keys.get(event.process), value=value))
     return split
 
 
@@ -154,22 +174,31 @@ def add_invocations(events: list[WrittenEvent]) -> tuple[list[WrittenEvent], boo
     if not clients or any(event.type == "invoke" for event in clients):
         return events, False
     if all(event.process == ABSENT for event in clients):
-        separate = [msgspec.structs.replace(event, process=number) for number, event in enumerate(clients)]
-        return [*map(_invocation, separate), *separate, *(event for event in events if event.process == NEMESIS)], True
+        # Each operation gets a process of its own, and all of them overlap.
+        completions = [msgspec.structs.replace(event, process=number) for number, event in enumerate(clients)]
+        invocations = [_make_invocation(completion) for completion in completions]
+        faults = [event for event in events if event.process == NEMESIS]
+        return invocations + completions + faults, True
+
     # inserted[row] lists the invocations that go before that row. For completions of the processes 0, 1, 0 the result
     # is: invoke 0, invoke 1, ok 0, invoke 0, ok 1, ok 0.
     inserted: dict[int, list[WrittenEvent]] = {}
-    last: dict[int | str, int] = {}
+    next_start: dict[int | str, int] = {}  # by process, the row after its latest completion
     for row, event in enumerate(events):
         if event.process != NEMESIS:
-            start = last.get(event.process, 0)
-            invocation = msgspec.structs.replace(_invocation(event), time=events[max(0, start - 1)].time)
+            start = next_start.get(event.process, 0)
+            start_time = events[max(0, start - 1)].time
+            invocation = msgspec.structs.replace(_make_invocation(event), time=start_time)
             inserted.setdefault(start, []).append(invocation)
-            last[event.process] = row + 1
-    return [each for row, event in enumerate(events) for each in (*inserted.get(row, ()), event)], False
+            next_start[event.process] = row + 1
+    merged: list[WrittenEvent] = []
+    for row, event in enumerate(events):
+        merged += inserted.get(row, ())
+        merged.append(event)
+    return merged, False
 
 
-def _invocation(completion: WrittenEvent) -> WrittenEvent:
+def _make_invocation(completion: WrittenEvent) -> WrittenEvent:
     """Reconstruct the invocation of a completion."""
     value = None if completion.f in ASKS else _without_results(completion.value)
     return msgspec.structs.replace(completion, type="invoke", value=value, node=None, error=None, version=None)
@@ -177,7 +206,9 @@ def _invocation(completion: WrittenEvent) -> WrittenEvent:
 
 def _without_results(value: Any) -> Any:
     """Blank the results of a transaction's reads. Other values are returned unchanged."""
-    return [[*step[:2], None] if step[0] in _READS else step for step in value] if has_steps(value) else value
+    if not has_steps(value):
+        return value
+    return [[*step[:2], None] if step[0] in _READS else step for step in value]
 
 
 def separate_overlaps(events: list[WrittenEvent]) -> list[WrittenEvent] | None:
@@ -188,31 +219,37 @@ def separate_overlaps(events: list[WrittenEvent]) -> list[WrittenEvent] | None:
     Returns:
         None if a completion matches no operation or several, or if a process leaves several operations open.
     """
-    unused = 1 + max((event.process for event in events if isinstance(event.process, int)), default=-1)
-    running: dict[int | str, list[tuple[WrittenEvent, int | str]]] = {}
+    next_process = 1 + max((event.process for event in events if isinstance(event.process, int)), default=-1)
+    # By the process in the file: its running invocations, each with the process that it was given.
+    running: dict[int | str, list[WrittenEvent]] = {}
     separated: list[WrittenEvent] = []
     for event in events:
-        process = event.process
-        open_ops = running.setdefault(process, [])
-        if process != NEMESIS and event.type == "invoke":
-            if open_ops:
-                process = unused
-                unused = unused + 1
-            open_ops.append((event, process))
-        elif process != NEMESIS:
-            position = _find_invocation(event, [op for op, _ in open_ops])
+        if event.process == NEMESIS:
+            separated.append(event)
+            continue
+        invocations = running.setdefault(event.process, [])
+        if event.type == "invoke":
+            if invocations:
+                event = msgspec.structs.replace(event, process=next_process)
+                next_process += 1
+            invocations.append(event)
+        else:
+            position = _find_invocation(event, invocations)
             if position is None:
                 return None
-            process = open_ops.pop(position)[1]
-        separated.append(event if process == event.process else msgspec.structs.replace(event, process=process))
-    return None if any(len(left) > 1 for left in running.values()) else separated
+            event = msgspec.structs.replace(event, process=invocations.pop(position).process)
+        separated.append(event)
+    if any(len(invocations) > 1 for invocations in running.values()):
+        return None
+    return separated
 
 
 def _find_invocation(completion: WrittenEvent, running: Sequence[WrittenEvent]) -> int | None:
     """Return the position of the only running operation that matches a completion, or None."""
-    fitting = [index for index, op in enumerate(running) if op.f == completion.f]
-    if len(fitting) > 1:
-        same = [index for index in fitting if running[index].value == completion.value]
-        asked = _without_results(completion.value)
-        fitting = same or [index for index in fitting if _without_results(running[index].value) == asked]
-    return fitting[0] if len(fitting) == 1 else None
+    matches = [index for index, op in enumerate(running) if op.f == completion.f]
+    if len(matches) > 1:
+        same_value = [index for index in matches if running[index].value == completion.value]
+        request = _without_results(completion.value)
+        same_request = [index for index in matches if _without_results(running[index].value) == request]
+        matches = same_value or same_request
+    return matches[0] if len(matches) == 1 else None

@@ -122,6 +122,9 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
         return self._complete("info", value, None, node, error)
 
     def _complete(self, type_: OpType, value: Any, version: Version | None, node: str | None, error: str | None) -> Op:
+        if value is msgspec.UNSET:
+            value = self.value
+        # This runs once per operation, and positional arguments are faster than keywords.
         return Op(
             self.index,
             self.time,
@@ -129,7 +132,7 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
             type_,
             self.f,
             self.key,
-            self.value if value is msgspec.UNSET else value,
+            value,
             node or self.node,
             self.session,
             version,
@@ -143,4 +146,6 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
 
 def process_name(process: int | str) -> str:
     """Format process 3 as "p3". A process with a name keeps it."""
-    return process if isinstance(process, str) and not process.isdecimal() else f"p{process}"
+    if isinstance(process, str) and not process.isdecimal():
+        return process
+    return f"p{process}"

@@ -1,7 +1,7 @@
-"""Client operations in columns: one row per invocation, values interned.
+"""The client operations of a history as NumPy columns, with one row per invocation and codes instead of values.
 
-Order is by index in the history; `NEVER` is the response of an operation that never returned a definite answer, so
-that `response[a] < invoke[b]` is real-time precedence for all of them.
+Events are ordered by their index in the history. An operation without a definite answer has the response `NEVER`, so
+`response[a] < invoke[b]` says for any two operations whether a precedes b in real time.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ NEVER: Final = np.iinfo(np.int64).max
 OK = 0
 FAIL = 1
 INFO = 2
+_STATUS_BY_TYPE: Final = {"ok": OK, "fail": FAIL, "info": INFO, "invoke": INFO}
 
 
 class Interner:
@@ -34,7 +35,8 @@ class Interner:
         token = self.token(value)
         code = self._codes.get(token)
         if code is None:
-            code = self._codes[token] = len(self.values)
+            code = len(self.values)
+            self._codes[token] = code
             self.values.append(value)
         return code
 
@@ -49,22 +51,33 @@ class Interner:
 
 @dataclass(frozen=True)
 class Operations:
-    """Columns of equal length n, ordered by `invoke`.
+    """Columns of the shape (operations,), ordered by `invoke`.
+
+    For a write of 5 that succeeds, a read that times out, and a read that is still running at the end:
+
+        invoke       [0,   1,       4]
+        completion   [2,   3,      -1]
+        response     [2,   NEVER,   NEVER]
+        status       [OK,  INFO,    INFO]
+        f            [1,   2,       2]          fs = [None, "write", "read"]
+        argument     [1,   0,       0]          values = [None, 5]
 
     Attributes:
-        invoke: int64, index of the invocation event.
-        response: int64, index of the completion; NEVER for `info` and for what was still running.
-        completion: int64, index of the completion event, also for `info`; -1 when there is none.
-        status: uint8, OK, FAIL or INFO (still running counts as INFO).
-        process, session, node: int32 codes into `names` (session falls back to process; node is the answering one).
-        f: int16 code into `fs`.
-        key: int32 code into `keys`.
-        argument: int32 code into `values`: value of the invocation.
-        result: int32 code into `values`: value of the completion (of the invocation, when there is none).
-        generation, log_index: int64, the version; -1 where none was given.
-        invoke_ns, response_ns: int64 times; -1 where unknown.
-        events: the events themselves, for explanations.
-        error: int32 code into `errors`, of the completion, 0 for none; None: only the events have it.
+        invoke: The index of the invocation.
+        response: The index of an `ok` or a `fail`; NEVER for an `info`, and if there is no completion.
+        completion: The index of the completion, also of an `info`; -1 if there is none.
+        status: OK, FAIL or INFO. An operation without a completion counts as INFO.
+        process, session, node: Codes into `names`. The session defaults to the process; the node is the one that
+            answered.
+        f: A code into `fs`.
+        key: A code into `keys`.
+        argument: The value of the invocation, as a code into `values`.
+        result: Likewise the value of the completion, or that of the invocation if there is no completion.
+        generation, log_index: The version in the completion; -1 if it has none.
+        invoke_ns, response_ns: The times of the two events; -1 if unknown.
+        events: All events of the history, for explanations.
+        error: The error of the completion, as a code into `errors`; 0 for none. If the whole column is None, look in
+            `events`.
     """
 
     invoke: NDArray[np.int64]
@@ -94,7 +107,7 @@ class Operations:
         return len(self.invoke)
 
     def function_codes(self) -> list[int]:
-        """The codes in `f` that occur, in ascending order. `fs` may also name functions of the nemesis."""
+        """List the codes in `f` that occur, in ascending order. `fs` may also name functions of the nemesis."""
         codes: list[int] = np.flatnonzero(np.bincount(self.f)).tolist()
         return codes
 
@@ -104,57 +117,58 @@ def pair(events: Sequence[Op]) -> Operations:
 
     A completion without an invocation is ignored here: the reader refuses such files.
     """
-    rows = _pair_events(events)
+    calls, ends = _pair_events(events)
     names = Interner()
     keys = Interner()
     values = Interner()
     fs = Interner()
     errors = Interner()
-    kinds = {"ok": OK, "fail": FAIL, "info": INFO, "invoke": INFO}
 
     def column(numbers: Iterable[int], dtype: Any) -> Any:
         checkpoint()
-        return np.fromiter(numbers, dtype=dtype, count=len(rows))
+        return np.fromiter(numbers, dtype=dtype, count=len(calls))
 
-    def session(op: Op) -> Any:
+    def find_session(op: Op) -> Any:
         return op.process if op.session is None else op.session
 
     return Operations(
-        invoke=column((i.index for i, _ in rows), np.int64),
-        response=column((NEVER if c is i or c.type == "info" else c.index for i, c in rows), np.int64),
-        completion=column((-1 if c is i else c.index for i, c in rows), np.int64),
-        status=column((kinds[c.type] for _, c in rows), np.uint8),
-        process=column((names.code(i.process) for i, _ in rows), np.int32),
-        session=column((names.code(session(i)) for i, _ in rows), np.int32),
-        node=column((names.code(c.node) for _, c in rows), np.int32),
-        f=column((fs.code(i.f) for i, _ in rows), np.int16),
-        key=column((keys.code(i.key) for i, _ in rows), np.int32),
-        argument=column((values.code(i.value) for i, _ in rows), np.int32),
-        result=column((values.code(c.value) for _, c in rows), np.int32),
-        generation=column((c.version[0] if c.version else -1 for _, c in rows), np.int64),
-        log_index=column((c.version[1] if c.version else -1 for _, c in rows), np.int64),
-        invoke_ns=column((-1 if i.time is None else i.time for i, _ in rows), np.int64),
-        response_ns=column((-1 if c is i or c.time is None else c.time for i, c in rows), np.int64),
+        invoke=column((call.index for call in calls), np.int64),
+        response=column((end.index if end.type in ("ok", "fail") else NEVER for end in ends), np.int64),
+        completion=column((-1 if end.type == "invoke" else end.index for end in ends), np.int64),
+        status=column((_STATUS_BY_TYPE[end.type] for end in ends), np.uint8),
+        process=column((names.code(call.process) for call in calls), np.int32),
+        session=column((names.code(find_session(call)) for call in calls), np.int32),
+        node=column((names.code(end.node) for end in ends), np.int32),
+        f=column((fs.code(call.f) for call in calls), np.int16),
+        key=column((keys.code(call.key) for call in calls), np.int32),
+        argument=column((values.code(call.value) for call in calls), np.int32),
+        result=column((values.code(end.value) for end in ends), np.int32),
+        generation=column((end.version[0] if end.version else -1 for end in ends), np.int64),
+        log_index=column((end.version[1] if end.version else -1 for end in ends), np.int64),
+        invoke_ns=column((-1 if call.time is None else call.time for call in calls), np.int64),
+        response_ns=column((-1 if end.type == "invoke" or end.time is None else end.time for end in ends), np.int64),
         fs=fs.values,
         keys=keys.values,
         values=values.values,
         names=names.values,
         events=events,
-        error=column((errors.code(c.error) for _, c in rows), np.int32),
+        error=column((errors.code(end.error) for end in ends), np.int32),
         errors=errors.values,
     )
 
 
-def _pair_events(events: Sequence[Op]) -> list[tuple[Op, Op]]:
-    """(invocation, completion) in order of invocation; an operation without completion is paired with itself."""
-    rows: list[tuple[Op, Op]] = []
-    open_rows: dict[int | str, int] = {}
+def _pair_events(events: Sequence[Op]) -> tuple[list[Op], list[Op]]:
+    """Return the invocations, and the last event of each operation: its completion, or else the invocation again."""
+    calls: list[Op] = []
+    ends: list[Op] = []
+    running: dict[int | str, int] = {}  # by process, the row of its operation
     for op in with_checkpoints(events):
         if op.process == NEMESIS:
             continue
         if op.type == "invoke":
-            open_rows[op.process] = len(rows)
-            rows.append((op, op))
-        elif (row := open_rows.pop(op.process, None)) is not None:
-            rows[row] = (rows[row][0], op)
-    return rows
+            running[op.process] = len(calls)
+            calls.append(op)
+            ends.append(op)
+        elif op.process in running:
+            ends[running.pop(op.process)] = op
+    return calls, ends

@@ -77,10 +77,13 @@ def learn_profile(events: Sequence[Op]) -> Profile:
     """Measure a system in the whole history of a run."""
     windows = fault_windows(events)
     sightings = [op for op in events if op.process == NEMESIS and op.f == LEADER_SEEN and isinstance(op.value, dict)]
+    leader_known_by = ""
+    if sightings:
+        leader_known_by = str(sightings[-1].value.get("known_by", ""))
     return Profile(
         elections_s=tuple(_measure_elections(windows, sightings[-SAMPLES_MAX:])),
         recoveries_s=tuple(_measure_recoveries(events)[-SAMPLES_MAX:]),
-        leader_known_by=str(sightings[-1].value.get("known_by", "")) if sightings else "",
+        leader_known_by=leader_known_by,
     )
 
 
@@ -99,6 +102,7 @@ def _measure_elections(windows: Sequence[FaultWindow], sightings: Iterable[Op]) 
 
 
 def _measure_recoveries(events: Iterable[Op]) -> list[float]:
+    """Time each recovery, from the end of all faults until a write that began afterwards is acknowledged."""
     times_s = []
     in_force: set[str] = set()
     healed_ns: int | None = None

@@ -39,7 +39,7 @@ from splitbrain.harness.history.op import Op
 from splitbrain.harness.history.ties import order_by_time
 from splitbrain.harness.history.validate import (
     UNREADABLE,
-    Broken,
+    BrokenLine,
     EventCheck,
     MalformedError,
     OverlapError,
@@ -56,16 +56,22 @@ from splitbrain.harness.history.validate import (
     quote_value,
 )
 
-_STRING_KEYS: Final = re.compile(rb'[\[(]?\s*\{\s*"(?:[^"\\]|\\.)*"(?:\s*:(?!true|false|null)[a-zA-Z]|\s+[^\s:])')
+_JSON_ARRAY: Final = re.compile(rb'\[\s*(\{\s*["}]|\])')
+"""Matches the start of an array of JSON objects, or an empty array."""
+_JSON_OBJECT: Final = re.compile(rb'\s*\{\s*(["}]|$)')
+_EDN_WITH_STRING_KEYS: Final = re.compile(
+    rb'[\[(]?\s*\{\s*"(?:[^"\\]|\\.)*"(?:\s*:(?!true|false|null)[a-zA-Z]|\s+[^\s:])'
+)
 """Tells an EDN map with string keys from JSON: its first key is followed by a keyword, or by no colon at all."""
-_LOGGED: Final = re.compile(rb"\[(?:\d{4}-\d\d-|INFO\b|WARN\b)")
+_LOG_LINE: Final = re.compile(rb"\[(?:\d{4}-\d\d-|INFO\b|WARN\b)")
 """Tells a line of a log that begins with a bracket from an EDN vector."""
 _BINARY_TEST: Final = b"JEPSEN\0"
-"""Begins the file test.jepsen."""
+"""The first bytes of Jepsen's binary file, test.jepsen."""
 _BOM: Final = b"\xef\xbb\xbf"
 """The byte order mark that some programs put before UTF-8."""
-_FIRST_LINE: Final = 4 << 20
-"""The maximum length of a header line, in bytes."""
+_HEADER_BYTES_MAX: Final = 4 << 20
+_START_BYTES: Final = 4096
+"""How much of a file is used to detect its format."""
 _OWN_FIELDS: Final = ("version", "token", "applied")
 """Fields that mean something else, if anything, in a run folder of Jepsen: its clients add what they like."""
 _TEXT_NAMES: Final = ("history.txt", "history.txt.gz", "jepsen.log", "jepsen.log.gz")
@@ -79,21 +85,22 @@ class _ParsedFile:
     """A parsed file, before its events are sorted and validated.
 
     Attributes:
-        line: Maps an event's position in the file to its line number.
+        find_line: Maps an event's position in the file to its line number.
         broken: The line and the error at which parsing stopped, if it did.
+        truncated: See `History.truncated`.
         lines: The line number of every event, if reports are to name them.
     """
 
     events: list[WrittenEvent]
-    line: Callable[[int], int]
+    find_line: Callable[[int], int]
     header: Header = field(default_factory=Header)
-    broken: Broken | None = None
+    broken: BrokenLine | None = None
     truncated: str = ""
     lines: Sequence[int] = ()
 
 
 class _LineError(Exception):
-    """Something is wrong in a line."""
+    """A line is malformed. `read_history` adds the file's name and raises a `HistoryError`."""
 
     def __init__(self, line: int, problem: object) -> None:
         super().__init__(str(problem))
@@ -110,22 +117,24 @@ def read_history(path: Path, changes: Mapping[str, Any] | None = None, preferred
         preferred: Models to choose from, if the operations leave the model open.
 
     Raises:
-        HistoryError: one sentence that names the file, the line, what was found and what was wanted.
+        HistoryError: The file is unreadable or malformed. The message names the file and the line.
     """
     is_folder = find_run_folder(path) is not None
     path = find_history_file(path)
     changes = changes or {}
     try:
-        history = _read_long(path, changes) if size_of(path) >= LONG else None
-        if history is not None:
-            return history
+        if size_of(path) >= LONG:
+            history = _read_long(path, changes)
+            if history is not None:
+                return history
         raw = read_content(path)
     except FileNotFoundError as error:
         raise HistoryError(f"{path}: no such file.") from error
     except OSError as error:
         raise HistoryError(f"{path}: the history cannot be read: {error.strerror}.") from error
+    ignored_fields = _OWN_FIELDS if is_folder else ()
     try:
-        file = _parse(path, raw.removeprefix(_BOM), _OWN_FIELDS if is_folder else ())
+        file = _parse(path, raw.removeprefix(_BOM), ignored_fields)
         return _build_history(file, override_header(path, file.header, changes), preferred)
     except _LineError as error:
         if is_folder and path.is_symlink():  # a stranger's link may point to a secret, which must not be quoted
@@ -136,12 +145,7 @@ def read_history(path: Path, changes: Mapping[str, Any] | None = None, preferred
 
 
 def override_header(path: Path, header: Header, changes: Mapping[str, Any]) -> Header:
-    """Override fields of a header, and validate the result.
-
-    Args:
-        path: The file, for error messages.
-        header: The file's header.
-        changes: The new values, by field name.
+    """Override fields of the header of the file `path`, and validate the result.
 
     Raises:
         HistoryError: The resulting header is invalid.
@@ -154,42 +158,48 @@ def override_header(path: Path, header: Header, changes: Mapping[str, Any]) -> H
     return header
 
 
-def _parse(path: Path, raw: bytes, ignored: Sequence[str]) -> _ParsedFile:
-    """Detect the format and parse. `ignored` names fields to leave out of EDN that has no header."""
-    start = raw[:4096].lstrip()
+def _parse(path: Path, raw: bytes, ignored_fields: Sequence[str]) -> _ParsedFile:
+    """Detect the format and parse. `ignored_fields` names fields to leave out of EDN that has no header."""
+    start = raw[:_START_BYTES].lstrip()
     if not start:
         raise HistoryError(f"{path}: the file is empty; wanted a history.")
     if start.startswith(_BINARY_TEST):
         raise HistoryError(f"{path}: Jepsen's binary format is not read; wanted its history.edn or history.txt.")
-    if _STRING_KEYS.match(start):
-        return _read_edn(path, raw, ignored)
-    if re.match(rb'\[\s*(\{\s*["}]|\])', start):
+    if _EDN_WITH_STRING_KEYS.match(start):
+        return _read_edn(path, raw, ignored_fields)
+    if _JSON_ARRAY.match(start):
         return _read_array(raw)
     if _is_json_lines(start):
         return _read_lines(path, raw)
-    if start[:1] in b"[({#;" and not _LOGGED.match(start):
-        return _read_edn(path, raw, ignored)
+    if start[:1] in b"[({#;" and not _LOG_LINE.match(start):
+        return _read_edn(path, raw, ignored_fields)
     return _read_text(path, raw)
 
 
 def _is_json_lines(start: bytes) -> bool:
     """Whether a text that begins like this has one JSON object per line."""
-    return re.match(rb'\s*\{\s*(["}]|$)', start) is not None and not _STRING_KEYS.match(start.lstrip())
+    return _JSON_OBJECT.match(start) is not None and not _EDN_WITH_STRING_KEYS.match(start.lstrip())
 
 
 def read_header(path: Path) -> tuple[Header | None, int] | None:
-    """Return the header of a JSON lines file and the byte offset of its events; None for other formats.
+    """Read the first line of a JSON lines file.
+
+    Returns:
+        The header, or None if the file has none, and the byte offset of the first event. None for other formats.
 
     Raises:
-        MalformedError: the first line is broken.
+        MalformedError: The first line is malformed.
     """
     with open_history(path) as file:
-        first = file.readline(_FIRST_LINE)
-    text = first.removeprefix(_BOM)
+        first_line = file.readline(_HEADER_BYTES_MAX)
+    text = first_line.removeprefix(_BOM)
     if not _is_json_lines(text):
         return None
     fields = decode_json(text)
-    return (parse_header(fields), len(first)) if is_header(fields) else (None, len(first) - len(text))
+    if is_header(fields):
+        return parse_header(fields), len(first_line)
+    bom_length = len(first_line) - len(text)
+    return None, bom_length
 
 
 def _read_long(path: Path, changes: Mapping[str, Any]) -> History | None:
@@ -197,14 +207,20 @@ def _read_long(path: Path, changes: Mapping[str, Any]) -> History | None:
     from splitbrain.harness.history.columnar import read_columns
 
     try:
-        top = read_header(path)
+        header_and_offset = read_header(path)
     except MalformedError:
         return None
-    return read_columns(path, top[1], override_header(path, top[0] or Header(), changes)) if top else None
+    if header_and_offset is None:
+        return None
+    header, offset = header_and_offset
+    return read_columns(path, offset, override_header(path, header or Header(), changes))
+
+
+# ── run folders ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def find_run_folder(path: Path) -> Path | None:
-    """The run directory that a path is, or the run folder of Jepsen whose history it is; None for any other file."""
+    """Return `path` if it is a directory, and its parent if it is the history of a run of Jepsen; else None."""
     if path.is_dir():
         return path
     is_history = path.name in (*NAMES, *_TEXT_NAMES)
@@ -257,58 +273,75 @@ def _describe_folder(path: Path) -> str:
 
 
 def _read_lines(path: Path, raw: bytes) -> _ParsedFile:
-    """One JSON object per line; the first may be a header."""
-    whole, cut = drop_cut_line(raw)
-    start = len(whole) - len(whole.lstrip())
-    first = whole.count(b"\n", 0, start) + 1
-    text, _, rest = whole[start:].partition(b"\n")
-    header = _parse_header(first, text) if text else None
-    body, line = (whole[start:], first) if header is None else (rest, first + 1)
-    events, broken = decode_event_lines(body, line)
-    if cut and not events and header is None:
-        raise _LineError(1, "there is not one whole operation in the file; wanted a history")
-    truncated = describe_truncation(path, whole.count(b"\n") + 1, len(events)) if cut else ""
+    """Parse one JSON object per line; the first may be a header."""
+    whole, is_cut = drop_cut_line(raw)
+
+    # `body` is the text of the events. It begins in line `body_line`, after any blank lines and the header.
+    body = whole.lstrip()
+    body_line = whole.count(b"\n", 0, len(whole) - len(body)) + 1
+    first_line, _, rest = body.partition(b"\n")
+    header = _parse_header_line(body_line, first_line) if first_line else None
+    if header is not None:
+        body = rest
+        body_line += 1
+
+    events, broken = decode_event_lines(body, body_line)
+    truncated = ""
+    if is_cut:
+        if not events and header is None:
+            raise _LineError(1, "there is not one whole operation in the file; wanted a history")
+        truncated = describe_truncation(path, whole.count(b"\n") + 1, len(events))
     return _ParsedFile(
-        events,
-        lambda position: find_event_line(body.split(b"\n"), line, position),
-        header or Header(),
-        broken,
-        truncated,
+        events=events,
+        find_line=lambda position: find_event_line(body.split(b"\n"), body_line, position),
+        header=header or Header(),
+        broken=broken,
+        truncated=truncated,
     )
 
 
 def _read_array(raw: bytes) -> _ParsedFile:
-    """A JSON array of operations; the first element may be a header."""
+    """Parse a JSON array of operations; the first element may be a header."""
+    elements = _split_array(raw)
+    header = _parse_header_line(*elements[0]) if elements else None
+    if header is not None:
+        del elements[0]
+    events, broken = decode_events(elements)
+    lines = [line for line, _ in elements]
+    return _ParsedFile(events=events, find_line=lines.__getitem__, header=header or Header(), broken=broken)
+
+
+def _split_array(raw: bytes) -> list[tuple[int, bytes]]:
+    """Return the line number and the text of each element of a JSON array."""
     try:
         items = msgspec.json.decode(raw, type=list[msgspec.Raw])
     except UNREADABLE as error:
-        byte = re.search(r"\(byte (\d+)\)", str(error))
-        line = raw.count(b"\n", 0, int(byte[1]) if byte else len(raw)) + 1
+        position = re.search(r"\(byte (\d+)\)", str(error))
+        offset = int(position[1]) if position else len(raw)
+        line = raw.count(b"\n", 0, offset) + 1
         raise _LineError(line, f"this is not a whole JSON array: {describe_json_error(error)}") from error
     elements: list[tuple[int, bytes]] = []
-    end = 0
+    end = 0  # of the previous element
     line = 1
     for item in with_checkpoints(items):
         text = bytes(item)
         start = raw.index(text, end)
-        line = line + raw.count(b"\n", end, start)
-        end = start + len(text)
+        line += raw.count(b"\n", end, start)
         elements.append((line, text))
+        end = start + len(text)
         line += text.count(b"\n")
-    header = _parse_header(*elements[0]) if elements else None
-    body = elements[header is not None :]
-    events, broken = decode_events(body)
-    return _ParsedFile(events, lambda position: body[position][0], header or Header(), broken)
+    return elements
 
 
 def drop_cut_line(raw: bytes) -> tuple[bytes, bool]:
-    """The text up to its last whole line, and whether something was left out."""
+    """Drop a last line that has no line feed and is not JSON. Returns the rest, and whether a line was dropped."""
     end = raw.rfind(b"\n") + 1
-    if not raw[end:].strip():
+    last_line = raw[end:]
+    if not last_line.strip():
         return raw, False
     try:
-        msgspec.json.decode(raw[end:])
-    except RecursionError:
+        msgspec.json.decode(last_line)
+    except RecursionError:  # it is nested too deeply, which the validation reports
         return raw, False
     except UNREADABLE:
         return raw[:end], True
@@ -323,8 +356,8 @@ def find_event_line(lines: Iterable[bytes], first: int, position: int) -> int:
         first: The number of the first of them.
         position: Which event to find, from 0.
     """
-    filled = (number for number, text in enumerate(lines, first) if text.strip())
-    return next(islice(filled, position, None))
+    event_lines = (number for number, text in enumerate(lines, first) if text.strip())
+    return next(islice(event_lines, position, None))
 
 
 def describe_truncation(path: Path, line: int, count: int) -> str:
@@ -332,8 +365,8 @@ def describe_truncation(path: Path, line: int, count: int) -> str:
     return f"{encodable(path.name)} was cut off inside line {line}; events kept: the {count} before it."
 
 
-def _parse_header(line: int, text: bytes) -> Header | None:
-    """The header in the first line, or None when that is an operation."""
+def _parse_header_line(line: int, text: bytes) -> Header | None:
+    """Parse the first line of a file as its header. Returns None if the line is an event."""
     try:
         fields = decode_json(text)
         return parse_header(fields) if is_header(fields) else None
@@ -341,43 +374,56 @@ def _parse_header(line: int, text: bytes) -> Header | None:
         raise _LineError(line, error) from error
 
 
-def _read_edn(path: Path, raw: bytes, ignored: Sequence[str]) -> _ParsedFile:
-    """Jepsen's history.edn: one vector of maps, or one map per line."""
+def _read_edn(path: Path, raw: bytes, ignored_fields: Sequence[str]) -> _ParsedFile:
+    """Parse Jepsen's history.edn: one vector of maps, or one map per line."""
     from splitbrain.harness.history.foreign.edn import EdnError, read_edn
 
     text = raw.decode("utf-8", errors="replace")
 
-    def line(offset: int) -> int:
+    def line_at(offset: int) -> int:
         return text.count("\n", 0, offset) + 1
 
     try:
         edn = read_edn(text)
     except EdnError as error:
-        raise _LineError(line(error.offset), f"this is not EDN: {error.problem}") from error
+        raise _LineError(line_at(error.offset), f"this is not EDN: {error.problem}") from error
     operations = edn.operations()
+
+    # The header is a comment in the first line, or the first map.
     header = None
     if raw.startswith(EDN_HEADER):
-        header = _parse_header(1, raw.partition(b"\n")[0].removeprefix(EDN_HEADER))
+        first_line, _, _ = raw.partition(b"\n")
+        header = _parse_header_line(1, first_line.removeprefix(EDN_HEADER))
     elif operations and is_header(operations[0]):
         try:
             header = parse_header(operations[0])
         except MalformedError as error:
-            raise _LineError(line(edn.start(operations[0])), error) from error
+            raise _LineError(line_at(edn.start(operations[0])), error) from error
         operations = operations[1:]
+
     events: list[WrittenEvent] = []
-    file = _ParsedFile(events, lambda position: line(edn.start(operations[position])), header or Header())
+    broken = None
     for fields in with_checkpoints(operations):
         if header is None and isinstance(fields, dict):
-            for name in ignored:
+            for name in ignored_fields:
                 fields.pop(name, None)
         try:
             events.append(parse_event(fields))
         except MalformedError as error:
-            file.broken = (line(edn.start(fields)), error)
+            broken = BrokenLine(line_at(edn.start(fields)), error)
             break
-    file.lines = _find_lines(text, map(edn.start, operations[: len(events)]))
-    file.truncated = "" if edn.cut_at is None else describe_truncation(path, line(edn.cut_at), len(events))
-    return file
+
+    truncated = ""
+    if edn.cut_at is not None:
+        truncated = describe_truncation(path, line_at(edn.cut_at), len(events))
+    return _ParsedFile(
+        events=events,
+        find_line=lambda position: line_at(edn.start(operations[position])),
+        header=header or Header(),
+        broken=broken,
+        truncated=truncated,
+        lines=_find_lines(text, map(edn.start, operations[: len(events)])),
+    )
 
 
 def _find_lines(text: str, offsets: Iterable[int]) -> list[int]:
@@ -393,7 +439,7 @@ def _find_lines(text: str, offsets: Iterable[int]) -> list[int]:
 
 
 def _read_text(path: Path, raw: bytes) -> _ParsedFile:
-    """Jepsen's history.txt or jepsen.log. Any other text is refused here."""
+    """Parse Jepsen's history.txt or jepsen.log. Any other text is refused here."""
     from splitbrain.harness.history.foreign import jepsen_text
 
     text = raw.decode("utf-8", errors="replace")
@@ -401,19 +447,25 @@ def _read_text(path: Path, raw: bytes) -> _ParsedFile:
         start = raw.lstrip()
         raise _LineError(
             raw.count(b"\n", 0, len(raw) - len(start)) + 1,
-            f"found {quote_value(start[:4096])}; wanted a history: one JSON operation per line, a JSON array of operations,"
-            " or Jepsen's history.edn, history.txt or jepsen.log",
+            f"found {quote_value(start[:_START_BYTES])}; wanted a history: one JSON operation per line,"
+            " a JSON array of operations, or Jepsen's history.edn, history.txt or jepsen.log",
         )
     try:
         parsed = jepsen_text.read_text(text)
     except jepsen_text.TextError as error:
         raise _LineError(error.line, error) from error
     if not parsed.events:
-        last = text.rstrip().count("\n") + 1
-        raise _LineError(last, "this log of Jepsen ends before any operation, so there is nothing to judge")
+        last_line = text.rstrip().count("\n") + 1
+        raise _LineError(last_line, "this log of Jepsen ends before any operation, so there is nothing to judge")
     header = Header(fail_cas="mismatch") if parsed.is_porcupines else Header()
     truncated = "" if parsed.cut_line is None else describe_truncation(path, parsed.cut_line, len(parsed.events))
-    return _ParsedFile(parsed.events, parsed.lines.__getitem__, header, truncated=truncated, lines=parsed.lines)
+    return _ParsedFile(
+        events=parsed.events,
+        find_line=parsed.lines.__getitem__,
+        header=header,
+        truncated=truncated,
+        lines=parsed.lines,
+    )
 
 
 # ── from events to a history ─────────────────────────────────────────────────────────────────────────────────────────
@@ -429,30 +481,40 @@ def _build_history(file: _ParsedFile, header: Header, preferred: Sequence[str]) 
         events, has_ties = normalize.sort_events(file.events)
         is_reordered = bool(file.broken) and any(event.index != position for position, event in enumerate(events))
         events, header = _interpret(normalize.name_transactions(events), header, preferred)
-        recorded = len(events)
-        events, unordered = normalize.add_invocations(events)
-        if len(events) > recorded and not unordered and normalize.is_ordered_by_time(file.events):
+        count_before = len(events)
+        events, is_unordered = normalize.add_invocations(events)
+        has_new_invocations = len(events) > count_before
+        if has_new_invocations and not is_unordered and normalize.is_ordered_by_time(file.events):
             events, has_ties = order_by_time(events)
     except normalize.ArrangementError as error:
-        raise _LineError(*file.broken or (file.line(error.index), error)) from error
+        if file.broken:
+            raise _LineError(*file.broken) from error
+        raise _LineError(file.find_line(error.index), error) from error
+
+    # Parsing stops at a broken line. An error in an earlier line is reported first, unless the events were
+    # rearranged: then that error may be due to the unread rest.
     if file.broken and (is_reordered or len(events) > len(file.events)):
-        raise _LineError(*file.broken)  # the events were reordered, so other errors may be due to the unread rest
-    if unordered:
+        raise _LineError(*file.broken)
+
+    if is_unordered:
         header = msgspec.structs.replace(header, order="session", level=header.level or "serializable")
     elif has_ties and not header.order:
         header = msgspec.structs.replace(header, order="time")
     check_header(header)  # again, since the model may be known only now
-    ops, unknown = _validate(file, events, header)
+    ops, unknown_writes = _validate(file, events, header)
     if file.broken:
         raise _LineError(*file.broken)
-    lines = [file.lines[event.index] for event in events] if file.lines else []
-    return History(header, ops, file.truncated, unknown, lines)
+
+    lines = []
+    if file.lines:
+        lines = [file.lines[event.index] for event in events]
+    return History(header=header, events=ops, truncated=file.truncated, unknown=unknown_writes, lines=lines)
 
 
 def _interpret(
     events: list[WrittenEvent], header: Header, preferred: Sequence[str]
 ) -> tuple[list[WrittenEvent], Header]:
-    """Return the events in our form and with their keys, and the header with their model, unless that stays open."""
+    """Translate the events into our form, split off their keys, and guess their model if the header has none."""
     if header.splitbrain:
         events = normalize.split_keys(events)
         return events, msgspec.structs.replace(header, model=header.model or guess_model(events).model)
@@ -463,26 +525,28 @@ def _interpret(
 
 def _validate(file: _ParsedFile, events: list[WrittenEvent], header: Header) -> tuple[list[Op], tuple[int, ...]]:
     """Validate the events. Returns them, and the indexes of the writes whose value was not recorded."""
-    check = EventCheck(header, lambda index: f"line {file.line(index)}")
+    check = EventCheck(header, lambda index: f"line {file.find_line(index)}")
     ops: list[Op] = []
-    valueless: dict[int | str, int] = {}
-    unknown: list[int] = []
-    for position, event in enumerate(with_checkpoints(events)):
+    valueless_writes: dict[int | str, int] = {}  # by process, the position of a running write without a value
+    unknown_writes: list[int] = []
+    for position, written in enumerate(with_checkpoints(events)):
         try:
-            valid = check.take(event)
+            event = check.take(written)
         except MalformedError as error:
-            separated = normalize.separate_overlaps(events) if isinstance(error, OverlapError) else None
-            if separated is None:
-                raise _LineError(file.line(event.index), error) from error
-            return _validate(file, separated, header)
+            if isinstance(error, OverlapError):
+                separated = normalize.separate_overlaps(events)
+                if separated is not None:
+                    return _validate(file, separated, header)
+            raise _LineError(file.find_line(written.index), error) from error
         # A write that is invoked without a value takes the value of its completion, if that has one.
-        if valid.f == "write" and valid.type == "invoke" and valid.value is msgspec.UNSET:
-            valueless[valid.process] = position
-        elif valid.process in valueless:
-            call = valueless.pop(valid.process)
-            if valid.value in (None, msgspec.UNSET):
-                unknown += [call] * (valid.type != "fail")
-            else:
-                ops[call] = msgspec.structs.replace(ops[call], value=valid.value)
-        ops.append(make_op(valid, position))
-    return ops, tuple(sorted([*unknown, *valueless.values()]))
+        if event.f == "write" and event.type == "invoke" and event.value is msgspec.UNSET:
+            valueless_writes[event.process] = position
+        elif event.process in valueless_writes:
+            invocation = valueless_writes.pop(event.process)
+            if event.value not in (None, msgspec.UNSET):
+                ops[invocation] = msgspec.structs.replace(ops[invocation], value=event.value)
+            elif event.type != "fail":
+                unknown_writes.append(invocation)
+        ops.append(make_op(event, position))
+    unknown_writes += valueless_writes.values()
+    return ops, tuple(sorted(unknown_writes))

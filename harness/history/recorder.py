@@ -1,7 +1,7 @@
 """Writes the history to disk as it happens. The order in which it receives events is the order of the history.
 
-One line per event, handed to the operating system at the latest `FLUSH_NS` after it happened (the interpreter calls
-`flush` when there is nothing to record), so a harness that is killed leaves all but the last tenth of a second.
+Each event is one line. Lines go to the operating system at most `FLUSH_NS` after their event (the interpreter calls
+`flush` when there is nothing to record), so a harness that is killed loses no more than the last tenth of a second.
 Each event is encoded when it is recorded, so changing its value later doesn't change the file.
 
     recorder = Recorder(run.history_path, Header(model="register"), clock.monotonic_ns)
@@ -34,7 +34,7 @@ class Recorder:
     """Numbers and timestamps events, and appends them to a history file.
 
     Attributes:
-        events: what was recorded so far.
+        events: What was recorded so far.
         listeners: Called with every event, after it has its index and time.
     """
 
@@ -54,19 +54,21 @@ class Recorder:
         self.flush()
 
     def elapsed_ns(self) -> int:
-        """Time since the recorder was made, on the run's clock."""
+        """Return the time since the recorder was created, on the run's clock."""
         return self._now_ns() - self._start_ns
 
     def record(self, op: Op) -> Op:
-        """Give an event its index and time, write it, tell the listeners. Returns it as recorded.
+        """Give an event its index and time, write it, and call the listeners. Returns it as recorded.
 
         A value that JSON cannot hold is replaced by its text; an `ok` that had one becomes `info`, with an error that
         says so.
 
         Raises:
-            StoreError: the disk is full or gone.
+            StoreError: The disk is full or gone.
         """
         now_ns = self._now_ns()
+        op_error = hide(op.error) if isinstance(op.error, str) else op.error
+        # This runs once per event, and positional arguments are faster than keywords.
         recorded = Op(
             len(self.events),
             now_ns - self._start_ns,
@@ -78,7 +80,7 @@ class Recorder:
             op.node,
             op.session,
             op.version,
-            hide(op.error) if isinstance(op.error, str) else op.error,
+            op_error,
             op.token,
             op.applied,
         )
@@ -99,7 +101,7 @@ class Recorder:
         """Hand everything to the operating system.
 
         Raises:
-            StoreError: the disk is full or gone. The lines written so far stay readable.
+            StoreError: The disk is full or gone. The lines written so far stay readable.
         """
         self._flushed_ns = self._now_ns()
         if not self._lines or self._file is None:
@@ -108,7 +110,8 @@ class Recorder:
         self._lines = []
         try:
             while data:
-                data = data[self._file.write(data) :]
+                written = self._file.write(data)
+                data = data[written:]
         except OSError as error:
             raise StoreError(
                 f"{self._path}: the history cannot be written: {error.strerror}. What was written is readable."
@@ -118,7 +121,7 @@ class Recorder:
         """Write what is left and make it durable; idempotent.
 
         Raises:
-            StoreError: the disk is full or gone.
+            StoreError: The disk is full or gone.
         """
         if self._file is None:
             return
@@ -132,11 +135,10 @@ class Recorder:
 
 def _make_encodable(op: Op, error: Exception) -> Op:
     """Replace a key or value that JSON cannot encode by its `repr`."""
-    succeeded = op.type == "ok" and op.process != NEMESIS
-    return msgspec.structs.replace(
-        op,
-        type="info" if succeeded else op.type,
-        key=op.key if isinstance(op.key, str | int | None) else repr(op.key),
-        value=repr(op.value),
-        error=f"unwritable-value: {error}" if succeeded or op.error is None else op.error,
-    )
+    if op.type == "ok" and op.process != NEMESIS:
+        op = msgspec.structs.replace(op, type="info", error=None)  # its result is lost, so no checker may rely on it
+    if op.error is None:
+        op = msgspec.structs.replace(op, error=f"unwritable-value: {error}")
+    if not isinstance(op.key, str | int | None):
+        op = msgspec.structs.replace(op, key=repr(op.key))
+    return msgspec.structs.replace(op, value=repr(op.value))

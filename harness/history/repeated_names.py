@@ -17,12 +17,13 @@ _RAW: Final = msgspec.json.Decoder(msgspec.Raw)
 
 
 def find_repeated_name(text: bytes | bytearray) -> str | None:
-    """A name that some object in one JSON text has twice; None if there is none, or if the text is not JSON."""
+    """Find a name that an object in a JSON text has twice; None if there is none, or if the text is not JSON."""
     repeated: list[str] = []
 
     def inspect(pairs: list[tuple[str, Any]]) -> None:
         if len(dict(pairs)) < len(pairs):
-            repeated.append(Counter(name for name, _ in pairs).most_common(1)[0][0])
+            counts = Counter(name for name, _ in pairs)
+            repeated.append(max(counts, key=counts.__getitem__))
 
     try:
         json.loads(text, object_pairs_hook=inspect, parse_int=str)
@@ -37,10 +38,12 @@ def may_repeat_names(lines: bytes) -> bool:
         counts = list(map(len, _FIELDS.decode_lines(lines)))
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return True
+    # Each name is followed by a colon, and `counts` has the number of distinct names in each line's object.
     if sum(counts) == lines.count(b":"):
         return False
     texts = [text for text in lines.split(b"\n") if text.strip()]
     if len(texts) != len(counts):  # an object spans lines, or shares one
-        return find_repeated_name(b"[%b]" % b",".join(map(bytes, _RAW.decode_lines(lines)))) is not None
+        objects = map(bytes, _RAW.decode_lines(lines))
+        return find_repeated_name(b"[" + b",".join(objects) + b"]") is not None
     suspects = (text for text, count in zip(texts, counts, strict=True) if text.count(b":") != count)
     return any(find_repeated_name(text) is not None for text in suspects)

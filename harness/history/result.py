@@ -113,8 +113,8 @@ class ErrorCount(msgspec.Struct, frozen=True):
     """How many operations ended with one error.
 
     Attributes:
-        error: the error, as the history has it.
-        count: the number of operations.
+        error: The error, as the history has it.
+        count: The number of operations.
     """
 
     error: str
@@ -128,25 +128,25 @@ class Result(msgspec.Struct, frozen=True):
     """The judgement of one run or of one history file.
 
     Attributes:
-        schema: version of this layout.
-        outcome: see `harness.history.verdict.Outcome`; exit_code: what the command exits with.
-        headline: one sentence.
-        reason: why it is inconclusive, untested, infrastructure or harness; "" otherwise.
+        schema: Version of this layout.
+        outcome: See `harness.history.verdict.Outcome`; exit_code: what the command exits with.
+        headline: One sentence.
+        reason: Why it is inconclusive, untested, infrastructure or harness; "" otherwise.
         title: "leader-follower / register" or the file's name.
-        plan: the plan as JSON data; empty for a foreign history.
-        duration_ns: time of the last event.
-        repeat: the command that runs the same plan again; "" for a foreign history.
-        faults: every fault with its proof, in order.
+        plan: The plan as JSON data; empty for a foreign history.
+        duration_ns: Time of the last event.
+        repeat: The command that runs the same plan again; "" for a foreign history.
+        faults: Every fault with its proof, in order.
         coverage: Every circumstance in which the plan's faults, or those that were injected, can hit; empty if there
             were none, or if the circumstances are unknown.
-        claims: what the run has and has not shown, which is how strong the result is; empty for a foreign history.
-        blind_spots: the classes of bugs that the run's environment could not show, and how to get them, as sentences.
-        errors: for an untested run, the three commonest errors of its operations.
-        verdicts: one per checker, in the order they were asked.
-        interrupted: whether a user ended the run early.
-        truncated: a sentence when the history was cut off, the run was interrupted, or the system didn't recover before
+        claims: What the run has and has not shown, which is how strong the result is; empty for a foreign history.
+        blind_spots: The classes of bugs that the run's environment could not show, and how to get them, as sentences.
+        errors: For an untested run, the three commonest errors of its operations.
+        verdicts: One per checker, in the order they were asked.
+        interrupted: Whether a user ended the run early.
+        truncated: A sentence when the history was cut off, the run was interrupted, or the system didn't recover before
             the final reads; else "".
-        notes: for a run folder of Jepsen or Maelstrom, sentences about its own verdict and the level that it asks for.
+        notes: For a run folder of Jepsen or Maelstrom, sentences about its own verdict and the level that it asks for.
     """
 
     outcome: Outcome
@@ -171,7 +171,9 @@ class Result(msgspec.Struct, frozen=True):
     @property
     def exit_code(self) -> int:
         """0 valid, 1 violation, 2 inconclusive or untested, 255 infrastructure or harness, 130 interrupted."""
-        return INTERRUPTED_CODE if self.interrupted and self.outcome != "violation" else EXIT_CODES[self.outcome]
+        if self.interrupted and self.outcome != "violation":
+            return INTERRUPTED_CODE
+        return EXIT_CODES[self.outcome]
 
     @property
     def gaps(self) -> list[Gap]:
@@ -179,7 +181,7 @@ class Result(msgspec.Struct, frozen=True):
         return [gap for claim in self.claims for gap in claim.gaps]
 
     def to_json(self) -> bytes:
-        """Canonical JSON with the exit code in it."""
+        """Encode the result and its exit code as JSON, with sorted keys."""
         data = msgspec.to_builtins(self)
         data["exit_code"] = self.exit_code
         return msgspec.json.format(msgspec.json.encode(data, order="deterministic"), indent=1)

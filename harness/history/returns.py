@@ -34,8 +34,8 @@ class FinalAnswers(NamedTuple):
     """How the nodes answered the final reads.
 
     Attributes:
-        serving: The nodes that were asked with success.
-        refusals: By node, for the others that were asked.
+        serving: The nodes that served at least one final read.
+        refusals: For each other node that was asked, the reads that it refused.
     """
 
     serving: set[str]
@@ -43,7 +43,7 @@ class FinalAnswers(NamedTuple):
 
 
 def find_final_answers(events: Sequence[Op]) -> FinalAnswers:
-    """Sort the nodes by their answers to the final reads. A client that is sent on counts for the node it asked."""
+    """Sort the nodes by their answers to the final reads. A redirected read counts for the node that was asked."""
     start = next((op.index for op in reversed(events) if op.f == FINAL_READS), len(events))
     serving = set()
     refusals: dict[str, list[Refusal]] = {}
@@ -62,11 +62,12 @@ def find_final_answers(events: Sequence[Op]) -> FinalAnswers:
             serving.add(node)
         else:
             refusals.setdefault(node, []).append(Refusal(read, op.error or ""))
-    return FinalAnswers(serving, {node: refusals[node] for node in sorted(refusals) if node not in serving})
+    refusing_nodes = sorted(refusals.keys() - serving)
+    return FinalAnswers(serving=serving, refusals={node: refusals[node] for node in refusing_nodes})
 
 
 def find_lapsed(events: Sequence[Op], answers: FinalAnswers) -> list[str]:
-    """The nodes that served reads beside others before the first fault, and none of the final reads."""
+    """Find the nodes that served reads beside others before the first fault, but none of the final reads."""
     if not answers.refusals:
         return []
     functions = {refusal.read.f for refusals in answers.refusals.values() for refusal in refusals}
@@ -84,8 +85,10 @@ def find_lapsed(events: Sequence[Op], answers: FinalAnswers) -> list[str]:
 
 def take_turns(successes: Sequence[Op]) -> bool:
     """Whether several nodes served side by side, and not as the leaders of different times or keys."""
+    # Answers by n1, n1, n2, n1 are the turns n1, n2, n1, of which one is repeated.
     turns = [node for node, _ in groupby(op.node for op in successes)]
-    if len(turns) - len(set(turns)) < REPEATED_TURNS_MIN:
+    repeated_turns = len(turns) - len(set(turns))
+    if repeated_turns < REPEATED_TURNS_MIN:
         return False
     nodes_by_key: dict[bytes, set[str | None]] = {}
     for op in successes:

@@ -31,7 +31,8 @@ def matches(predicate: Sequence[Any], value: Any) -> bool:
 
 def is_in_range(bounds: Sequence[Any], key: Any) -> bool:
     """Whether a key lies between two bounds, inclusive. A range of strings holds no number, and the reverse."""
-    return isinstance(key, str) == isinstance(bounds[0], str) and bool(bounds[0] <= key <= bounds[1])
+    is_comparable = isinstance(key, str) == isinstance(bounds[0], str)
+    return is_comparable and bool(bounds[0] <= key <= bounds[1])
 
 
 def select_rows(scan: Sequence[Any], rows: Mapping[Any, Any]) -> dict[Any, Any]:

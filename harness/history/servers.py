@@ -76,12 +76,12 @@ class Servers(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def describe_program(name: str) -> str:
-    """The name of a program in a sentence: "the server", or "the program sentinel"."""
+    """Name a program for a sentence: "the server", or "the program sentinel"."""
     return "the server" if name == SERVER else f"the program {name}"
 
 
 def parse_servers(content: bytes) -> Servers | None:
-    """The content of the file; None if it is empty or damaged."""
+    """Parse `servers.json`. Returns None if it is empty or damaged."""
     try:
         return msgspec.json.decode(content, type=Servers)
     except (msgspec.MsgspecError, UnicodeDecodeError):
@@ -89,7 +89,9 @@ def parse_servers(content: bytes) -> Servers | None:
 
 
 def excuse_kills(servers: Servers) -> Servers:
-    """The servers of a run whose infrastructure failed. A node that goes away kills its server, which is not to blame.
+    """Clear the exit code of each killed server, for a run whose infrastructure failed.
+
+    A node that goes away kills its server, and the server is not to blame for that.
 
     >>> killed = ServerExit(node="n1", code=KILLED, last_lines="", started_s=0, noticed_s=1)
     >>> crashed = ServerExit(node="n2", code=1, last_lines="", started_s=0, noticed_s=1)
@@ -101,13 +103,15 @@ def excuse_kills(servers: Servers) -> Servers:
         return servers
     exits = []
     for server_exit in servers.exits:
-        was_killed = server_exit.code == KILLED and not server_exit.out_of_memory
-        exits.append(msgspec.structs.replace(server_exit, code=None) if was_killed else server_exit)
+        if server_exit.code == KILLED and not server_exit.out_of_memory:
+            exits.append(msgspec.structs.replace(server_exit, code=None))
+        else:
+            exits.append(server_exit)
     return msgspec.structs.replace(servers, exits=tuple(exits))
 
 
 def quote_log(log: str) -> str:
-    """The last lines that a program wrote, on one line.
+    """Join the last lines that a program wrote into one line.
 
     >>> quote_log("starting\\n\\nout of disk\\nsplitbrain: the server exited with code 1\\n")
     'starting / out of disk'

@@ -15,7 +15,7 @@ Messages = dict[str, list[tuple[Offset, Any]]]
 
 
 class _TaggedList(msgspec.Struct, array_like=True, forbid_unknown_fields=True, gc=False):
-    """A list that begins with the tag."""
+    """A JSON list whose first element is the tag of its class, as in ["send", "a", 1]."""
 
 
 class _SendAsked(_TaggedList, tag="send"):
@@ -58,6 +58,8 @@ class _Delete(_TaggedList, tag="delete"):
 
 
 class _WatchedChange(_TaggedList):
+    """One change in a watch stream. The class has no tag, so its list begins with `kind`."""
+
     kind: Literal["put", "delete"]
     key: str
     value: Any
@@ -83,14 +85,19 @@ CHANGES: Final = list[_Put | _Delete]
 RESPONSES: Final = list[int | list[_WatchedChange]]
 
 _WRAPPERS: Final[dict[int, type[msgspec.Struct]]] = {}
-"""msgspec analyzes a type anew for every value, except for the fields of a Struct. Each keeps its shape alive."""
+"""A Struct with one field for each shape, by the shape's `id()`.
+
+msgspec analyzes a type anew for every value, unless it is the field of a Struct. The Struct also keeps its shape
+alive, so the id is never reused.
+"""
 
 
 def fits(shape: Any, value: Any) -> bool:
     """Whether a JSON value has the type `shape`, which is a constant."""
     wrapper = _WRAPPERS.get(id(shape))
     if wrapper is None:
-        wrapper = _WRAPPERS[id(shape)] = msgspec.defstruct("Wrapper", [("value", shape)], array_like=True)
+        wrapper = msgspec.defstruct("Wrapper", [("value", shape)], array_like=True)
+        _WRAPPERS[id(shape)] = wrapper
     try:
         msgspec.convert((value,), wrapper)
     except msgspec.ValidationError:

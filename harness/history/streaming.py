@@ -56,11 +56,12 @@ class EventStream:
     Attributes:
         header: The file's header or the default one, with the changes applied.
         count: The number of events read so far.
-        truncated: a sentence when the file was cut off inside a line, else "".
+        truncated: A sentence if the file was cut off inside a line, else "".
     """
 
     def __init__(self, path: Path, changes: Mapping[str, Any] | None = None, block_bytes: int = BLOCK_BYTES) -> None:
-        self.path = path = find_history_file(path)
+        path = find_history_file(path)
+        self.path = path
         self.count = 0
         self.truncated = ""
         self._block_bytes = block_bytes
@@ -68,29 +69,30 @@ class EventStream:
             raise StreamError("it is a pipe, which can be read only once")
         try:
             with self._open():
-                top = read_header(path)
+                header_and_offset = read_header(path)
         except MalformedError as error:
-            raise self._error(1, error) from error
-        if top is None:
+            raise self._make_error(1, error) from error
+        if header_and_offset is None:
             raise StreamError("it does not begin with one JSON operation per line")
-        header, self._skip = top
-        self._line = self._first = 1 + (header is not None)
+        header, self._first_offset = header_and_offset
+        self._first_line = 1 if header is None else 2
+        self._line = self._first_line  # where the current block begins
         self.header = override_header(path, header or Header(), changes or {})
-        self._check = EventCheck(self.header, lambda index: f"line {self._line_of(index)}")
-        self._index = 0
-        self._time: int | None = -1  # None once an event has none
-        self._last_end_ns: int | None = None
+        self._check = EventCheck(self.header, lambda index: f"line {self._find_line(index)}")
+        self._last_index = 0  # as written in the file; negative if events have no index
+        self._last_ns: int | None = -1  # None once an event has no time
+        self._last_completion_ns: int | None = None
 
     def __iter__(self) -> Iterator[list[Op]]:
-        """Lists of events, in order.
+        """Yield the events of each block, in order.
 
         Raises:
-            HistoryError: one sentence that names the file, the line, what was found and what was wanted.
+            HistoryError: The file is unreadable or malformed. The message names the file and the line.
             StreamError: The history must be read as a whole.
         """
         with self._open() as file:
-            file.seek(self._skip)
-            rest = b""
+            file.seek(self._first_offset)
+            rest = b""  # the beginning of a line that the next block completes
             while block := file.read(self._block_bytes):
                 text, newline, rest_of_block = block.rpartition(b"\n")
                 if not newline:
@@ -100,8 +102,8 @@ class EventStream:
                 rest = rest_of_block
                 yield self._decode(text)
                 self._line += text.count(b"\n") + 1
-            whole, cut = drop_cut_line(rest)
-            if cut:
+            whole, is_cut = drop_cut_line(rest)
+            if is_cut:
                 self.truncated = describe_truncation(self.path, self._line, self.count)
             elif whole.strip():
                 yield self._decode(whole)
@@ -117,11 +119,11 @@ class EventStream:
     def _decode(self, text: bytes) -> list[Op]:
         """Decode and validate whole lines."""
         events, broken = decode_event_lines(text, self._line)
-        take = self._check.take
+        take = self._check.take  # the loop runs once per event
         ops = list[Op]()
         for event in events:
-            if 0 <= self._index <= event.index == self.count:
-                self._index = event.index
+            if 0 <= self._last_index <= event.index == self.count:
+                self._last_index = event.index
             else:
                 event = self._renumber(event)
             try:
@@ -129,7 +131,7 @@ class EventStream:
             except MalformedError as error:
                 if self._needs_whole_file(event, error):
                     raise StreamError(f"{error}, by the order and the keys so far") from error
-                raise self._error(self._line_of(self.count), error) from error
+                raise self._make_error(self._find_line(self.count), error) from error
             if event.value is msgspec.UNSET:
                 if event.f == "write" and event.type == "invoke":
                     raise StreamError("the value of a write is not known")
@@ -140,36 +142,38 @@ class EventStream:
                 ops.append(event)
             self.count += 1
         if broken:
-            raise self._error(*broken)
+            raise self._make_error(*broken)
         return ops
 
     def _renumber(self, event: WrittenEvent) -> WrittenEvent:
         """Set the event's index to its position. Raises `StreamError` if it belongs before an earlier line."""
-        if self.count and (event.index < 0) != (self._index < 0):
+        if self.count and (event.index < 0) != (self._last_index < 0):
             raise StreamError("some events have an index and others have none")
-        early = event.index < self._index
-        self._index = event.index
-        if event.index < 0 and self._time is not None:
-            time = None if event.time is None or event.time < 0 else event.time
-            early = time is not None and time < self._time
-            self._time = time
+        is_early = event.index < self._last_index
+        self._last_index = event.index
+        if event.index < 0 and self._last_ns is not None:  # without indexes, the times give the order
+            has_time = event.time is not None and event.time >= 0
+            time = event.time if has_time else None
+            is_early = time is not None and time < self._last_ns
+            self._last_ns = time
             if event.type != "invoke":
-                self._last_end_ns = time
-            elif time is not None and time == self._last_end_ns:
+                self._last_completion_ns = time
+            elif time is not None and time == self._last_completion_ns:
                 raise StreamError("an operation begins at the time at which another ends, and no index orders them")
-        if early:
+        if is_early:
             raise StreamError("its events are not in the order of the lines")
         return msgspec.structs.replace(event, index=self.count)
 
     def _needs_whole_file(self, event: WrittenEvent, error: MalformedError) -> bool:
         """Whether `harness.history.normalize` might resolve this error, given the whole file."""
-        alone = event.process == -1 and event.type != "invoke"
-        return alone or isinstance(error, SequenceError) or (event.key is None and is_pair(event.value))
+        lacks_invocation = event.process == -1 and event.type != "invoke"
+        may_contain_key = event.key is None and is_pair(event.value)
+        return lacks_invocation or may_contain_key or isinstance(error, SequenceError)
 
-    def _line_of(self, position: int) -> int:
+    def _find_line(self, position: int) -> int:
         with self._open() as file:
-            file.seek(self._skip)
-            return find_event_line(file, self._first, position)
+            file.seek(self._first_offset)
+            return find_event_line(file, self._first_line, position)
 
-    def _error(self, line: int, problem: object) -> HistoryError:
+    def _make_error(self, line: int, problem: object) -> HistoryError:
         return HistoryError(f"{self.path}, line {line}: {problem}.")

@@ -31,7 +31,13 @@ _Op = TypeVar("_Op", bound=Op)
 
 @dataclass
 class _TiedEvents(Generic[_Op]):
-    """The events of one time. `turns` has a list for each process that turns: completion, invocation, completion, …"""
+    """The events of one moment.
+
+    Attributes:
+        first: The invocations that can go before everything else, and the events of no client.
+        turns: A list for each process that turns: completion, invocation, completion, invocation, …
+        last: The completions that can go after everything else.
+    """
 
     first: list[_Op] = field(default_factory=list)
     turns: list[list[_Op]] = field(default_factory=list)
@@ -51,8 +57,10 @@ def order_by_time(events: Sequence[_Op]) -> tuple[list[_Op], bool]:
     Returns:
         The events, and whether there is a tie.
     """
-    moments = _split(sorted(events, key=lambda event: event.time or 0))
-    ordered = [event for moment in moments for event in moment.arrange(chain(*moment.turns))]
+    moments = _group_by_moment(sorted(events, key=lambda event: event.time or 0))
+    ordered: list[_Op] = []
+    for moment in moments:
+        ordered += moment.arrange(chain(*moment.turns))
     return ordered, any(moment.is_tie for moment in moments)
 
 
@@ -61,34 +69,39 @@ class Ties:
 
     def __init__(self, history: History) -> None:
         self._history = history
-        self._moments = _split(history.events)
+        self._moments = _group_by_moment(history.events)
 
     def has_more_orders_than(self, limit: int) -> bool:
         """Whether `list_orders` would yield more than `limit` histories."""
         orders = 1
         for moment in self._moments:
-            placed = 0
-            for own in moment.turns:
-                placed += len(own) // 2
-                orders *= math.comb(placed, len(own) // 2)
+            # The turns of a process keep their order, so they only choose their places among those counted so far.
+            total_turns = 0
+            for process_events in moment.turns:
+                own_turns = len(process_events) // 2
+                total_turns += own_turns
+                orders *= math.comb(total_turns, own_turns)
                 if orders > limit:
                     return True
         return False
 
     def list_orders(self) -> Iterator[History]:
         """Yield the history with each order of the turns. Any other order of the events only has fewer overlaps."""
-        choices = [[moment.arrange(middle) for middle in _interleave(moment.turns)] for moment in self._moments]
-        for chosen in product(*choices):
+        orders_by_moment = []
+        for moment in self._moments:
+            orders_by_moment.append([moment.arrange(middle) for middle in _interleave(moment.turns)])
+        for chosen in product(*orders_by_moment):
             yield self._renumber(chain(*chosen))
 
     def reverse(self) -> History:
-        """The history in which, at every tie, the processes take their turns in the opposite order."""
-        return self._renumber(
-            event for moment in self._moments for event in moment.arrange(chain(*reversed(moment.turns)))
-        )
+        """Return the history in which, at every tie, the processes take their turns in the opposite order."""
+        events: list[Op] = []
+        for moment in self._moments:
+            events += moment.arrange(chain(*reversed(moment.turns)))
+        return self._renumber(events)
 
     def loosen(self) -> History:
-        """The history in which all operations at a tie overlap, even those of one process.
+        """Return the history in which all operations at a tie overlap, even those of one process.
 
         What precedes an operation here does so in every possible order. An operation that overlaps an earlier
         one of its process moves to a process and session of its own: from p0 to "p0+1", "p0+2" and so on.
@@ -106,11 +119,11 @@ class Ties:
         valueless = frozenset(self._history.unknown)
         unknown = tuple(index for index, op in enumerate(ordered) if op.index in valueless)
         numbered = [replace(op, index=index) for index, op in enumerate(ordered)]
-        return History(self._history.header, numbered, self._history.truncated, unknown)
+        return History(self._history.header, numbered, truncated=self._history.truncated, unknown=unknown)
 
 
-def _split(events: Sequence[_Op]) -> list[_TiedEvents[_Op]]:
-    """Group events that are sorted by time."""
+def _group_by_moment(events: Sequence[_Op]) -> list[_TiedEvents[_Op]]:
+    """Group events that are sorted by time into moments."""
     ranks = _rank_processes(events)
     running = Counter[int | str]()
     moments = []
@@ -125,15 +138,16 @@ def _split(events: Sequence[_Op]) -> list[_TiedEvents[_Op]]:
             if process in (NEMESIS, ABSENT):
                 moment.first += group
                 continue
-            own = _alternate(list(group), running)
-            while own and own[0].type == "invoke":
-                moment.first.append(own.popleft())
+            # Take the leading invocations and the trailing completions of this process. What remains are its turns.
+            own_events = _alternate(list(group), running)
+            while own_events and own_events[0].type == "invoke":
+                moment.first.append(own_events.popleft())
             ending: deque[_Op] = deque()
-            while own and own[-1].type != "invoke":
-                ending.appendleft(own.pop())
+            while own_events and own_events[-1].type != "invoke":
+                ending.appendleft(own_events.pop())
             moment.last += ending
-            if own:
-                moment.turns.append(list(own))
+            if own_events:
+                moment.turns.append(list(own_events))
     return moments
 
 
@@ -172,26 +186,27 @@ def _interleave(turns: Sequence[list[Op]]) -> Iterator[list[Op]]:
     if len(turns) < 2:
         yield list(chain(*turns))
         return
-    for position, own in enumerate(turns):
-        rest = [*turns[:position], own[2:], *turns[position + 1 :]]
+    for position, own_events in enumerate(turns):
+        rest = [*turns[:position], own_events[2:], *turns[position + 1 :]]
         for later in _interleave([events for events in rest if events]):
-            yield own[:2] + later
+            yield own_events[:2] + later
 
 
 def _separate(events: Iterable[Op]) -> Iterator[Op]:
     """Rename processes so that none overlaps itself. The operations of one end in the order in which they began."""
+    # By process, the numbers that its running operations use: 0 for "p0" itself, 1 for "p0+1", and so on.
     busy: defaultdict[int | str, deque[int]] = defaultdict(deque)
     for event in events:
         if event.process == NEMESIS:
             yield event
             continue
-        lanes = busy[event.process]
+        used_numbers = busy[event.process]
         if event.type == "invoke":
-            lane = next(number for number in count() if number not in lanes)
-            lanes.append(lane)
+            number = next(candidate for candidate in count() if candidate not in used_numbers)
+            used_numbers.append(number)
         else:
-            lane = lanes.popleft()
-        if lane:
-            yield replace(event, process=f"{process_name(event.process)}+{lane}", session=None)
+            number = used_numbers.popleft()
+        if number:
+            yield replace(event, process=f"{process_name(event.process)}+{number}", session=None)
         else:
             yield event

@@ -48,7 +48,7 @@ class NodeUpgrade:
 
 
 def make_upgrade_event(node: str, step: Step, version: str = "") -> Op:
-    """The event for one step of one node."""
+    """Build the event for one step of one node."""
     value = {"node": node, "step": step}
     if version:
         value["version"] = version
@@ -56,7 +56,7 @@ def make_upgrade_event(node: str, step: Step, version: str = "") -> Op:
 
 
 def find_upgrades(events: Iterable[Op]) -> dict[str, NodeUpgrade]:
-    """The upgrade of each node that the events name; empty for a run without an upgrade."""
+    """Find out how far the upgrade of each node got. The result is empty for a run without an upgrade."""
     upgrades: dict[str, NodeUpgrade] = {}
     for op in events:
         if op.process != NEMESIS or op.f != UPGRADE or not isinstance(op.value, dict):

@@ -1,7 +1,7 @@
 """Defines a well-formed history. Every reader applies this definition.
 
     event = parse_event({"process": 0, "type": "ok", "f": "read", "value": 3})     # checks the types of the fields
-    EventCheck(header, place).take(event)                                       # checks sequence and value
+    EventCheck(header, place).take(event)                                          # checks sequence and value
 
 The rules, in the order in which they are applied:
 
@@ -11,7 +11,7 @@ The rules, in the order in which they are applied:
 - A transaction that succeeded read the ranges and predicates that it was invoked with.
 
 The order of events and their keys can depend on the whole file; `harness.history.normalize` decides them. Readers that
-skip that step use `EventCheck.certain` to make sure that it wouldn't change anything.
+skip that step use `EventCheck.is_certain` to make sure that it wouldn't change anything.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ from splitbrain.harness.history import shapes
 from splitbrain.harness.history.header import Header
 from splitbrain.harness.history.op import NEMESIS, Op, OpType
 from splitbrain.harness.history.repeated_names import find_repeated_name, may_repeat_names
-from splitbrain.harness.history.scans import COMPARISONS, list_queries
+from splitbrain.harness.history.scans import COMPARISONS, SCANS, list_queries
 
-_Kind = TypeVar("_Kind", bound=msgspec.Struct)
+_Struct = TypeVar("_Struct", bound=msgspec.Struct)
 UNREADABLE: Final = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 _NIL_READS: Final = ("read", "get")
 """The functions that `Header.nil_reads` is about."""
@@ -59,8 +59,13 @@ class WrittenEvent(Op, frozen=True, gc=False):
 
 
 _EVENTS: Final = msgspec.json.Decoder(WrittenEvent)
-Broken = tuple[int, MalformedError]
-"""The line number of a malformed event, and the error."""
+
+
+class BrokenLine(NamedTuple):
+    """The line number of a malformed event, and the error."""
+
+    line: int
+    error: MalformedError
 
 
 # ── fields ───────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -88,14 +93,15 @@ _WANTED: Final[Mapping[str, str]] = {
 }
 """What each field must be, for error messages. The default is "a name"."""
 
+_EVENT_FIELDS: Final = frozenset({"process", "type", "f"})
+_HEADER_FIELDS: Final = frozenset(Header.__struct_fields__)
+
 
 def is_header(fields: Any) -> bool:
     """Whether a decoded line is a header: it has a field of `Header`, and no `process`, `type` or `f`."""
-    return isinstance(fields, dict) and not fields.keys() & _EVENT_FIELDS and bool(fields.keys() & _HEADER_FIELDS)
-
-
-_EVENT_FIELDS: Final = frozenset({"process", "type", "f"})
-_HEADER_FIELDS: Final = frozenset(Header.__struct_fields__)
+    if not isinstance(fields, dict):
+        return False
+    return _EVENT_FIELDS.isdisjoint(fields) and not _HEADER_FIELDS.isdisjoint(fields)
 
 
 def parse_header(fields: dict[str, Any]) -> Header:
@@ -124,7 +130,8 @@ def check_header(header: Header) -> None:
         from splitbrain.harness.history.levels import describe_unknown, level_of
 
         if level_of(header.level) is None:
-            raise MalformedError(describe_unknown(header.level if isinstance(header.level, str) else header.level[0]))
+            name = header.level if isinstance(header.level, str) else header.level[0]
+            raise MalformedError(describe_unknown(name))
 
 
 def parse_event(fields: Any) -> WrittenEvent:
@@ -149,6 +156,8 @@ def parse_event(fields: Any) -> WrittenEvent:
 
 def make_op(event: WrittenEvent, index: int) -> Op:
     """Convert an event to an `Op` with the given index. A missing value becomes None."""
+    value = None if event.value is msgspec.UNSET else event.value
+    # This runs once per event, and positional arguments are faster than keywords.
     return Op(
         index,
         event.time,
@@ -156,7 +165,7 @@ def make_op(event: WrittenEvent, index: int) -> Op:
         event.type,
         event.f,
         event.key,
-        None if event.value is msgspec.UNSET else event.value,
+        value,
         event.node,
         event.session,
         event.version,
@@ -167,19 +176,19 @@ def make_op(event: WrittenEvent, index: int) -> Op:
     )
 
 
-def _convert(fields: dict[str, Any], kind: type[_Kind]) -> _Kind:
+def _convert(fields: dict[str, Any], struct_type: type[_Struct]) -> _Struct:
     # Use a fixed order, so that the error names the same field however the file orders them.
-    present = [name for name in kind.__struct_encode_fields__ if name in fields]
+    present = [name for name in struct_type.__struct_encode_fields__ if name in fields]
     given = {name: fields[name] for name in present if fields[name] is not None or name == "value"}
     try:
-        return msgspec.convert(given, kind)
+        return msgspec.convert(given, struct_type)
     except msgspec.ValidationError as error:
+        # msgspec names the field like this: "Expected `int`, got `str` - at `$.index`".
         match = re.search(r"`\$\.(\w+\??)", str(error))
         assert match is not None, error
         name = match[1]
-        raise MalformedError(
-            f"the {name} must be {_WANTED.get(name, 'a name')}, not {quote_value(fields[name])}"
-        ) from error
+        wanted = _WANTED.get(name, "a name")
+        raise MalformedError(f"the {name} must be {wanted}, not {quote_value(fields[name])}") from error
 
 
 def decode_json(text: bytes) -> Any:
@@ -192,29 +201,32 @@ def decode_json(text: bytes) -> Any:
         value = msgspec.json.decode(text)
     except UNREADABLE as error:
         raise MalformedError(f"this is not JSON ({describe_json_error(error)}): {quote_value(text)}") from error
-    if (name := find_repeated_name(text)) is not None:
+    name = find_repeated_name(text)
+    if name is not None:
         raise MalformedError(
             f"an object has the field {quote_value(name)} twice, so it is ambiguous: {quote_value(text)}"
         )
     return value
 
 
-def decode_event_lines(text: bytes, line: int) -> tuple[list[WrittenEvent], Broken | None]:
+def decode_event_lines(text: bytes, line: int) -> tuple[list[WrittenEvent], BrokenLine | None]:
     """Decode whole lines, stopping at the first malformed one. `line` is the number of the first line."""
     if not may_repeat_names(text):
         with suppress(*UNREADABLE):
             return _EVENTS.decode_lines(text), None
-    return decode_events((number, row) for number, row in enumerate(text.split(b"\n"), line) if row.strip())
+    # Go line by line, to convert what other tools write and to find the line that is malformed.
+    numbered_lines = enumerate(text.split(b"\n"), line)
+    return decode_events((number, content) for number, content in numbered_lines if content.strip())
 
 
-def decode_events(texts: Iterable[tuple[int, bytes]]) -> tuple[list[WrittenEvent], Broken | None]:
+def decode_events(texts: Iterable[tuple[int, bytes]]) -> tuple[list[WrittenEvent], BrokenLine | None]:
     """Decode (line number, JSON text) pairs, stopping at the first malformed one."""
     events: list[WrittenEvent] = []
     for line, text in with_checkpoints(texts):
         try:
             events.append(parse_event(decode_json(text)))
         except MalformedError as error:
-            return events, (line, error)
+            return events, BrokenLine(line, error)
     return events, None
 
 
@@ -238,114 +250,170 @@ def quote_value(value: Any) -> str:
 # ── what the functions of each model need ────────────────────────────────────────────────────────────────────────────
 
 
-class Need(NamedTuple):
+class ValueRule(NamedTuple):
     """A requirement on a value: its wording for error messages, and its test."""
 
     text: str
     allows: Callable[[Any], bool]
 
 
-def _need_steps(words: tuple[str, ...], example: str, short: str = "", scans: bool | None = None) -> Need:
+class FunctionRule(NamedTuple):
+    """The requirements on the values of a function's invocation and of its `ok`. None accepts anything."""
+
+    invoke: ValueRule | None = None
+    ok: ValueRule | None = None
+
+    def select(self, event_type: OpType) -> ValueRule | None:
+        """Return the requirement on one type of event. A `fail` or an `info` may have any value."""
+        if event_type == "invoke":
+            return self.invoke
+        if event_type == "ok":
+            return self.ok
+        return None
+
+
+def _require_steps(functions: tuple[str, ...], example: str, short: str = "", scans: bool | None = None) -> ValueRule:
     """Require a list of transaction steps, each `[function, key, value]`.
 
     Args:
-        words: The functions that a step may have.
+        functions: The functions that a step may have.
         example: Valid steps, for error messages.
         short: A function whose steps may leave out the value.
         scans: Whether range and predicate reads must have a result; None if they aren't allowed.
     """
 
     def is_step(step: Any) -> bool:
-        if isinstance(step, list) and scans is not None and step[:1] in (["rr"], ["rp"]):
-            return _is_scan(step, scans)
-        whole = isinstance(step, list) and (len(step) == 3 or (len(step) == 2 and step[0] == short))
-        return whole and isinstance(step[0], str) and step[0] in words
+        if not isinstance(step, list):
+            return False
+        if scans is not None and step and step[0] in SCANS:
+            return _is_scan(step, needs_result=scans)
+        has_all_parts = len(step) == 3 or (len(step) == 2 and step[0] == short)
+        return has_all_parts and step[0] in functions
 
-    text = f"a list of steps such as {example}"
-    return Need(text, lambda value: isinstance(value, list) and all(map(is_step, value)))
+    def are_steps(value: Any) -> bool:
+        return isinstance(value, list) and all(map(is_step, value))
+
+    return ValueRule(f"a list of steps such as {example}", are_steps)
 
 
-def _is_scan(step: list[Any], answered: bool) -> bool:
+def _is_scan(step: list[Any], needs_result: bool) -> bool:
     """Whether a step is `["rr", [first, last], {key: value}]` or `["rp", [">", 100], {key: value}]`."""
-    if len(step) != 3 or not is_pair(step[1]):
+    if len(step) != 3:
         return False
-    first, second = step[1]
-    if step[0] == "rr":
-        fits = type(first) is type(second) and type(first) in (str, int)
+    f, query, rows = step
+    if not is_pair(query):
+        return False
+    if f == "rr":
+        first_key, last_key = query
+        is_query_valid = type(first_key) is type(last_key) and type(first_key) in (str, int)
     else:
-        fits = isinstance(first, str) and first in COMPARISONS and _is_number(second)
-    return fits and (isinstance(step[2], dict) or (step[2] is None and not answered))
+        comparison, bound = query
+        is_query_valid = isinstance(comparison, str) and comparison in COMPARISONS and _is_number(bound)
+    if rows is None:
+        return is_query_valid and not needs_result
+    return is_query_valid and isinstance(rows, dict)
 
 
-def _shaped(text: str, shape: Any) -> Need:
-    return Need(text, partial(shapes.fits, shape))
+def _require_shape(text: str, shape: Any) -> ValueRule:
+    return ValueRule(text, partial(shapes.fits, shape))
 
 
 def _is_number(value: Any) -> bool:
     return isinstance(value, int | float) and not isinstance(value, bool)
 
 
-ANYTHING: Final = Need("something, even null,", lambda _: True)
-_CHANGE: Final = Need("[old, new]", lambda value: is_pair(value))
-_ELEMENTS: Final = Need("a list", lambda value: value is None or isinstance(value, list))
-_NUMBER: Final = Need("a number", _is_number)
-_COUNT: Final = Need("a number", lambda value: value is None or _is_number(value))
-_TEXT: Final = Need("a string", lambda value: isinstance(value, str))
-_TOKEN: Final = Need("a whole number, the token of the lock", lambda value: type(value) is int)
-_BOOLEAN: Final = Need("true or false", lambda value: isinstance(value, bool))
-_BALANCES: Final = Need("an object with the balance of each account", lambda value: isinstance(value, dict))
-_ITEMS: Final = ("r", "w", "append")
+def is_pair(value: Any) -> bool:
+    """Whether a value is a list of two, such as `[key, value]` or `[old, new]`."""
+    return isinstance(value, list) and len(value) == 2
+
+
+ANYTHING: Final = ValueRule("something, even null,", lambda _: True)
+_CHANGE: Final = ValueRule("[old, new]", is_pair)
+_ELEMENTS: Final = ValueRule("a list", lambda value: value is None or isinstance(value, list))
+_NUMBER: Final = ValueRule("a number", _is_number)
+_COUNT: Final = ValueRule("a number", lambda value: value is None or _is_number(value))
+_TEXT: Final = ValueRule("a string", lambda value: isinstance(value, str))
+_TOKEN: Final = ValueRule("a whole number, the token of the lock", lambda value: type(value) is int)
+_BOOLEAN: Final = ValueRule("true or false", lambda value: isinstance(value, bool))
+_BALANCES: Final = ValueRule("an object with the balance of each account", lambda value: isinstance(value, dict))
+_ITEM_STEPS: Final = ("r", "w", "append")
 _EXAMPLE: Final = '["r", key, null], ["w", key, value]'
-_TXN_CALL: Final = _need_steps(
-    _ITEMS, f'{_EXAMPLE}, ["rp", [">", number], null] or ["rr", [first key, last key], null]', "r", scans=False
+_TXN_CALL: Final = _require_steps(
+    _ITEM_STEPS,
+    example=f'{_EXAMPLE}, ["rp", [">", number], null] or ["rr", [first key, last key], null]',
+    short="r",
+    scans=False,
 )
-_TXN_RESULT: Final = _need_steps(
-    _ITEMS,
-    f'{_EXAMPLE}, ["rp", [">", number], {{key: value}}] or ["rr", [first key, last key], {{key: value}}]',
-    "r",
+_TXN_RESULT: Final = _require_steps(
+    _ITEM_STEPS,
+    example=f'{_EXAMPLE}, ["rp", [">", number], {{key: value}}] or ["rr", [first key, last key], {{key: value}}]',
+    short="r",
     scans=True,
 )
-_REGISTER_STEPS: Final = _need_steps(("read", "r", "write", "w"), '["read", name, null]')
-
-Functions = Mapping[str, tuple[Need | None, Need | None]]
-"""For each function, the requirements on the values of its invocation and its `ok`. None accepts anything."""
-
-_REGISTER: Final[Functions] = {"read": (None, ANYTHING), "write": (None, None), "cas": (_CHANGE, None)}
-_LIST: Final[Functions] = {"append": (ANYTHING, None), "read": (None, _ELEMENTS)}
-_SET: Final[Functions] = {"add": (ANYTHING, None), "read": (None, _ELEMENTS)}
-_COUNTER: Final[Functions] = {"increment": (_NUMBER, None), "add": (_NUMBER, None), "read": (None, _COUNT)}
-_QUEUE: Final[Functions] = {"enqueue": (ANYTHING, None), "dequeue": (None, ANYTHING)}
-_LOCK: Final[Functions] = {"acquire": (None, _TOKEN), "release": (_TOKEN, None)}
-_TRANSACTIONS: Final[Functions] = {
-    "txn": (_TXN_CALL, _TXN_RESULT),
-    "read": (None, ANYTHING),
-    "write": (ANYTHING, None),
-    "append": (ANYTHING, None),
-}
-_KEYS: Final = _shaped("a list of keys, which are strings", list[str])
-_LOG_STEPS: Final = (
-    _shaped('a list of steps such as ["send", "key", value] or ["poll"]', shapes.LOG_ASKED),
-    _shaped('a list of ["send", "key", [offset, value]] or ["poll", {"key": [[offset, value]]}]', shapes.LOG_ANSWERED),
+_REGISTER_STEPS: Final = _require_steps(("read", "r", "write", "w"), example='["read", name, null]')
+_KEYS: Final = _require_shape("a list of keys, which are strings", list[str])
+_OFFSETS: Final = _require_shape('{"key": offset}', dict[str, shapes.Offset])
+_OFFSETS_OR_NULLS: Final = _require_shape('{"key": offset or null}', dict[str, shapes.Offset | None])
+_SUBSCRIPTION: Final = _require_shape('a list of keys, or {"key": 0 or null}', list[str] | dict[str, Literal[0] | None])
+_MESSAGES: Final = _require_shape('{"key": [[offset, value]]}', shapes.Messages)
+_LOG_CALL: Final = _require_shape('a list of steps such as ["send", "key", value] or ["poll"]', shapes.LOG_ASKED)
+_LOG_RESULT: Final = _require_shape(
+    'a list of ["send", "key", [offset, value]] or ["poll", {"key": [[offset, value]]}]', shapes.LOG_ANSWERED
 )
-_KAFKA: Final[Functions] = {
-    **dict.fromkeys(("send", "poll", "txn"), _LOG_STEPS),
-    "assign": (_shaped('{"key": offset or null}', dict[str, shapes.Offset | None]), None),
-    "subscribe": (_shaped('a list of keys, or {"key": 0 or null}', list[str] | dict[str, Literal[0] | None]), None),
-    "drain": (_KEYS, _shaped('{"key": [[offset, value]]}', shapes.Messages)),
-    "commit": (_shaped('{"key": offset}', dict[str, shapes.Offset]), None),
-    "committed": (_KEYS, _shaped('{"key": offset or null}', dict[str, shapes.Offset | None])),
+_CHANGES: Final = _require_shape('a list of steps such as ["put", "key", value] or ["delete", "key"]', shapes.CHANGES)
+_FILTER: Final = _require_shape('{"key": "k"} or {"prefix": "p"}, optionally with "from": revision', shapes.WatchFilter)
+_RESPONSES: Final = _require_shape(
+    'a list of bookmarks and of lists of ["put", "key", value, revision]', shapes.RESPONSES
+)
+
+Functions = Mapping[str, FunctionRule]
+"""The functions of a model, by name."""
+
+_UNCONSTRAINED: Final = FunctionRule()
+_TAKES_VALUE: Final = FunctionRule(invoke=ANYTHING)
+_RETURNS_VALUE: Final = FunctionRule(ok=ANYTHING)
+_RETURNS_ELEMENTS: Final = FunctionRule(ok=_ELEMENTS)
+
+_REGISTER: Final[Functions] = {"read": _RETURNS_VALUE, "write": _UNCONSTRAINED, "cas": FunctionRule(invoke=_CHANGE)}
+_LIST: Final[Functions] = {"append": _TAKES_VALUE, "read": _RETURNS_ELEMENTS}
+_SET: Final[Functions] = {"add": _TAKES_VALUE, "read": _RETURNS_ELEMENTS}
+_COUNTER: Final[Functions] = {
+    "increment": FunctionRule(invoke=_NUMBER),
+    "add": FunctionRule(invoke=_NUMBER),
+    "read": FunctionRule(ok=_COUNT),
 }
-_CHANGES: Final = _shaped('a list of steps such as ["put", "key", value] or ["delete", "key"]', shapes.CHANGES)
+_QUEUE: Final[Functions] = {"enqueue": _TAKES_VALUE, "dequeue": _RETURNS_VALUE}
+_LOCK: Final[Functions] = {"acquire": FunctionRule(ok=_TOKEN), "release": FunctionRule(invoke=_TOKEN)}
+_KEY_VALUE: Final[Functions] = {
+    "put": _TAKES_VALUE,
+    "append": FunctionRule(invoke=_TEXT),
+    "delete": _UNCONSTRAINED,
+    "get": _RETURNS_VALUE,
+}
+_TRANSACTIONS: Final[Functions] = {
+    "txn": FunctionRule(invoke=_TXN_CALL, ok=_TXN_RESULT),
+    "read": _RETURNS_VALUE,
+    "write": _TAKES_VALUE,
+    "append": _TAKES_VALUE,
+}
+_KAFKA: Final[Functions] = {
+    **dict.fromkeys(("send", "poll", "txn"), FunctionRule(invoke=_LOG_CALL, ok=_LOG_RESULT)),
+    "assign": FunctionRule(invoke=_OFFSETS_OR_NULLS),
+    "subscribe": FunctionRule(invoke=_SUBSCRIPTION),
+    "drain": FunctionRule(invoke=_KEYS, ok=_MESSAGES),
+    "commit": FunctionRule(invoke=_OFFSETS),
+    "committed": FunctionRule(invoke=_KEYS, ok=_OFFSETS_OR_NULLS),
+}
 _WATCH: Final[Functions] = {
-    "put": (ANYTHING, None),
-    "delete": (None, _BOOLEAN),
-    "txn": (_CHANGES, _CHANGES),
-    "compact": (_NUMBER, None),
-    "watch": (_shaped('{"key": "k"} or {"prefix": "p"}, optionally with "from": revision', shapes.WatchFilter), None),
-    "events": (None, _shaped('a list of bookmarks and of lists of ["put", "key", value, revision]', shapes.RESPONSES)),
+    "put": _TAKES_VALUE,
+    "delete": FunctionRule(ok=_BOOLEAN),
+    "txn": FunctionRule(invoke=_CHANGES, ok=_CHANGES),
+    "compact": FunctionRule(invoke=_NUMBER),
+    "watch": FunctionRule(invoke=_FILTER),
+    "events": FunctionRule(ok=_RESPONSES),
 }
 MODELS: Final[Mapping[str, Functions]] = {
-    "bank": {"transfer": (None, None), "read": (None, _BALANCES)},
+    "bank": {"transfer": _UNCONSTRAINED, "read": FunctionRule(ok=_BALANCES)},
     "cas-register": _REGISTER,
     "counter": _COUNTER,
     "counter-bounds": _COUNTER,
@@ -354,45 +422,47 @@ MODELS: Final[Mapping[str, Functions]] = {
     "fenced-lock": _LOCK,
     "grow-set": _SET,
     "kafka": _KAFKA,
-    "kv": {"put": (ANYTHING, None), "append": (_TEXT, None), "delete": (None, None), "get": (None, ANYTHING)},
+    "kv": _KEY_VALUE,
     "list": _LIST,
     "list-append": _TRANSACTIONS,
     "lock": _LOCK,
     "log": _LIST,
     "long-fork": _TRANSACTIONS,
-    "multi-register": {"txn": (_REGISTER_STEPS, _REGISTER_STEPS)},
-    "mutex": {"acquire": (None, None), "release": (None, None)},
+    "multi-register": {"txn": FunctionRule(invoke=_REGISTER_STEPS, ok=_REGISTER_STEPS)},
+    "mutex": {"acquire": _UNCONSTRAINED, "release": _UNCONSTRAINED},
     "queue": _QUEUE,
     "register": _REGISTER,
     "rw-register": _TRANSACTIONS,
     "session": _REGISTER,
-    "set": {**_SET, "remove": (ANYTHING, None), "contains": (ANYTHING, _BOOLEAN)},
+    "set": {**_SET, "remove": _TAKES_VALUE, "contains": FunctionRule(invoke=ANYTHING, ok=_BOOLEAN)},
     "set-final": _SET,
     "set-full": _SET,
-    "stack": {"push": (ANYTHING, None), "pop": (None, ANYTHING)},
-    "total-queue": {**_QUEUE, "drain": (None, _ELEMENTS)},
+    "stack": {"push": _TAKES_VALUE, "pop": _RETURNS_VALUE},
+    "total-queue": {**_QUEUE, "drain": _RETURNS_ELEMENTS},
     "transactions": _TRANSACTIONS,
-    "unique-ids": {"generate": (None, ANYTHING)},
+    "unique-ids": {"generate": _RETURNS_VALUE},
     "watch": _WATCH,
 }
 """The functions of the built-in models."""
 
-_INITIAL: Final[Mapping[str, Need]] = {
+_INITIAL: Final[Mapping[str, ValueRule]] = {
     **dict.fromkeys(("counter", "counter-bounds", "eventual-counter"), _NUMBER),
     "eventual-set": _ELEMENTS,
     **dict.fromkeys(("grow-set", "list", "log", "queue", "set", "set-final", "set-full", "stack"), _ELEMENTS),
     "kv": _TEXT,
-    "multi-register": Need("an object with the value of each register", lambda value: isinstance(value, dict)),
+    "multi-register": ValueRule("an object with the value of each register", lambda value: isinstance(value, dict)),
 }
 """The requirement on each model's initial state. Null is always allowed, and means empty."""
 
 
 def find_functions(model: str) -> Functions:
     """Return the functions of a built-in or plug-in model. An empty result allows any function."""
-    if model in MODELS or not model:
-        return MODELS.get(model, {})
+    if not model:
+        return {}
+    if model in MODELS:
+        return MODELS[model]
     try:
-        return dict.fromkeys(registry.load("models", model).fs, (None, None))
+        return dict.fromkeys(registry.load("models", model).fs, _UNCONSTRAINED)
     except PlanError:  # the unknown model is reported when the history is judged
         return {}
 
@@ -401,40 +471,24 @@ def find_functions(model: str) -> Functions:
 
 ASKS: Final = frozenset({"read", "get", "dequeue", "pop", "drain", "acquire"})
 """Functions whose invocation has no value of its own."""
-
-
-def is_pair(value: Any) -> bool:
-    """Whether a value may be `[key, value]`."""
-    return isinstance(value, list) and len(value) == 2
+NO_EVENT: Final = "the event names neither its process nor what was done; only the first line can be a header"
+_EVENT_TYPES: Final[tuple[OpType, ...]] = ("invoke", "ok", "fail", "info")
+_ALL_STEPS: Final = (*_ITEM_STEPS, *SCANS)
 
 
 def has_steps(value: Any) -> bool:
     """Whether a value is clearly the list of steps of a transaction."""
     if not isinstance(value, list) or not value:
         return False
-    return all(isinstance(step, list) and len(step) in (2, 3) and step[0] in (*_ITEMS, "rr", "rp") for step in value)
+    return all(isinstance(step, list) and len(step) in (2, 3) and step[0] in _ALL_STEPS for step in value)
 
 
-def shows_keys(f: str, kind: OpType, value: Any) -> bool:
-    """Whether an event proves that the history uses independent keys: a read that is invoked with `[key, null]`.
-
-    Args:
-        f: The event's function.
-        kind: Its type.
-        value: Its value.
-    """
-    asks = kind == "invoke" and f in ASKS and is_pair(value)
-    return asks and value[1] is None and not isinstance(value[0], list | dict)
-
-
-NO_EVENT: Final = "the event names neither its process nor what was done; only the first line can be a header"
-
-
-_KINDS: Final[tuple[OpType, ...]] = ("invoke", "ok", "fail", "info")
-
-
-def _need(needs: tuple[Need | None, Need | None], kind: OpType) -> Need | None:
-    return needs[0] if kind == "invoke" else needs[1] if kind == "ok" else None
+def shows_keys(f: str, event_type: OpType, value: Any) -> bool:
+    """Whether an event proves that the history uses independent keys: a read that is invoked with `[key, null]`."""
+    if event_type != "invoke" or f not in ASKS or not is_pair(value):
+        return False
+    key, argument = value
+    return argument is None and not isinstance(key, list | dict)
 
 
 class SequenceError(MalformedError):
@@ -454,13 +508,17 @@ class EventCheck:
     """
 
     def __init__(self, header: Header, place: Callable[[int], str]) -> None:
-        self.model, self.functions = header.model, find_functions(header.model)
+        self.model = header.model
+        self.functions = find_functions(header.model)
         self._nil_reads = header.nil_reads
         self._place = place
         self._running: dict[int | str, WrittenEvent] = {}
-        rules = [(kind, f, _need(needs, kind)) for f, needs in self.functions.items() for kind in _KINDS]
-        self._unconstrained = {(kind, f) for kind, f, need in rules if need in (None, ANYTHING)}
-        """The (type, f) pairs that accept any value. Most events are among them, and skip the check of the value."""
+        # The (type, f) pairs that accept any value. Most events are among them, and skip the check of the value.
+        self._unconstrained: set[tuple[OpType, str]] = set()
+        for f, rule in self.functions.items():
+            for event_type in _EVENT_TYPES:
+                if rule.select(event_type) in (None, ANYTHING):
+                    self._unconstrained.add((event_type, f))
 
     def take(self, event: WrittenEvent) -> WrittenEvent:
         """Validate the next event and normalize it. For example, an `ok` cas with the value false becomes a `fail`.
@@ -468,11 +526,14 @@ class EventCheck:
         Raises:
             MalformedError: The event is malformed or out of sequence.
         """
+        # This runs once per event, so its three steps are not separate methods.
         process = event.process
         if process == NEMESIS:
             return event
         if type(process) is int and process < 0:
             raise MalformedError("the event does not name its process" if event.f else NO_EVENT)
+
+        # The sequence: each process alternates between invocations and completions.
         if event.type == "invoke":
             running = self._running.setdefault(process, event)
             if running is not event:
@@ -486,41 +547,44 @@ class EventCheck:
                 if event.f:
                     raise SequenceError(f"process {process} invoked {call.f or 'nothing'} and completes {event.f}")
                 event = msgspec.structs.replace(event, f=call.f)
+
+        # The value.
         if event.value is msgspec.UNSET or (event.type, event.f) not in self._unconstrained:
-            problem = self.problem(event.type, event.f, event.value)
+            problem = self.describe_problem(event.type, event.f, event.value)
             if not problem and event.type == "ok" and call is not None:
                 problem = self.describe_other_scans(event.f, call.value, event.value)
             if problem:
                 raise MalformedError(problem)
+
+        # Other tools write some failures as `ok`.
         if event.value is False and event.type == "ok" and event.f == "cas":
             return msgspec.structs.replace(event, type="fail", error=event.error or "mismatch")
         if event.value is None and self._nil_reads == "unknown" and event.type == "ok" and event.f in _NIL_READS:
             return msgspec.structs.replace(event, type="fail", error="nil-read")
         return event
 
-    def problem(self, kind: OpType, f: str, value: Any) -> str:
-        """Describe what is wrong with an event's function or value; "" if nothing is.
-
-        Args:
-            kind: The event's type.
-            f: Its function.
-            value: Its value, or UNSET if it has none.
-        """
+    def describe_problem(self, event_type: OpType, f: str, value: Any) -> str:
+        """Describe what is wrong with an event's function or value (UNSET if it has none); "" if nothing is."""
         if not f:
             return "the event does not say what was done (field f)"
-        needs = self.functions.get(f)
-        if needs is None:
-            return self._describe_unknown_function(f) if self.functions else ""
-        need = _need(needs, kind)
-        if need is None or (value is not msgspec.UNSET and need.allows(value)):
+        if not self.functions:
             return ""
-        what = f"{'an' if f[0] in 'aeiou' else 'a'} {f}{' that succeeded' if kind == 'ok' else ''}"
+        function_rule = self.functions.get(f)
+        if function_rule is None:
+            return self._describe_unknown_function(f)
+        rule = function_rule.select(event_type)
+        if rule is None or (value is not msgspec.UNSET and rule.allows(value)):
+            return ""
+        article = "an" if f[0] in "aeiou" else "a"
+        subject = f"{article} {f}"
+        if event_type == "ok":
+            subject += " that succeeded"
         if value is msgspec.UNSET:
-            return f"{what} needs {need.text} as its value, and this one has none"
-        return f"the value of {what} must be {need.text}, not {quote_value(value)}"
+            return f"{subject} needs {rule.text} as its value, and this one has none"
+        return f"the value of {subject} must be {rule.text}, not {quote_value(value)}"
 
     def describe_other_scans(self, f: str, asked: Any, answered: Any) -> str:
-        """Say how the scans that a well-formed operation `f` `answered` differ from those `asked`; "" if they don't."""
+        """Describe how the scans in a well-formed answer differ from those of its request; "" if they don't."""
         if not self._may_scan(f) or list_queries(asked) == list_queries(answered):
             return ""
         wanted = quote_value(list_queries(asked))
@@ -530,22 +594,28 @@ class EventCheck:
     def _may_scan(self, f: str) -> bool:
         return f == "txn" and self.functions is _TRANSACTIONS
 
-    def certain(self, kind: OpType, f: str, value: Any) -> bool:
-        """Whether an event is well-formed and needs no normalizing. `kind`, `f` and `value` are as for `problem`."""
-        if self.problem(kind, f, value) or shows_keys(f, kind, value):
+    def is_certain(self, event_type: OpType, f: str, value: Any) -> bool:
+        """Whether an event is well-formed and needs no normalizing, whatever else its history contains."""
+        if self.describe_problem(event_type, f, value) or shows_keys(f, event_type, value):
             return False
-        if kind in ("invoke", "ok") and self._may_scan(f) and list_queries(value):
+        if event_type in ("fail", "info"):
+            return True
+        if self._may_scan(f) and list_queries(value):
             return False  # only `take` compares the two events
-        if kind == "invoke" and f in ("read", "write") and has_steps(value):
-            return False  # it may be a transaction under another name
-        if kind == "invoke":
-            return f != "write" or value is not msgspec.UNSET
-        nil = self._nil_reads == "unknown" and f in _NIL_READS and value is None
-        return kind != "ok" or not (nil or (f == "cas" and value is False))
+        if event_type == "invoke":
+            may_be_transaction = f in ("read", "write") and has_steps(value)
+            is_valueless_write = f == "write" and value is msgspec.UNSET
+            return not may_be_transaction and not is_valueless_write
+        # `take` turns these two into failures.
+        is_unknown_read = self._nil_reads == "unknown" and f in _NIL_READS and value is None
+        is_failed_cas = f == "cas" and value is False
+        return not is_unknown_read and not is_failed_cas
 
     def _describe_unknown_function(self, f: str) -> str:
-        others = [model for model, functions in MODELS.items() if f in functions]
-        others = [model for model in others if MODELS[model].keys() >= self.functions.keys()] or others
+        with_function = [model for model, functions in MODELS.items() if f in functions]
+        # Prefer the models that also have every function of this one.
+        supersets = [model for model in with_function if MODELS[model].keys() >= self.functions.keys()]
+        others = supersets or with_function
         hint = f"; --model {' or '.join(others)} has it" if others else ""
         known = ", ".join(self.functions)
         return f"the operation is called {quote_value(f.encode())}, but a {self.model} has only {known}{hint}"

@@ -27,7 +27,8 @@ SILENT = 4
 """The tags of values: null, an integer, a pair of integers, anything else, and missing (which counts as null)."""
 FEW: Final = 1000
 """After this many single lookups, all values are converted to Python objects at once."""
-_DENSE: Final = 4
+_SPREAD_MAX: Final = 4
+"""`ranks` uses a table instead of a sort if the table needs about this many entries per number, or fewer."""
 
 
 def ranks(numbers: NDArray[np.int64]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
@@ -36,23 +37,29 @@ def ranks(numbers: NDArray[np.int64]) -> tuple[NDArray[np.int64], NDArray[np.int
         return np.zeros(0, dtype=np.int64), numbers
     low = int(numbers.min())
     high = int(numbers.max())
-    if high - low > _DENSE * len(numbers) + 1000:
+    if high - low > _SPREAD_MAX * len(numbers) + 1000:
         distinct, inverse = np.unique(numbers, return_inverse=True)
         return inverse.astype(np.int64), distinct
     # The range is small, so marking the numbers in a table is faster than sorting them.
     present = np.zeros(high - low + 1, dtype=np.bool_)
     present[numbers - low] = True
     distinct = np.flatnonzero(present) + low
-    return (np.cumsum(present) - 1)[numbers - low], distinct
+    rank_by_offset = np.cumsum(present) - 1
+    return rank_by_offset[numbers - low], distinct
 
 
 class ValueTable(Sequence[Any]):
     """Maps codes to JSON values.
 
+    For the values 3, 9, [9, 5] and "x":
+
+        code      0      1   2   3   4        5
+        value     null   3   5   9   [9, 5]   "x"
+
     Attributes:
-        numbers: int64; code 1 + i is numbers[i].
-        firsts, seconds: int64, codes of the two numbers of each pair; code 1 + len(numbers) + i is the pair i.
-        others: All other values; their codes follow those of the pairs.
+        numbers: int64 of shape (distinct numbers,), ascending: [3, 5, 9].
+        firsts, seconds: int64 of shape (distinct pairs,). The codes of the two numbers of each pair: [3] and [2].
+        others: All other values: ["x"].
     """
 
     def __init__(
@@ -79,21 +86,29 @@ class ValueTable(Sequence[Any]):
             second: Shape (events,). The second of the pair.
             others: The values of an `Interner`, starting with null.
         """
-        paired = np.flatnonzero(tag == PAIR)
-        plain = np.flatnonzero(tag == NUMBER)
-        ranked, numbers = ranks(np.concatenate([first[plain], first[paired], second[paired]]))
-        left = ranked[len(plain) : len(plain) + len(paired)]
-        right = ranked[len(plain) + len(paired) :]
+        pair_rows = np.flatnonzero(tag == PAIR)
+        number_rows = np.flatnonzero(tag == NUMBER)
+        other_rows = np.flatnonzero(tag == OTHER)
+
+        all_ranks, numbers = ranks(np.concatenate([first[number_rows], first[pair_rows], second[pair_rows]]))
+        boundaries = [len(number_rows), len(number_rows) + len(pair_rows)]
+        number_ranks, first_ranks, second_ranks = np.split(all_ranks, boundaries)
+
         # Pack the two ranks of a pair into one integer. With numbers = [3, 5, 9], the pair [9, 5] is 2 * 3 + 1 = 7.
-        pair_ranks, distinct = ranks(left * max(1, len(numbers)) + right)
-        firsts = distinct // max(1, len(numbers)) + 1
-        seconds = distinct % max(1, len(numbers)) + 1
+        base = max(1, len(numbers))
+        pair_ranks, packed_pairs = ranks(first_ranks * base + second_ranks)
+
         codes = np.zeros(len(tag), dtype=np.int32)
-        codes[plain] = 1 + ranked[: len(plain)]
-        codes[paired] = 1 + len(numbers) + pair_ranks
-        rest = np.flatnonzero(tag == OTHER)
-        codes[rest] = len(numbers) + len(distinct) + first[rest]
-        return ValueTable(numbers, firsts, seconds, list(others)[1:]), codes
+        codes[number_rows] = 1 + number_ranks
+        codes[pair_rows] = 1 + len(numbers) + pair_ranks
+        codes[other_rows] = len(numbers) + len(packed_pairs) + first[other_rows]  # these indexes start at 1
+        table = ValueTable(
+            numbers=numbers,
+            firsts=packed_pairs // base + 1,
+            seconds=packed_pairs % base + 1,
+            others=list(others)[1:],
+        )
+        return table, codes
 
     def __len__(self) -> int:
         return self._length

@@ -35,15 +35,15 @@ class AnomalyKind(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True)
     """How reports speak of all anomalies of one name.
 
     Attributes:
-        name: as in `Anomaly.name`.
-        headline: of a run whose worst anomaly is of this kind: "Acknowledged writes were lost".
-        one, many: the phrase after a count, in singular and plural: "acknowledged writes are gone".
-        single: the headline if there is exactly one such anomaly; "" for the same.
-        severity: from 0 to 100. The most severe kind gives a run its headline.
-        counted: the name in `Verdict.counts` of the number of these anomalies; "" if there is none.
-        out_of: the name in `Verdict.counts` of the total, as in "3 of 100".
-        lower_bound: the name in `Verdict.counts` that is 1 if there may be more of them than were counted.
-        breaks: the guarantee that every such anomaly breaks, whichever checker found it; "" if that varies.
+        name: As in `Anomaly.name`.
+        headline: Of a run whose worst anomaly is of this kind: "Acknowledged writes were lost".
+        one, many: The phrase after a count, in singular and plural: "acknowledged writes are gone".
+        single: The headline if there is exactly one such anomaly; "" for the same.
+        severity: From 0 to 100. The most severe kind gives a run its headline.
+        counted: The name in `Verdict.counts` of the number of these anomalies; "" if there is none.
+        out_of: The name in `Verdict.counts` of the total, as in "3 of 100".
+        lower_bound: The name in `Verdict.counts` that is 1 if there may be more of them than were counted.
+        breaks: The guarantee that every such anomaly breaks, whichever checker found it; "" if that varies.
     """
 
     name: str
@@ -62,16 +62,16 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
     """One broken promise.
 
     Attributes:
-        name: its usual name: "non-linearizable", "stale-read", "lost-write", "read-your-writes", ...
-        guarantee: which promise it breaks: "linearizability", "read-your-writes", "monotonic-reads", "durability".
-        sentence: what happened, for a newcomer, naming processes and values.
-        key: the object, where there are several.
-        ops: indices (`Op.index`) of the invocations of the operations that show it, in history order, few.
-        culprit: index of the invocation of the operation that exposes it; one of `ops`.
-        before: the only states possible when the window opens, in words ("3", "1 or 2"); "" where that means nothing.
-        rule: the rule of the certificate, for the checker's verifier, see `checkers.certificates`.
+        name: Its usual name: "non-linearizable", "stale-read", "lost-write", "read-your-writes", ...
+        guarantee: Which promise it breaks: "linearizability", "read-your-writes", "monotonic-reads", "durability".
+        sentence: What happened, for a newcomer, naming processes and values.
+        key: The object, where there are several.
+        ops: Indices (`Op.index`) of the invocations of the operations that show it, in history order, few.
+        culprit: Index of the invocation of the operation that exposes it; one of `ops`.
+        before: The only states possible when the window opens, in words ("3", "1 or 2"); "" where that means nothing.
+        rule: The rule of the certificate, for the checker's verifier, see `checkers.certificates`.
         certificate: JSON data from which that verifier re-derives the violation on raw events.
-        other_cause: a sentence that names a second possible cause, such as a client that retries; "" for none.
+        other_cause: A sentence that names a second possible cause, such as a client that retries; "" for none.
     """
 
     name: str
@@ -92,25 +92,25 @@ class Verdict(msgspec.Struct, frozen=True, omit_defaults=True):
     A checker may leave out `role`, `guarantees`, `title`, `per_key` and `kinds`: they are filled in from its info.
 
     Attributes:
-        checker: its registered name.
+        checker: Its registered name.
         answer: "valid", "invalid", or "unknown" if the checker could not decide.
-        summary: one sentence for a person.
-        anomalies: worst first, at most 100; `counts["anomalies"]` has the true number.
-        counts: named whole numbers (ops checked, keys decided, ...).
-        measures: named real numbers, units in the name (`unavailable_s_max`).
-        reason: for "unknown": why, and how much was decided.
-        certificate: for "valid": JSON data that the verifier replays (per key a linearization, ...); may be large.
-        not_rechecked: how much of the certificate was re-checked ("re-checked 12 of 40 keys"), or why nothing was; ""
+        summary: One sentence for a person.
+        anomalies: Worst first, at most 100; `counts["anomalies"]` has the true number.
+        counts: Named whole numbers (ops checked, keys decided, ...).
+        measures: Named real numbers, units in the name (`unavailable_s_max`).
+        reason: For "unknown": why, and how much was decided.
+        certificate: For "valid": JSON data that the verifier replays (per key a linearization, ...); may be large.
+        not_rechecked: How much of the certificate was re-checked ("re-checked 12 of 40 keys"), or why nothing was; ""
             if all of it was, or if there is nothing to re-check.
-        parts: verdicts of the parts of a composed checker.
-        role: what the answer means for the outcome: "guarantee", "advisory", "measure" or "coverage".
-        guarantees: the answer for each guarantee that was judged, the most general one first.
-        title: what was judged, in words; "" if the names of the guarantees say it.
-        definition: by which definition it was judged, in words, where there are several.
-        shared_order: whether that definition asks for one order of writes for all sessions.
-        per_key: whether each key was judged by itself, with at most one anomaly.
-        undecided_keys: the keys that could not be decided, at most 100.
-        kinds: how reports speak of its anomalies and of those of its parts.
+        parts: Verdicts of the parts of a composed checker.
+        role: What the answer means for the outcome: "guarantee", "advisory", "measure" or "coverage".
+        guarantees: The answer for each guarantee that was judged, the most general one first.
+        title: What was judged, in words; "" if the names of the guarantees say it.
+        definition: By which definition it was judged, in words, where there are several.
+        shared_order: Whether that definition asks for one order of writes for all sessions.
+        per_key: Whether each key was judged by itself, with at most one anomaly.
+        undecided_keys: The keys that could not be decided, at most 100.
+        kinds: How reports speak of its anomalies and of those of its parts.
     """
 
     checker: str
@@ -139,14 +139,14 @@ def worst(answers: Iterable[Answer]) -> Answer:
 
 
 def flat(verdicts: Iterable[Verdict]) -> Iterator[Verdict]:
-    """Each verdict, followed by those of its parts."""
+    """Yield each verdict, followed by those of its parts."""
     for verdict in verdicts:
         yield verdict
         yield from flat(verdict.parts)
 
 
 def answers_by_guarantee(verdicts: Iterable[Verdict]) -> dict[str, Answer]:
-    """The answer for each guarantee that was judged; the worst, where several checkers judged it."""
+    """Collect the answer for each guarantee. Where several checkers judged one, the worst answer counts."""
     answers: dict[str, Answer] = {}
     for verdict in flat(verdicts):
         for guarantee, answer in verdict.guarantees.items():

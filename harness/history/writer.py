@@ -24,6 +24,7 @@ from splitbrain.harness.history.op import NEMESIS, Op
 from splitbrain.harness.history.validate import shows_keys
 
 _KEYWORD: Final = re.compile(r"[A-Za-z*+!_?<>=.&%$|-][\w*+!?<>=.&%$|/#-]*\Z", re.ASCII)
+_SPECIAL_FLOATS: Final = {"nan": "##NaN", "inf": "##Inf", "-inf": "##-Inf"}
 TUPLE: Final = "jepsen.independent/tuple"
 _EVIDENT_MODELS: Final = ("", "cas-register", "kv", "register", "transactions")
 """Models whose operations mean the same in the files of other tools."""
@@ -40,14 +41,15 @@ def write_jsonl(history: History, stream: BinaryIO) -> None:
 
 def write_edn(history: History, stream: BinaryIO) -> None:
     """Write one EDN map per line, as in a `history.edn`."""
-    pair = _pair_prefix(history)
+    pair_prefix = _choose_pair_prefix(history)
     has_header = _needs_header(history)
     if has_header:
         stream.write(EDN_HEADER + _encode_header(history.header))
     text = io.TextIOWrapper(stream, encoding="utf-8", newline="\n", write_through=True)
     try:
         for op in _events_to_write(history, has_header=has_header):
-            text.write("{" + ", ".join(f":{name} {value}" for name, value in _format_fields(op, pair)) + "}\n")
+            entries = [f":{name} {value}" for name, value in _format_fields(op, pair_prefix)]
+            text.write("{" + ", ".join(entries) + "}\n")
     finally:
         text.detach()
 
@@ -68,57 +70,64 @@ def _needs_header(history: History) -> bool:
 def _events_to_write(history: History, *, has_header: bool) -> Iterator[Op]:
     """Yield the events, leaving out the value of a write if it is unknown."""
     unknown = frozenset(history.unknown)
+    # With our header, a failed compare-and-set counts as a mismatch only if its error says so.
+    must_name_mismatch = has_header and history.header.is_mismatch(None)
     for op in history.events:
         if op.index in unknown:
             yield msgspec.structs.replace(op, value=msgspec.UNSET)
-        elif has_header and op.f == "cas" and op.type == "fail" and not op.error and history.header.is_mismatch(None):
-            yield msgspec.structs.replace(op, error="mismatch")  # our format must say it
+        elif must_name_mismatch and op.f == "cas" and op.type == "fail" and not op.error:
+            yield msgspec.structs.replace(op, error="mismatch")
         else:
             yield op
 
 
-def _pair_prefix(history: History) -> str | None:
+def _choose_pair_prefix(history: History) -> str | None:
     """Return the prefix of each `[key value]`: a tag if a reader needs one, else "". None if there are no keys."""
     clients = [op for op in history.events if op.process != NEMESIS]
     if all(op.key is None for op in clients):
         return None
-    plain = not history.unknown and any(shows_keys(op.f, op.type, [op.key, op.value]) for op in clients)
-    return "" if plain else f"#{TUPLE} "
+    are_keys_evident = not history.unknown and any(shows_keys(op.f, op.type, [op.key, op.value]) for op in clients)
+    return "" if are_keys_evident else f"#{TUPLE} "
 
 
-def _format_fields(op: Op, pair: str | None) -> Iterator[tuple[str, str]]:
-    keyed = pair is not None and op.process != NEMESIS
-    value = [op.key, op.value] if keyed else op.value
+def _format_fields(op: Op, pair_prefix: str | None) -> Iterator[tuple[str, str]]:
+    """Yield the name and the EDN text of each field that an event has."""
     yield "index", str(op.index)
     if op.time is not None:
         yield "time", str(op.time)
     yield "type", f":{op.type}"
     yield "process", f":{op.process}" if op.process == NEMESIS else format_edn(op.process)
     yield "f", f":{op.f}" if _KEYWORD.match(op.f) else format_edn(op.f)
-    if op.value is not msgspec.UNSET:
-        yield "value", (pair or "") * keyed + format_edn(value, steps=op.f == "txn")
-    elif op.key is not None:
-        yield "key", format_edn(op.key)
+    if op.value is msgspec.UNSET:
+        if op.key is not None:
+            yield "key", format_edn(op.key)
+    elif pair_prefix is not None and op.process != NEMESIS:
+        yield "value", pair_prefix + format_edn([op.key, op.value], steps=op.f == "txn")
+    else:
+        yield "value", format_edn(op.value, steps=op.f == "txn")
     for name in ("node", "session", "version", "error", "token", "applied"):
-        if (given := getattr(op, name)) is not None:
-            yield name, format_edn(given)
+        value = getattr(op, name)
+        if value is not None:
+            yield name, format_edn(value)
     if op.final:
         yield "final?", "true"
 
 
 def format_edn(value: Any, *, steps: bool = False) -> str:
-    """A JSON value as EDN. With `steps`, the first word of each step of a transaction is a keyword."""
+    """Format a JSON value as EDN. With `steps`, the first word of each step of a transaction is a keyword."""
     if value is None:
         return "nil"
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, int | float):
-        return {"nan": "##NaN", "inf": "##Inf", "-inf": "##-Inf"}.get(repr(value), repr(value))
+        text = repr(value)
+        return _SPECIAL_FLOATS.get(text, text)
     if isinstance(value, str):
         return json.dumps(value, ensure_ascii=False)
     if isinstance(value, dict):
         return "{" + ", ".join(f"{format_edn(key)} {format_edn(item)}" for key, item in value.items()) + "}"
-    return "[" + " ".join(map(_format_step if steps else format_edn, value)) + "]"
+    format_element = _format_step if steps else format_edn
+    return "[" + " ".join(map(format_element, value)) + "]"
 
 
 def _format_step(step: Any) -> str:

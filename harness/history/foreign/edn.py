@@ -32,24 +32,34 @@ import msgspec
 from splitbrain.harness.base.deadline import with_checkpoints
 from splitbrain.harness.history.op import canonical
 
+# The most frequent tokens come first. For speed, `numbers` and `open` each take what would be several tokens.
 _TOKEN: Final = re.compile(
-    r"[\s,]*(?:(?P<keyword>:[^\s,;\"\\\[\](){}]+)|(?P<whole>-?\d+)(?=[\s,\])}]|\Z)|;[^\n]*|\Z"
+    r"[\s,]*(?:"  # commas are white space
+    r"(?P<keyword>:[^\s,;\"\\\[\](){}]+)"
+    r"|(?P<whole>-?\d+)(?=[\s,\])}]|\Z)"
+    r"|;[^\n]*"  # a comment
+    r"|\Z"
     r"|(?P<numbers>\[[0-9]{1,18}+(?:[ ][0-9]{1,18}+)*+\])"  # most of a long history is reads of sets and lists
     r'|(?P<string>"(?:[^"\\]|\\.)*")'
     r"|(?P<open>\{(?::[a-z]++[ ](?::[a-z-]++|[0-9]{1,18}+),[ ])*+|\#\{|[\[(])"  # with a map's first plain entries
-    r"|(?P<close>[\])}])|(?P<discard>\#_)"
+    r"|(?P<close>[\])}])"
+    r"|(?P<discard>\#_)"
     r"|(?P<character>\\(?:newline|return|space|tab|formfeed|backspace|u[0-9A-Fa-f]{4}|.))"
-    r'|(?P<atom>[^\s,;"\\\[\](){}]+)|(?P<broken>.))',
+    r'|(?P<atom>[^\s,;"\\\[\](){}]+)'
+    r"|(?P<broken>.)"
+    r")",
     re.DOTALL,
 )
-_CLOSES: Final = {"{": "}", "#{": "}", "[": "]", "(": ")"}
+_CLOSING_BRACKETS: Final = {"{": "}", "#{": "}", "[": "]", "(": ")"}
 _WORDS: Final[dict[str, Any]] = {
     "nil": None,
     "true": True,
     "false": False,
-    **{word: word for word in ("##Inf", "##-Inf", "##NaN")},
+    "##Inf": "##Inf",
+    "##-Inf": "##-Inf",
+    "##NaN": "##NaN",
 }
-_TUPLES: Final = frozenset({"tuple", "mapentry"})
+_TUPLE_TAGS: Final = frozenset({"tuple", "mapentry"})
 _CHARACTERS: Final = {"newline": "\n", "return": "\r", "space": " ", "tab": "\t", "formfeed": "\f", "backspace": "\b"}
 _ESCAPES: Final = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "f": "\f"}
 _NUMBER: Final = re.compile(
@@ -69,7 +79,7 @@ class EdnError(Exception):
         self.problem = problem
 
 
-class Pair(list[Any]):
+class _KeyValueTuple(list[Any]):
     """A `[key value]` that the file tags as a tuple of an independent history."""
 
 
@@ -88,10 +98,11 @@ class Edn:
 
     def operations(self) -> list[Any]:
         """Return the operations of a history, which is either one vector or one map after another."""
-        only = self.values[0] if len(self.values) == 1 else None
-        operations = only if isinstance(only, list) else self.values
+        operations = self.values
+        if len(operations) == 1 and isinstance(operations[0], list):
+            operations = operations[0]
         for fields in operations:
-            if isinstance(fields, dict) and isinstance(fields.get("value"), Pair):
+            if isinstance(fields, dict) and isinstance(fields.get("value"), _KeyValueTuple):
                 fields["key"], fields["value"] = fields["value"]
         return operations
 
@@ -102,7 +113,13 @@ class Edn:
 
 @dataclass(slots=True)
 class _OpenForm:
-    """An open bracket, or a tag or `#_` that waits for its value."""
+    """An open bracket, or a tag or `#_` that waits for its value.
+
+    Attributes:
+        kind: The token that opened it, such as "{", "#inst" or "#_"; "" for the top level.
+        offset: Where that token is in the text.
+        items: The values in the bracket so far. In a map, keys and values alternate.
+    """
 
     kind: str
     offset: int
@@ -110,7 +127,7 @@ class _OpenForm:
 
 
 def read_edn(text: str) -> Edn:
-    """All values of a text. A text that ends inside a top-level vector keeps the elements that are whole.
+    """Parse all values of a text. A text that ends inside a top-level vector keeps the elements that are whole.
 
     Raises:
         EdnError: The text has any other syntax error.
@@ -120,7 +137,7 @@ def read_edn(text: str) -> Edn:
     starts: dict[int, int] = {}
     for match in with_checkpoints(_TOKEN.finditer(text)):
         kind = match.lastgroup
-        if kind is None:
+        if kind is None:  # a comment, or the end of the text
             continue
         token = match[kind]
         if kind == "keyword":
@@ -150,7 +167,9 @@ def read_edn(text: str) -> Edn:
             return _keep_complete(stack, text, starts)  # a string that never ends: the file was cut inside it
         else:
             raise EdnError(offset, f"found {token!r}")
-    return Edn(root.items, None, starts) if len(stack) == 1 else _keep_complete(stack, text, starts)
+    if len(stack) > 1:
+        return _keep_complete(stack, text, starts)
+    return Edn(values=root.items, cut_at=None, starts=starts)
 
 
 def _open(token: str, offset: int) -> _OpenForm:
@@ -168,34 +187,46 @@ def _keep_complete(stack: list[_OpenForm], text: str, starts: dict[int, int]) ->
         EdnError: Later operations follow the unclosed bracket, so the text is malformed and not just truncated.
     """
     root = stack[0]
-    offset = len(text)
-    in_vector = len(stack) > 1 and stack[1].kind in {"[", "("} and not root.items
-    # Look at the unclosed operation. A later "{" in the same column is the start of another operation.
-    for frame in stack[1 + in_vector : 2 + in_vector]:
-        column = frame.offset - (text.rfind("\n", 0, frame.offset) + 1)
-        if re.search(rf"\n[ ]{{{column}}}\{{", text[frame.offset :]):
-            raise EdnError(frame.offset, f"found {frame.kind!r} that is not closed before the next operation begins")
-    return Edn([stack[1].items] if in_vector else root.items, offset, starts)
+    is_one_vector = len(stack) > 1 and stack[1].kind in {"[", "("} and not root.items
+    values = [stack[1].items] if is_one_vector else root.items
+    operation_depth = 2 if is_one_vector else 1
+    if len(stack) > operation_depth:
+        # Look at the unclosed operation. A later "{" in the same column is the start of another operation.
+        form = stack[operation_depth]
+        line_start = text.rfind("\n", 0, form.offset) + 1
+        indentation = " " * (form.offset - line_start)
+        if "\n" + indentation + "{" in text[form.offset :]:
+            raise EdnError(form.offset, f"found {form.kind!r} that is not closed before the next operation begins")
+    return Edn(values=values, cut_at=len(text), starts=starts)
 
 
 def _close(stack: list[_OpenForm], token: str, offset: int, starts: dict[int, int]) -> None:
-    frame = stack[-1]
-    if _CLOSES.get(frame.kind) != token:
-        wanted = f"the {_CLOSES.get(frame.kind, 'value')!r} of {frame.kind!r}" if frame.kind else "a value"
-        raise EdnError(offset, f"found {token!r}, wanted {wanted}")
+    """Close the innermost bracket, and add its value to the one around it."""
+    form = stack[-1]
+    if _CLOSING_BRACKETS.get(form.kind) != token:
+        if not form.kind:
+            raise EdnError(offset, f"found {token!r}, wanted a value")
+        wanted = _CLOSING_BRACKETS.get(form.kind, "value")
+        raise EdnError(offset, f"found {token!r}, wanted the {wanted!r} of {form.kind!r}")
     stack.pop()
-    if frame.kind != "{":
-        _add(stack, _sort_set(frame.items) if frame.kind == "#{" else frame.items)
+    if form.kind == "#{":
+        _add(stack, _sort_set(form.items))
         return
-    if len(frame.items) % 2:
-        raise EdnError(frame.offset, "found a map with a key and no value")
-    near_top = len(stack) <= 2 or sum(1 for f in stack if f.kind[:1] != "#") <= 2
-    pairs = zip(frame.items[::2], frame.items[1::2], strict=True)
+    if form.kind != "{":
+        _add(stack, form.items)
+        return
+
+    if len(form.items) % 2:
+        raise EdnError(form.offset, "found a map with a key and no value")
+    # JSON has only strings as keys, so any other key becomes its JSON text.
+    pairs = zip(form.items[::2], form.items[1::2], strict=True)
     mapping = {key if type(key) is str else msgspec.json.encode(key).decode(): value for key, value in pairs}
-    if 2 * len(mapping) < len(frame.items):
-        raise EdnError(frame.offset, "found a map that has a key twice")
-    if near_top:
-        starts[id(mapping)] = frame.offset
+    if 2 * len(mapping) < len(form.items):
+        raise EdnError(form.offset, "found a map that has a key twice")
+    # An operation is at the top level or in one vector. Tags add no level.
+    may_be_operation = len(stack) <= 2 or sum(not outer.kind.startswith("#") for outer in stack) <= 2
+    if may_be_operation:
+        starts[id(mapping)] = form.offset
     _add(stack, mapping)
 
 
@@ -208,12 +239,14 @@ def _sort_set(elements: list[Any]) -> list[Any]:
 
 def _add(stack: list[_OpenForm], value: Any) -> None:
     """Apply any pending tags to a value, and append it to the innermost bracket."""
-    while (tag := stack[-1].kind) not in _CLOSES and tag:
+    while (tag := stack[-1].kind) not in _CLOSING_BRACKETS and tag:
         stack.pop()
         if tag == "#_":
             return
-        if tag.rsplit("/")[-1].rsplit(".")[-1].lower() in _TUPLES and isinstance(value, list) and len(value) == 2:
-            value = Pair(value) if stack[-1].items[-1:] == ["value"] else value
+        short_name = tag.rsplit("/")[-1].rsplit(".")[-1].lower()  # "tuple" for #jepsen.independent/tuple
+        is_tuple = short_name in _TUPLE_TAGS and isinstance(value, list) and len(value) == 2
+        if is_tuple and stack[-1].items[-1:] == ["value"]:  # it follows the key :value
+            value = _KeyValueTuple(value)
     stack[-1].items.append(value)
 
 
@@ -231,15 +264,18 @@ def _parse_number(token: str, offset: int) -> int | float | str:
     if match is None:
         raise EdnError(offset, f"found {token[:40]!r}, wanted a number")
     if match["divisor"]:
-        whole, _, divisor = token.partition("/")
-        if _parse_integer(divisor, offset) == 0:
+        dividend, _, divisor = token.partition("/")
+        denominator = _parse_integer(divisor, offset)
+        if denominator == 0:
             raise EdnError(offset, f"found {token[:40]!r}, wanted a number")
-        return _convert_ratio(Fraction(_parse_integer(whole, offset), _parse_integer(divisor, offset)))
+        return _convert_ratio(Fraction(_parse_integer(dividend, offset), denominator))
     if match["hex"]:
         return int(token, 16)
     if token.endswith("M"):
         return _parse_decimal(token[:-1])
-    return float(token) if match["float"] else _parse_integer(token.rstrip("N"), offset)
+    if match["float"]:
+        return float(token)
+    return _parse_integer(token.rstrip("N"), offset)
 
 
 def _parse_integer(token: str, offset: int) -> int:
@@ -253,16 +289,16 @@ def _convert_ratio(exact: Fraction) -> int | float | str:
     if exact.denominator == 1:
         return exact.numerator
     try:
-        near = exact.numerator / exact.denominator
+        approximation = exact.numerator / exact.denominator
     except OverflowError:
         return str(exact)
-    return near if Fraction(near) == exact else str(exact)
+    return approximation if Fraction(approximation) == exact else str(exact)
 
 
 def _parse_decimal(token: str) -> float | str:
     """Parse a decimal as a float if that keeps all its digits, else as a string."""
-    near = float(token)
-    return near if Decimal(repr(near)) == Decimal(token) else f"{token}M"
+    approximation = float(token)
+    return approximation if Decimal(repr(approximation)) == Decimal(token) else f"{token}M"
 
 
 def _join_surrogates(text: str, offset: int) -> str:
@@ -281,10 +317,14 @@ def _unescape(inside: str) -> str:
 
     def replace_escape(match: re.Match[str]) -> str:
         code = match[1]
-        return chr(int(code[1:], 16)) if len(code) == 5 else _ESCAPES.get(code, code)
+        if len(code) > 1:  # such as u00e9
+            return chr(int(code[1:], 16))
+        return _ESCAPES.get(code, code)
 
     return re.sub(r"\\(u[0-9A-Fa-f]{4}|.)", replace_escape, inside, flags=re.DOTALL)
 
 
 def _parse_character(name: str) -> str:
-    return chr(int(name[1:], 16)) if len(name) == 5 and name[0] == "u" else _CHARACTERS.get(name, name)
+    if len(name) == 5 and name[0] == "u":  # such as u00e9
+        return chr(int(name[1:], 16))
+    return _CHARACTERS.get(name, name)

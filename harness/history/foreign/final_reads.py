@@ -22,7 +22,7 @@ from splitbrain.harness.history.validate import WrittenEvent
 SILENCE_NS: Final = 4_500_000_000
 """Just under five seconds, which is the shortest sleep that is usual."""
 _INJECTING: Final = ("kill", "partition", "pause", "start-")
-"""How the functions of a nemesis begin that inject a fault. A bare `start` may also restart what was killed."""
+"""The prefixes of the nemesis functions that inject a fault. A bare `start` may also restart what was killed."""
 
 
 def mark_after_silence(events: list[WrittenEvent]) -> list[WrittenEvent]:
@@ -56,12 +56,12 @@ def mark_after_silence(events: list[WrittenEvent]) -> list[WrittenEvent]:
 
 
 def unmark_repeated(events: list[WrittenEvent]) -> list[WrittenEvent]:
-    """Of the final reads that follow each other at one node, keep the last that succeeded: it shows where the node got.
+    """Unmark a successful final read if the same node served another one of that key after it.
 
-    Where events name no node, each process stands for one.
+    The last read shows how far the node caught up. Where events name no node, each process stands for one.
     """
     invocations: dict[int | str, int] = {}
-    latest: dict[tuple[bytes, int | str], tuple[int, int]] = {}  # by key and node, the rows of a final read
+    latest: dict[tuple[bytes, int | str], tuple[int, int]] = {}  # by key and node: the two rows of a final read
     repeated: set[int] = set()
     for row, event in enumerate(events):
         if event.f != "read":
@@ -72,9 +72,12 @@ def unmark_repeated(events: list[WrittenEvent]) -> list[WrittenEvent]:
         start = invocations.pop(event.process, row)
         if event.type != "ok" or not (event.final or events[start].final):
             continue
-        place = (json.encode(event.key), event.node or events[start].node or event.process)
-        if place in latest and latest[place][1] < start:
-            repeated.update(latest[place])
+        node = event.node or events[start].node or event.process
+        place = (json.encode(event.key), node)
+        if place in latest:
+            earlier_start, earlier_end = latest[place]
+            if earlier_end < start:
+                repeated.update((earlier_start, earlier_end))
         latest[place] = (start, row)
     return [replace(event, final=False) if row in repeated else event for row, event in enumerate(events)]
 
@@ -85,7 +88,7 @@ def are_unknown(events: Sequence[WrittenEvent]) -> bool:
 
 
 def mark_without_times(events: list[WrittenEvent]) -> list[WrittenEvent]:
-    """In a history without times, mark the last read of each process, if all that are left end with such a read."""
+    """Mark the last read of each process, if every remaining process ends with a read after the last change."""
     last_invocations: dict[int | str, int] = {}
     last_change = -1
     for row, event in enumerate(events):

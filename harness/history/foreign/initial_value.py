@@ -24,9 +24,10 @@ def find_initial_value(events: Iterable[Op]) -> Any:
     Only operations that began before the first acknowledged change of their key count. If all that they saw may have
     been written, and one saw 0, that is returned: the write of 0 may have failed.
     """
-    written: defaultdict[bytes, set[bytes]] = defaultdict(set)
+    # All bytes here are canonical JSON.
+    written: defaultdict[bytes, set[bytes]] = defaultdict(set)  # by key, the values that anybody tried to write
     changed_keys: set[bytes] = set()
-    early: dict[int | str, Op] = {}
+    early: dict[int | str, Op] = {}  # by process, a running operation that began before its key changed
     unwritten: dict[bytes, Any] = {}
     has_seen_zero = False
     for event in islice(events, EVENTS_MAX):
@@ -34,7 +35,8 @@ def find_initial_value(events: Iterable[Op]) -> Any:
             key = canonical(event.key)
             if event.f in ("write", "cas"):
                 is_cas = event.f == "cas" and is_pair(event.value)
-                written[key].add(canonical(event.value[1] if is_cas else event.value))
+                new_value = event.value[1] if is_cas else event.value
+                written[key].add(canonical(new_value))
             if key not in changed_keys:
                 early[event.process] = event
             continue
@@ -54,7 +56,7 @@ def find_initial_value(events: Iterable[Op]) -> Any:
 
 
 def _list_seen(invocation: Op, completion: Op) -> list[Any]:
-    """The value that a successful operation found in the register, if it shows one."""
+    """List the value that a successful operation found in the register, if it shows one."""
     if completion.f == "read":
         return [completion.value]
     if completion.f == "cas" and is_pair(invocation.value):

@@ -25,7 +25,8 @@ _PARSED_BYTES: Final = 1 << 20
 """Larger results are only searched for the verdict."""
 _READ_BYTES: Final = 64 << 20
 _OPTIONS_BYTES: Final = 4 << 20
-_LEVEL_OPTIONS: Final = ("expected-consistency-model", "consistency-models", "consistency-model", "isolation")
+_ELLE_OPTIONS: Final = ("expected-consistency-model", "consistency-models")
+_LEVEL_OPTIONS: Final = (*_ELLE_OPTIONS, "consistency-model", "isolation")
 """The options by which tests name a level. `isolation` is what the database was asked for, so it comes last."""
 _WORKLOADS: Final = {
     "broadcast": "eventual-set",
@@ -40,6 +41,7 @@ _FIGURES: Final = {
     r":final-queue\s+\S*UnorderedQueue": ("total-queue",),
     r":reads\s+\[\[": ("counter-bounds",),
 }
+"""Patterns in `results.edn` that show which checker ran, each with the models that fit that checker."""
 _REGISTER: Final = re.compile(r":model\s+(?:#knossos\.model\.(?:CAS)?Register)?\{:value\s+(nil|-?[0-9]{1,18})\}")
 """How the model of Knossos is printed: in the log before its first step, and in the results after its last."""
 _VERDICTS: Final = {"true": "valid", "false": "invalid"}
@@ -68,15 +70,21 @@ class Folder:
     shows_registers: bool = False
 
     def choose_levels(self) -> list[str]:
-        """The levels to judge: those that were asked for, that we know, and that no other of them implies.
+        """Choose the levels to judge: those that were asked for, that we know, and that no other of them implies.
 
         A level that no checker decides is replaced by the next weaker one.
         """
-        decidable = [NEXT_WEAKER.get(name, name) for name in self.levels]
-        names = {level: name for name in decidable if (level := level_of(name)) is not None}
-        return sorted(
-            name for level, name in names.items() if not any(other.implies(level) for other in names if other != level)
-        )
+        names_by_level = {}
+        for asked_name in self.levels:
+            name = NEXT_WEAKER.get(asked_name, asked_name)
+            level = level_of(name)
+            if level is not None:
+                names_by_level[level] = name
+        strongest = []
+        for level, name in names_by_level.items():
+            if not any(other.implies(level) for other in names_by_level if other != level):
+                strongest.append(name)
+        return sorted(strongest)
 
 
 def read_folder(path: Path) -> Folder:
@@ -110,7 +118,8 @@ def _needs_every_read(results: str) -> bool:
     while maps:
         part = maps.pop()
         if part.get("valid?") is False and "stable-count" in part:
-            return bool(part.get("lost-count") or (part.get("stale-count") and not part.get("duplicated-count")))
+            failed_for_stale_reads = part.get("stale-count") and not part.get("duplicated-count")
+            return bool(part.get("lost-count") or failed_for_stale_reads)
         maps += [value for value in part.values() if isinstance(value, dict)]
     return False
 
@@ -128,8 +137,8 @@ def _read_start(path: Path, size: int) -> str:
 def _find_levels(log: str) -> tuple[str, ...]:
     for option in _LEVEL_OPTIONS:
         names = _find_option(log, option)
-        # Tests use the two singular names for other things too, such as a database's own modes.
-        is_about_elle = option in _LEVEL_OPTIONS[:2]
+        # Tests use the other two options for other things too, such as a database's own modes.
+        is_about_elle = option in _ELLE_OPTIONS
         if option == "isolation" and names == ("repeatable-read",):
             return ("snapshot-isolation",)  # what PostgreSQL and others mean by it; Adya's level would blame them
         if names and (is_about_elle or level_of(names) is not None):
@@ -138,20 +147,26 @@ def _find_levels(log: str) -> tuple[str, ...]:
 
 
 def _find_option(log: str, name: str) -> tuple[str, ...]:
-    """The words of an option, from the printed test, or else from the command line."""
+    """Find the words of an option in the printed test, or else in the command line."""
+    # As in `:workload :bank`, `:workload "bank"` or `:consistency-models [:serializable :strict-serializable]`.
     printed = re.search(rf"(?<![\w-]):{name}\s+([:\"][\w+.-]+|(?:[\[(]|#\{{)[^\])}}]*)", log)
     if printed:
-        lists = re.findall(r"[:\"]([\w+.,-]+)", printed[1])
-        return tuple(word for words in lists for word in words.split(",") if word)
+        words = []
+        for item in re.findall(r"[:\"]([\w+.,-]+)", printed[1]):
+            words += item.split(",")
+        return tuple(word for word in words if word)
     flags = f"--{name}|-w" if name == "workload" else f"--{name}"
     typed = re.findall(rf" (?:{flags})[ =]['\"]?([\w+.,-]+)", log)
-    return tuple(typed[-1].split(",")) if typed else ()  # of a repeated flag, the last one counts
+    if not typed:
+        return ()
+    return tuple(typed[-1].split(","))  # of a repeated flag, the last one counts
 
 
 def _find_initial(log: str, results: str) -> Any:
-    """See `Folder.initial`. The log ends with the results, so only its beginning counts."""
-    before_operations = log.partition(":invoke")[0]
-    if printed := _REGISTER.search(before_operations):
+    """Find `Folder.initial`. The log ends with the results, so only its beginning counts."""
+    before_operations, _, _ = log.partition(":invoke")
+    printed = _REGISTER.search(before_operations)
+    if printed:
         return None if printed[1] == "nil" else int(printed[1])
     if "nil" in _REGISTER.findall(results) or "maelstrom." in before_operations:
         return None
@@ -159,7 +174,7 @@ def _find_initial(log: str, results: str) -> Any:
 
 
 def _find_verdict(results: str) -> tuple[str, tuple[str, ...]]:
-    """The verdict in the text of `results.edn`, and the checkers that did not answer "valid"."""
+    """Find the verdict in the text of `results.edn`, and the checkers that did not answer "valid"."""
     fields = _parse_results(results)
     if "valid?" in fields:
         parts = {name: part for name, part in fields.items() if isinstance(part, dict)}
@@ -167,12 +182,16 @@ def _find_verdict(results: str) -> tuple[str, tuple[str, ...]]:
         return _VERDICTS.get(str(fields["valid?"]).lower(), "unknown"), failed
     # Jepsen indents the keys of the outermost map by one column.
     outermost = re.search(r"^[{ ]:valid\?\s+:?(\w+)", results, re.MULTILINE)
-    return _VERDICTS.get(outermost[1], "unknown") if outermost else "", ()
+    if outermost is None:
+        return "", ()
+    return _VERDICTS.get(outermost[1], "unknown"), ()
 
 
 def _parse_results(results: str) -> dict[str, Any]:
+    if len(results) > _PARSED_BYTES:
+        return {}
     try:
-        values = read_edn(results).values if len(results) <= _PARSED_BYTES else []
+        values = read_edn(results).values
     except EdnError:
         return {}
     return values[0] if values and isinstance(values[0], dict) else {}

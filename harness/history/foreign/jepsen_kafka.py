@@ -21,7 +21,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from splitbrain.harness.history.functions import list_steps
+from splitbrain.harness.history.functions import find_first_steps
 from splitbrain.harness.history.op import canonical
 from splitbrain.harness.history.validate import MODELS, WrittenEvent
 
@@ -36,13 +36,13 @@ def is_kafka(events: Sequence[WrittenEvent], functions: Set[str], model: str) ->
     """Whether this is a history of logs, and in Jepsen's form rather than ours."""
     if model not in ("", "kafka") or not functions <= {*MODELS["kafka"], *_LEFT_OUT}:
         return False
-    first_steps = next((steps for event in events if event.f in _WITH_STEPS and (steps := list_steps(event.value))), [])
+    first_steps = find_first_steps(events, _WITH_STEPS)
     if not model and not any(step[0] in ("send", "poll") for step in first_steps):
         return False
-    return any(_is_in_their_form(event) for event in events if event.is_client())
+    return any(_is_in_jepsens_form(event) for event in events if event.is_client())
 
 
-def _is_in_their_form(event: WrittenEvent) -> bool:
+def _is_in_jepsens_form(event: WrittenEvent) -> bool:
     if event.f in _LEFT_OUT or event.rebalance_log is not None:
         return True
     if event.f == "assign":
@@ -80,10 +80,13 @@ def _translate_value(event: WrittenEvent) -> Any:
     steps = _translate_steps(event)
     if event.type == "invoke":
         return steps
-    if rebalanced := _list_rebalanced(event.rebalance_log):
-        steps = _surround_polls(steps, ["rebalance", rebalanced])
-    if event.type == "fail" and (polled := _list_polled(steps)):
-        steps.append(["rebalance", polled])
+    rebalanced_keys = _list_rebalanced(event.rebalance_log)
+    if rebalanced_keys:
+        steps = _surround_polls(steps, ["rebalance", rebalanced_keys])
+    if event.type == "fail":
+        polled_keys = _list_polled(steps)
+        if polled_keys:
+            steps.append(["rebalance", polled_keys])
     return steps
 
 
@@ -110,8 +113,10 @@ def _name_key(key: Any) -> str:
 
 
 def _list_rebalanced(log: Any) -> list[str]:
+    if not isinstance(log, list):
+        return []
     keys: set[str] = set()
-    for entry in log if isinstance(log, list) else ():
+    for entry in log:
         match entry:
             case {"keys": list(moved)}:
                 keys.update(map(_name_key, moved))

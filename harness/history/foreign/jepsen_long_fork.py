@@ -20,7 +20,9 @@ _NAMES: Final = frozenset({"read", "write", "txn"})
 
 def has_misnamed_transactions(events: Sequence[WrittenEvent], functions: Set[str], model: str) -> bool:
     """Whether the reads and writes have steps as their values, and `model`, if there is one, has transactions."""
-    if not functions <= _NAMES or functions <= {"txn"} or (model and "txn" not in MODELS.get(model, ())):
+    if not functions <= _NAMES or functions <= {"txn"}:
+        return False
+    if model and "txn" not in MODELS.get(model, ()):
         return False
     invocations = (event for event in events if event.type == "invoke" and event.is_client())
     first = next(invocations, None)
@@ -29,7 +31,10 @@ def has_misnamed_transactions(events: Sequence[WrittenEvent], functions: Set[str
 
 def choose_model(events: Sequence[WrittenEvent]) -> str:
     """Return "long-fork" if each key is written at most once, as in that workload; else "transactions"."""
-    steps = [step for event in events if event.type == "invoke" and event.is_client() for step in event.value]
+    steps = []
+    for event in events:
+        if event.type == "invoke" and event.is_client():
+            steps += event.value
     written = [canonical(step[1]) for step in steps if step[0] == "w"]
     is_long_fork = all(step[0] in ("r", "w") for step in steps) and len(set(written)) == len(written)
     return "long-fork" if is_long_fork else "transactions"

@@ -42,23 +42,23 @@ _OLD_PARTITION: Final = "Cut off "
 def translate(events: list[WrittenEvent]) -> list[WrittenEvent]:
     """Return the events with their faults in our form. If the nemesis is not Jepsen's, they are unchanged."""
     rows = [row for row, event in enumerate(events) if not event.is_client()]
-    if not rows or not all(_is_in_their_form(events[row]) for row in rows):
+    if not rows or not all(_is_in_jepsens_form(events[row]) for row in rows):
         return events
     translated = list(events)
-    names = _Names({events[row].f for row in rows})
+    translator = _ActionTranslator({events[row].f for row in rows})
     for request_row, answer_row in _pair(events, rows):
         answer = events[answer_row]
-        f = names.translate(answer)
+        f = translator.translate(answer)
         if not f:
             continue
         if request_row is not None:
             translated[request_row] = replace(events[request_row], type="invoke", f=f)
         outcome: Any = "info" if answer.error else "ok"
-        translated[answer_row] = replace(answer, type=outcome, f=f, value=_describe(f, answer))
+        translated[answer_row] = replace(answer, type=outcome, f=f, value=_build_value(f, answer))
     return translated
 
 
-def _is_in_their_form(event: WrittenEvent) -> bool:
+def _is_in_jepsens_form(event: WrittenEvent) -> bool:
     has_our_fields = isinstance(event.value, dict) and ("fault" in event.value or "proven" in event.value)
     return event.type == "info" and not has_our_fields
 
@@ -78,7 +78,7 @@ def _pair(events: Sequence[WrittenEvent], rows: Sequence[int]) -> Iterator[tuple
         yield None, waiting
 
 
-class _Names:
+class _ActionTranslator:
     """Translates the functions of a nemesis. What `start` and `stop` mean depends on the others."""
 
     def __init__(self, functions: set[str]) -> None:
@@ -90,12 +90,15 @@ class _Names:
         verb, _, target = answer.f.partition("-")
         if answer.f in _ACTIONS:
             return _ACTIONS[answer.f]
-        if answer.f == "start" and (kind := _find_kind(answer.value)):
-            self._started_kind = kind
-            return f"start-{kind}"
+        if answer.f == "start":
+            kind = _find_kind(answer.value)
+            if kind:
+                self._started_kind = kind
+                return f"start-{kind}"
         if answer.f == "stop":
             return f"stop-{self._started_kind}" if self._started_kind else ""
-        if verb == "start" and f"kill-{target}".rstrip("-") in self._functions:
+        matching_kill = f"kill-{target}".rstrip("-")  # `start` undoes `kill`, and `start-pd` undoes `kill-pd`
+        if verb == "start" and matching_kill in self._functions:
             return "stop-kill"
         if verb in ("kill", "pause", "resume"):  # as in kill-pd, which names a program
             return _ACTIONS[verb]
@@ -105,16 +108,21 @@ class _Names:
 
 
 def _find_kind(value: Any) -> str:
-    text = "" if value is msgspec.UNSET else msgspec.json.encode(value).decode()
-    return next((kind for word, kind in _KINDS_BY_ANSWER.items() if word in text), "")
+    """Find the kind of fault that the answer to a bare `start` shows; "" if it shows none."""
+    if value is msgspec.UNSET:
+        return ""
+    text = msgspec.json.encode(value).decode()
+    for word, kind in _KINDS_BY_ANSWER.items():
+        if word in text:
+            return kind
+    return ""
 
 
-def _describe(f: str, answer: WrittenEvent) -> dict[str, Any]:
+def _build_value(f: str, answer: WrittenEvent) -> dict[str, Any]:
     """Build the value of a completion; see `harness.history.faults`."""
     value = None if answer.value is msgspec.UNSET else answer.value
-    fields: dict[str, Any] = {
-        "evidence": f"Jepsen's nemesis answered {answer.f} with {answer.error or quote_value(value)}."
-    }
+    quoted = answer.error or quote_value(value)
+    fields: dict[str, Any] = {"evidence": f"Jepsen's nemesis answered {answer.f} with {quoted}."}
     if f.startswith("stop-"):
         fields["all"] = True
     elif f == "start-partition":
@@ -125,7 +133,7 @@ def _describe(f: str, answer: WrittenEvent) -> dict[str, Any]:
 
 
 def _find_grudge(value: Any) -> dict[str, set[str]]:
-    """By node, the nodes whose packets it drops; empty if the answer does not say."""
+    """Find Jepsen's "grudge": for each node, the nodes whose packets it drops. Empty if the answer has none."""
     if isinstance(value, str) and value.startswith(_OLD_PARTITION):
         try:
             value = read_edn(value.removeprefix(_OLD_PARTITION)).values
@@ -138,10 +146,11 @@ def _find_grudge(value: Any) -> dict[str, set[str]]:
 
 
 def _describe_partition(grudge: dict[str, set[str]]) -> dict[str, Any]:
-    """The nodes and the detail of a partition. A complete one has sides, the smallest first."""
+    """Return the fields "nodes" and "detail" of a partition. A complete one has sides, the smallest first."""
     if not any(grudge.values()):
         return {"detail": "its shape was not recorded"}
     nodes = set(grudge).union(*grudge.values())
+    # The partition is complete if the groups that the nodes can still hear do not overlap.
     heard = {tuple(sorted(nodes - grudge.get(node, set()))) for node in nodes}
     if sum(map(len, heard)) == len(nodes):
         sides = sorted(heard, key=lambda side: (len(side), side))

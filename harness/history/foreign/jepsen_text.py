@@ -51,7 +51,7 @@ class TextError(Exception):
 
 
 @dataclass
-class Text:
+class ParsedText:
     """The events of a text.
 
     Attributes:
@@ -76,48 +76,61 @@ def is_log(text: str) -> bool:
     return _LOGGER.search(text) is not None or _ANY_LOGGER.search(text) is not None
 
 
-def read_text(text: str) -> Text:
+def read_text(text: str) -> ParsedText:
     """Parse a table or a log. The events of a log get the times of their lines, counted from the first event.
 
     Raises:
         TextError: A value is not EDN, a process or a type is invalid, a table has a line that is no event, or a
             log has the events of two runs.
     """
-    has_prefixes = not is_table(text)
+    in_log = not is_table(text)
     lines = text.split("\n")
-    parsed = Text()
-    start = None
-    next_run_line = 0
-    continues_until = 0
+    parsed = ParsedText()
+    first_moment = None
+    second_run_line = 0  # where another run begins, if one does
+    consumed_until = 0  # the last line of the latest value that spans several lines
     for number, line in enumerate(with_checkpoints(lines), 1):
-        if number <= continues_until:
+        if number <= consumed_until or not line.strip():
             continue
-        logger = _LOGGER.search(line) if has_prefixes else None
-        if has_prefixes and logger is None and parsed.events and _RUN_BEGINS.search(line):
-            next_run_line = next_run_line or number
-        if (has_prefixes and logger is None) or not line.strip():
-            continue
-        match = _EVENT.match(line.rstrip(), logger.end() if logger else 0)
-        is_last = number == len(lines)  # so it lacks its line feed
-        if match is None and logger:
-            continue  # another message
-        if not logger and parsed.events and _may_go_on(parsed.events[-1]) and not _begins_event(line):
-            continue
-        if next_run_line:
-            raise TextError(next_run_line, "a second run begins here; wanted one run in each file, so split it")
-        if match is not None and (rest := _list_rest_of_value(match["rest"], lines, number)):
-            continues_until = number + len(rest)
-            match = _EVENT.match("\n".join([line, *rest]).rstrip(), match.start())
+
+        # Find the event in the line, or skip the line.
+        if in_log:
+            logger = _LOGGER.search(line)
+            if logger is None:
+                if parsed.events and not second_run_line and _RUN_BEGINS.search(line):
+                    second_run_line = number
+                continue
+            match = _EVENT.match(line.rstrip(), logger.end())
+            if match is None:
+                continue  # another message
+            moment = _parse_time(line[: logger.start()])
+        else:
+            if parsed.events and _may_go_on(parsed.events[-1]) and not _begins_event(line):
+                continue
+            match = _EVENT.match(line.rstrip())
+            moment = None
+        if second_run_line:
+            raise TextError(second_run_line, "a second run begins here; wanted one run in each file, so split it")
+
+        # Its value may continue in the next lines.
+        if match is not None:
+            continuation = _list_rest_of_value(match["rest"], lines, number)
+            if continuation:
+                consumed_until = number + len(continuation)
+                match = _EVENT.match("\n".join([line, *continuation]).rstrip(), match.start())
+
         try:
             event = _parse_event(number, line, match)
         except TextError:
-            if not is_last or not parsed.events:
+            lacks_line_feed = number == len(lines)
+            if not lacks_line_feed or not parsed.events:
                 raise
             parsed.cut_line = number
             break
-        if logger and (moment := _parse_time(line[: logger.start()])):
-            start = start or moment
-            event = msgspec.structs.replace(event, time=max(0, (moment - start) // timedelta(microseconds=1) * 1000))
+        if moment is not None:
+            first_moment = first_moment or moment
+            elapsed_us = (moment - first_moment) // timedelta(microseconds=1)
+            event = msgspec.structs.replace(event, time=max(0, elapsed_us * 1000))
         parsed.is_porcupines = _PORCUPINE.match(line) is not None
         parsed.events.append(msgspec.structs.replace(event, index=len(parsed.events)))
         parsed.lines.append(number)
@@ -135,7 +148,7 @@ def _begins_event(line: str) -> bool:
 
 
 def _list_rest_of_value(beginning: str, lines: list[str], number: int) -> list[str]:
-    """The lines after line `number` that continue the value at its end; none if that value is complete."""
+    """List the lines after line `number` that continue the value at its end; none if that value is complete."""
     end = number
     while end < len(lines) and lines[end] and not _begins_event(lines[end]) and not is_log(lines[end]):
         end += 1
@@ -150,8 +163,10 @@ def _list_rest_of_value(beginning: str, lines: list[str], number: int) -> list[s
 
 def _parse_time(prefix: str) -> datetime | None:
     match = _TIME.search(prefix)
+    if match is None:
+        return None
     try:
-        return datetime.fromisoformat(match[0]) if match else None
+        return datetime.fromisoformat(match[0])
     except ValueError:
         return None
 
@@ -188,8 +203,10 @@ def _parse_value(number: int, kind: str, rest: str) -> tuple[Any, str]:
         raise TextError(number, f"its value is not EDN: {text[:40]!r} ends too early")
     values = edn.values
     if kind in ("invoke", "ok"):  # anything after the value is a remark, such as one of Porcupine's hints
-        return values[0] if values else msgspec.UNSET, ""
+        value = values[0] if values else msgspec.UNSET
+        return value, ""
     error = error.strip().removeprefix(":")
-    if text.startswith(":") and not error:
+    if text.startswith(":") and not error:  # a keyword in place of the value is the error
         return None, " ".join(map(str, values))
-    return values[0] if values else None, error or " ".join(map(str, values[1:]))
+    value = values[0] if values else None
+    return value, error or " ".join(map(str, values[1:]))

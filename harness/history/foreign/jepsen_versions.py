@@ -10,7 +10,7 @@ Source: jepsen.etcd.register.
 from __future__ import annotations
 
 from collections.abc import Sequence, Set
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -26,9 +26,9 @@ def has_versions(events: Sequence[WrittenEvent], functions: Set[str]) -> bool:
         return False
     invocations = [event for event in events if event.type == "invoke" and event.is_client()]
     reads = [event for event in invocations if event.f == "read"]
-    if not reads or not all(_split_key(read)[1] == _UNKNOWN for read in reads):
+    if not reads or not all(_split_key(read).value == _UNKNOWN for read in reads):
         return False
-    values = (_split_key(event)[1] for event in invocations)
+    values = (_split_key(event).value for event in invocations)
     return all(is_pair(value) and value[0] is None for value in values)
 
 
@@ -41,18 +41,25 @@ def drop_versions(events: Sequence[WrittenEvent]) -> list[WrittenEvent]:
             plain.append(event)
             continue
         if event.type == "invoke":
-            keys[event.process] = _split_key(event)[0]
+            keys[event.process] = _split_key(event).key
         key = keys.get(event.process)
         value = event.value
         if key is not None and event.key is None and is_pair(value):
-            value = value[1]
-        plain.append(replace(event, key=key, value=value[1] if is_pair(value) else value))
+            _key, value = value
+        if is_pair(value):
+            _version, value = value
+        plain.append(replace(event, key=key, value=value))
     return plain
 
 
-def _split_key(invocation: WrittenEvent) -> tuple[Any, Any]:
+class _KeyedValue(NamedTuple):
+    key: Any
+    value: Any
+
+
+def _split_key(invocation: WrittenEvent) -> _KeyedValue:
     """Return the key, or None, and the rest of the value."""
     value = invocation.value
     if invocation.key is None and is_pair(value) and value[0] is not None:
-        return value[0], value[1]
-    return invocation.key, value
+        return _KeyedValue(*value)
+    return _KeyedValue(invocation.key, value)

@@ -13,7 +13,6 @@ from splitbrain.harness.history.circumstances import (
     Situation,
     count_hits,
     list_circumstances,
-    list_untested,
 )
 from splitbrain.harness.history.faults import fault_windows
 from splitbrain.harness.history.op import NEMESIS, Op
@@ -61,7 +60,7 @@ def test_a_fault_counts_once_for_each_role_and_only_with_proof() -> None:
     ]
     counts = count_hits(fault_windows(events))
     assert counts == {("kill", "leader", "steady"): 1, ("kill", "follower", "steady"): 2}
-    missing = list_untested(["kill"], counts)
+    missing = [circumstance for circumstance in list_circumstances(["kill"]) if circumstance not in counts]
     assert len(missing) == len(ROLES) * len(PHASES) - 1 - 2
     assert ("kill", "leader", "electing") not in list_circumstances(["kill"])
     assert ("kill", "old-leader", "electing") in missing

@@ -131,8 +131,8 @@ def test_the_fast_check_accepts_only_well_formed_events(model):
     check = EventCheck(Header(model=model), str)
     values = (msgspec.UNSET, None, 1, False, "x", [1, 2], [1, None], [["r", "x", 1]], {})
     cases = [(kind, f, value) for kind in ("invoke", "ok") for f in MODELS[model] for value in values]
-    assert all(not check.problem(*case) for case in cases if check.certain(*case))
-    assert any(map(check.certain, *zip(*cases, strict=True)))
+    assert all(not check.describe_problem(*case) for case in cases if check.is_certain(*case))
+    assert any(map(check.is_certain, *zip(*cases, strict=True)))
 
 
 def test_an_answer_for_another_range_is_recorded_as_malformed():
