@@ -23,13 +23,13 @@ from pathlib import Path
 from playwright.sync_api import sync_playwright
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import Found, Record, TestedConfiguration
+from splitbrain.harness.archive.record import Found, Record, RunConfiguration
 from splitbrain.harness.runs import overview
 
 NIGHTS = 30
 ADDED = 100
 COMBINATIONS = [
-    (TestedConfiguration("leader-follower", workload, "sim", {"replication": replication}), fault)
+    (RunConfiguration("leader-follower", workload, "sim", {"replication": replication}), fault)
     for workload in ("register", "session", "queue", "lock")
     for replication in ("quorum", "sync", "async")
     for fault in ("partition", "kill", "pause", "power", "clock")

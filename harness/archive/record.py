@@ -41,7 +41,7 @@ class Found(msgspec.Struct, frozen=True, omit_defaults=True):
     failed: int = 1
 
 
-class TestedConfiguration(msgspec.Struct, frozen=True, omit_defaults=True):
+class RunConfiguration(msgspec.Struct, frozen=True, omit_defaults=True):
     """What was tested, apart from versions, faults, seeds and the load.
 
     Attributes:
@@ -92,7 +92,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 
     run: str
     at: str
-    configuration: TestedConfiguration
+    configuration: RunConfiguration
     outcome: Outcome
     faults: tuple[str, ...] = ()
     variant: dict[str, Setting] = {}

@@ -26,7 +26,7 @@ from typing import Final, Literal
 import msgspec
 
 from splitbrain.harness.archive.marks import KnownFinding
-from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Record, TestedConfiguration, finding_id, format_settings
+from splitbrain.harness.archive.record import BETWEEN_NIGHTS, Record, RunConfiguration, finding_id, format_settings
 from splitbrain.harness.history.verdict import are_enough_decided
 
 State = Literal["new", "open", "flaky", "untested", "resolved", "known"]
@@ -58,7 +58,7 @@ class Triaged:
     """
 
     state: State
-    configuration: TestedConfiguration
+    configuration: RunConfiguration
     fault: str
     anomaly: str
     headline: str

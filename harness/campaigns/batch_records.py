@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from splitbrain.harness.archive.record import DECIDED, Found, Record, TestedConfiguration
+from splitbrain.harness.archive.record import DECIDED, Found, Record, RunConfiguration
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base import clock
 from splitbrain.harness.campaigns.cases import find_versions
@@ -66,7 +66,7 @@ def hunt_record(folder: Run, plan: Plan, report: HuntReport, *, night: str = "")
     )
 
 
-def hunted_configuration(plan: Plan) -> TestedConfiguration:
+def hunted_configuration(plan: Plan) -> RunConfiguration:
     """The configuration of a hunt. It differs from that of a run, which would otherwise resolve the hunt's findings."""
     configuration = configuration_of(plan)
     settings = dict(sorted({**configuration.settings, "search": "hunt"}.items()))
@@ -84,7 +84,7 @@ def matrix_records(folder: Run, table: MatrixTable) -> Iterator[Record]:
             folder,
             table.system,
             kind="matrix",
-            configuration=TestedConfiguration(table.system, cell.workload, table.on, settings | dict(cell.options)),
+            configuration=RunConfiguration(table.system, cell.workload, table.on, settings | dict(cell.options)),
             faults=tuple(sorted(cell.faults)),
             findings=tuple(
                 Found(one.guarantee, find_kind(one.guarantee).headline, one.sentence, one.promise.holds, one.broken)
@@ -106,7 +106,7 @@ def bug_records(folder: Run, report: BugsReport) -> list[Record]:
             folder,
             "leader-follower",
             kind="bugs",
-            configuration=TestedConfiguration("leader-follower", row.workload, "sim", {"bug": row.name}),
+            configuration=RunConfiguration("leader-follower", row.workload, "sim", {"bug": row.name}),
             findings=() if row.runs else (Found("missed-bug", missed, row.safeguard, True, row.given_up),),
             runs=sum(row.runs) + row.given_up * row.limit,
             decided=len(row.runs) + row.given_up,
@@ -121,7 +121,7 @@ def bug_records(folder: Run, report: BugsReport) -> list[Record]:
                 folder,
                 "leader-follower",
                 kind="bugs",
-                configuration=TestedConfiguration(
+                configuration=RunConfiguration(
                     "leader-follower", correct.workload, "sim", {"setting": correct.setting}
                 ),
                 findings=(alarm,) if correct.alarms else (),

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import DECIDED, SCENARIO, Found, Record, TestedConfiguration
+from splitbrain.harness.archive.record import DECIDED, SCENARIO, Found, Record, RunConfiguration
 from splitbrain.harness.archive.store import Run
 from splitbrain.harness.base.errors import PlanError, StoreError, UsageError
 from splitbrain.harness.base.system_files import short_name
@@ -149,7 +149,7 @@ def versions_of(begun: Mapping[str, Any], product: Mapping[str, str]) -> dict[st
     return versions
 
 
-def configuration_of(plan: Plan) -> TestedConfiguration:
+def configuration_of(plan: Plan) -> RunConfiguration:
     """What differs from the defaults in a plan, apart from versions, addresses, kinds of faults, seed and load.
 
     That includes what defines the system under test: its commands, before placeholders and choices are filled in, and
@@ -170,7 +170,7 @@ def configuration_of(plan: Plan) -> TestedConfiguration:
             settings[name] = ",".join(sorted(value)) if isinstance(value, tuple) else value
     settings |= {name: bound for name, bound in msgspec.structs.asdict(plan.thresholds).items() if bound is not None}
     settings = dict(sorted((settings | plan.world).items()))  # as in the index, or the key would change when stored
-    return TestedConfiguration(short_name(plan.system).partition("@")[0], plan.workload, plan.on, settings)
+    return RunConfiguration(short_name(plan.system).partition("@")[0], plan.workload, plan.on, settings)
 
 
 def variant_of(plan: Plan) -> dict[str, Setting]:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import Found, Record, TestedConfiguration
+from splitbrain.harness.archive.record import Found, Record, RunConfiguration
 
-STORE = TestedConfiguration("store", "register", "sim")
+STORE = RunConfiguration("store", "register", "sim")
 
 
 def make_run(store: Path, day: int, anomaly: str = "lost-write", size: int = 1000) -> Record:

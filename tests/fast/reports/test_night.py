@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.archive.record import Found, Record, TestedConfiguration
+from splitbrain.harness.archive.record import Found, Record, RunConfiguration
 from splitbrain.harness.archive.triage import triage
 from splitbrain.reports.ci.night import render_night_junit, render_night_markdown
 from splitbrain.reports.html.night_page import render_night
@@ -22,7 +22,7 @@ def run(day: int, fault: str, *anomalies: str, promised: bool = True, decided: i
     return Record(
         run=f"s/{day}-{fault}",
         at=f"2026-12-{day:02}T02:00:00+00:00",
-        configuration=TestedConfiguration("store", "register", "sim"),
+        configuration=RunConfiguration("store", "register", "sim"),
         faults=(fault,),
         outcome=outcome,  # type: ignore[arg-type]  # any string will do
         findings=findings,

@@ -10,10 +10,10 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.harness.archive import index, marks
-from splitbrain.harness.archive.record import Found, Record, TestedConfiguration
+from splitbrain.harness.archive.record import Found, Record, RunConfiguration
 from splitbrain.harness.base.errors import StoreError, UsageError
 
-STORE = TestedConfiguration("store", "register", "sim", {"read": "follower", "share": 0.5, "cas": True})
+STORE = RunConfiguration("store", "register", "sim", {"read": "follower", "share": 0.5, "cas": True})
 
 
 def record(number: int, outcome: str = "valid") -> Record:

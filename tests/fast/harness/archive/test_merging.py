@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.merging import merge_night
-from splitbrain.harness.archive.record import Found, Record, TestedConfiguration
+from splitbrain.harness.archive.record import Found, Record, RunConfiguration
 from splitbrain.harness.archive.triage import triage
 from splitbrain.harness.base import clock
 from splitbrain.harness.base.errors import UsageError
@@ -21,7 +21,7 @@ def job(store: Path, at: str, fault: str, *anomalies: str) -> Path:
     record = Record(
         run=f"s/{at}-{fault}",
         at=f"2026-12-{at}:00:00+00:00",
-        configuration=TestedConfiguration("store"),
+        configuration=RunConfiguration("store"),
         faults=(fault,),
         page="",  # as after --keep: only the record is left
         outcome="violation" if anomalies else "valid",

@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from splitbrain.harness.archive.record import TestedConfiguration
+from splitbrain.harness.archive.record import RunConfiguration
 from splitbrain.harness.plan import Plan, Thresholds
 from splitbrain.harness.runs.records import configuration_of, is_promised, versions_of
 from splitbrain.reports.story.logs import read_origin
@@ -47,7 +47,7 @@ def test_plans_that_can_find_different_things_are_different_configurations() -> 
 def test_a_configuration_has_the_same_key_after_it_was_stored() -> None:
     configuration = configuration_of(Plan(target="all", options={"replication": "async"}, world={"delay": "lognormal"}))
     assert (
-        msgspec.json.decode(msgspec.json.encode(configuration, order="deterministic"), type=TestedConfiguration).key
+        msgspec.json.decode(msgspec.json.encode(configuration, order="deterministic"), type=RunConfiguration).key
         == configuration.key
     )
 

@@ -8,11 +8,11 @@ from datetime import date, timedelta
 from msgspec.structs import replace
 
 from splitbrain.harness.archive.marks import KnownFinding
-from splitbrain.harness.archive.record import Found, Record, TestedConfiguration
+from splitbrain.harness.archive.record import Found, Record, RunConfiguration
 from splitbrain.harness.archive.triage import RESOLVED_AFTER, Triage, likely_share, triage
 
 FIRST = date(2026, 11, 19)
-STORE = TestedConfiguration("store", "register", "sim")
+STORE = RunConfiguration("store", "register", "sim")
 
 
 def night(number: int) -> str:
@@ -42,13 +42,13 @@ def states(triaged: Triage) -> dict[tuple[str, str], str]:
 def test_twenty_regressions_in_thirty_nights_are_each_new_once_then_open_then_resolved() -> None:
     rng = random.Random(20)
     kinds = ("partition", "kill", "pause", "clock")
-    configurations = [TestedConfiguration("store", "register", "sim", {"read": f"r{number}"}) for number in range(5)]
+    configurations = [RunConfiguration("store", "register", "sim", {"read": f"r{number}"}) for number in range(5)]
     planted = []
     for configuration in configurations:
         for fault in kinds:
             begin = rng.randint(1, 12)
             planted.append((configuration, fault, range(begin, begin + rng.randint(2, 7))))
-    unpromised = TestedConfiguration("store", "register", "sim", {"replication": "async"})
+    unpromised = RunConfiguration("store", "register", "sim", {"replication": "async"})
     records: list[Record] = []
     seen: dict[str, list[str]] = {}
     for tonight in range(30):

@@ -6,10 +6,10 @@ import time
 from pathlib import Path
 
 from splitbrain.harness.archive import index
-from splitbrain.harness.archive.record import Found, Record, TestedConfiguration
+from splitbrain.harness.archive.record import Found, Record, RunConfiguration
 from splitbrain.harness.base.memory import gc_paused
 
-STORE = TestedConfiguration("store", "register", "sim", {"read": "follower", "share": 0.5, "cas": True})
+STORE = RunConfiguration("store", "register", "sim", {"read": "follower", "share": 0.5, "cas": True})
 
 
 def record(number: int, outcome: str = "valid") -> Record:

@@ -15,14 +15,14 @@ import pytest
 
 from splitbrain.harness.archive import index
 from splitbrain.harness.archive.marks import read_marks
-from splitbrain.harness.archive.record import Found, Record, TestedConfiguration
+from splitbrain.harness.archive.record import Found, Record, RunConfiguration
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.runs.serve import StoreServer, make_server
 
 
 @pytest.fixture
 def store(tmp_path: Path) -> Path:
-    configuration = TestedConfiguration("store<b>", "register", "sim")
+    configuration = RunConfiguration("store<b>", "register", "sim")
     findings = (Found("lost-write", "Acknowledged writes were lost", promised=True),)
     run = Record(
         run="s/1", at="2026-12-18T02:00:00+00:00", configuration=configuration, outcome="violation", findings=findings

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.harness.archive.record import Found, Record, TestedConfiguration
+from splitbrain.harness.archive.record import Found, Record, RunConfiguration
 from splitbrain.harness.archive.triage import triage
 from splitbrain.reports.html.index_page import render_index
 
@@ -28,7 +28,7 @@ def records() -> list[Record]:
                     Record(
                         run=f"s/{night}-{fault}-{seed}",
                         at=f"{day}T02:00:00+00:00",
-                        configuration=TestedConfiguration("store", "register", "sim"),
+                        configuration=RunConfiguration("store", "register", "sim"),
                         faults=(fault,),
                         outcome="violation" if is_lost else "valid",
                         headline="Acknowledged writes were lost" if is_lost else "Nothing found",
